@@ -11,6 +11,7 @@
 #include "client/units.h"
 #include "node/escape.h"
 #include "supervise/release.h"
+#include "supervise/step.h"
 
 const char *fsd_account_kind(const struct fsd_account *a)
 {
@@ -82,8 +83,8 @@ int fsd_accounts_prove(struct fsd_workload *w, const char *user, struct fsd_fing
 		const uint32_t shown = fsd_id_to_local(fsd_account_ids(&a, &table), a.cluster);
 
 		if (has_table && a.local != FSD_NO_ID && a.local != shown)
-			return fsd_fail(
-				w->error, -EINVAL,
+			return fsd_step_fail(
+				w, -EINVAL,
 				"the %s %s has the ID %u now, but its files have %u: run dqlitefs setup %s",
 				fsd_account_kind(&a), a.name, a.local, shown,
 				FSD_SHELL_WORD(w->mountpoint));

@@ -194,8 +194,8 @@ static int check_any(struct fsd_workload *w, const json_t *containers, const cha
 				fsd_strv_add_sorted(&others, fsd_text_at(mount, "Source"));
 		}
 	}
-	return fsd_fail(w->error, -EXDEV, "%s does not bind %s%s%s: %s", w->id, w->mountpoint,
-			others ? ", but " : "", fsd_strv_line(others, line), remedy);
+	return fsd_step_fail(w, -EXDEV, "%s does not bind %s%s%s: %s", w->id, w->mountpoint,
+			     others ? ", but " : "", fsd_strv_line(others, line), remedy);
 }
 
 static int check_one(struct fsd_workload *w, const json_t *container, const struct bind *bind,
@@ -208,13 +208,14 @@ static int check_one(struct fsd_workload *w, const json_t *container, const stru
 	    (is_mounted ? !strcmp(found, wanted)
 			: !w->is_in_setup && has_source(w, container, wanted)))
 		return 0;
-	return fsd_fail(w->error, -EXDEV,
-			"%s does not bind %s at %s%s%s, so it would run on other data: %s. If the "
-			"change is intended, run: dqlitefs setup %s --%s %s",
-			fsd_engine_name(container), bind->source, bind->target,
-			found[0] ? ", but " : "", found, remedy, FSD_SHELL_WORD(w->mountpoint),
-			w->kind->is_project ? "compose" : "container",
-			FSD_SHELL_WORD(w->members ? fsd_engine_name(container) : w->id));
+	return fsd_step_fail(
+		w, -EXDEV,
+		"%s does not bind %s at %s%s%s, so it would run on other data: %s. If the "
+		"change is intended, run: dqlitefs setup %s --%s %s",
+		fsd_engine_name(container), bind->source, bind->target, found[0] ? ", but " : "",
+		found, remedy, FSD_SHELL_WORD(w->mountpoint),
+		w->kind->is_project ? "compose" : "container",
+		FSD_SHELL_WORD(w->members ? fsd_engine_name(container) : w->id));
 }
 
 int fsd_binds_check(struct fsd_workload *w, const json_t *containers, const char *remedy)

@@ -16,6 +16,7 @@
 #include "supervise/proof.h"
 #include "supervise/restart_policy.h"
 #include "supervise/state.h"
+#include "supervise/step.h"
 
 /* Makes the command `tool` the workload's Compose. False if it does not run. */
 static bool take_tool(struct fsd_workload *w, const char *const *tool)
@@ -51,8 +52,8 @@ static int find_files(struct fsd_workload *w)
 	if (!stat(w->name, &about))
 		directory = realpath(S_ISDIR(about.st_mode) ? copy : dirname(copy), NULL);
 	if (!directory)
-		return fsd_fail(w->error, -errno, "cannot find the Compose project %s: %s", w->name,
-				strerror(errno));
+		return fsd_step_fail(w, -errno, "cannot find the Compose project %s: %s", w->name,
+				     strerror(errno));
 	json_object_set_new(w->memory, "directory", json_string_nocheck(directory));
 	if (!S_ISDIR(about.st_mode)) {
 		snprintf(copy, sizeof(copy), "%s", w->name);
@@ -63,8 +64,7 @@ static int find_files(struct fsd_workload *w)
 	snprintf(w->id, sizeof(w->id), "%s", directory);
 	if (fsd_trait(w->traits, FSD_TRAIT_FILE) || fsd_compose_default_file(directory))
 		return 0;
-	return fsd_fail(w->error, -ENOENT, "%s has no compose.yaml: name the project's file",
-			w->id);
+	return fsd_step_fail(w, -ENOENT, "%s has no compose.yaml: name the project's file", w->id);
 }
 
 static int find(struct fsd_workload *w)
@@ -82,8 +82,8 @@ static int find(struct fsd_workload *w)
 			return 0;
 		w->engine = "docker";
 	}
-	return fsd_fail(w->error, -ENOENT, "neither '%s compose' nor %s-compose works: install one",
-			w->engine, w->engine);
+	return fsd_step_fail(w, -ENOENT, "neither '%s compose' nor %s-compose works: install one",
+			     w->engine, w->engine);
 }
 
 static int look(struct fsd_workload *w, struct fsd_instance_state *out)
@@ -214,7 +214,7 @@ static int check_and_start(struct fsd_workload *w, const json_t *how, const char
 		return rv;
 	/* The creation can outlast the leadership, or the mount. */
 	if (w->cancel_fd && poll(&cancel, 1, 0) > 0)
-		return fsd_fail(w->error, -ECANCELED, "the start of %s was cancelled", w->id);
+		return fsd_step_fail(w, -ECANCELED, "the start of %s was cancelled", w->id);
 	fsd_engine_begin(w);
 	return act(w, how, FSD_STRV("start"), names);
 }

@@ -11,6 +11,7 @@
 #include "supervise/compose.h"
 #include "supervise/docker_cache.h"
 #include "supervise/release.h"
+#include "supervise/step.h"
 #include "supervise/yaml.h"
 
 #define FILE_MAX_BYTES (1 << 20)
@@ -123,9 +124,10 @@ static int name_missing_image(const struct project *p)
 
 		add_image(p, name, &image);
 		if (!container_in(p->own, name) && inspect_images(p->w, image, NULL) == -EIO)
-			return fsd_fail(p->w->error, -ENOENT,
-					"the image %s is missing: load it, or get it with \"%s\"",
-					image[0], fsd_strv_line(remedy, line));
+			return fsd_step_fail(
+				p->w, -ENOENT,
+				"the image %s is missing: load it, or get it with \"%s\"", image[0],
+				fsd_strv_line(remedy, line));
 	}
 	return -EIO;
 }

@@ -4,6 +4,7 @@
 #include "conditions/inquiry.h"
 #include "scope.h"
 #include "supervise/compose.h"
+#include "supervise/step.h"
 
 #define PATIENCE_MS 2000
 
@@ -61,8 +62,8 @@ int fsd_compose_check_policy(struct fsd_workload *w, const json_t *service)
 	if ((strcmp(policy, "always") != 0 && strcmp(policy, "newer") != 0) ||
 	    fsd_flag_at(w->memory, "is_version_1") || fsd_compose_can_forbid_pull(w))
 		return 0;
-	return fsd_fail(
-		w->error, -EINVAL,
+	return fsd_step_fail(
+		w, -EINVAL,
 		"this Compose would pull %s at a start: remove 'pull_policy: %s', or create the containers with 'up --no-start'",
 		fsd_text_at(service, "image"), policy);
 }
@@ -84,8 +85,8 @@ int fsd_compose_refuse_pull(struct fsd_workload *w, const json_t *how, const cha
 			continue;
 		rv = fsd_step_ask(w, FSD_CALL(w->engine, "image", "inspect", image), NULL);
 		if (rv == -EIO)
-			return fsd_fail(
-				w->error, -ENOENT,
+			return fsd_step_fail(
+				w, -ENOENT,
 				"the image %s is missing, and a failover pulls none: load or pull it",
 				image);
 		rv = rv ? rv : fsd_compose_check_policy(w, service);

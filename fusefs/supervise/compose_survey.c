@@ -261,8 +261,8 @@ static int check_presence(struct fsd_workload *w, const json_t *how)
 	FSD_EACH_STRING(trait, FSD_STRV(FSD_TRAIT_DIRECTORY, FSD_TRAIT_FILE, FSD_TRAIT_ENV_FILE))
 		FSD_EACH_TEXT(path, json_object_get(how, trait))
 			if (access(path, F_OK))
-				return fsd_fail(
-					w->error, -ENOENT,
+				return fsd_step_fail(
+					w, -ENOENT,
 					"the Compose project needs %s: copy that from the first machine",
 					path);
 	return 0;

@@ -25,9 +25,10 @@ static int list(struct fsd_workload *w, json_t **containers)
 
 static int fail_as_missing(struct fsd_workload *w)
 {
-	return fsd_fail(w->error, -ENOENT,
-			"this machine has no container %s: make it with '%s create --name %s ...'",
-			w->name, w->engine, w->name);
+	return fsd_step_fail(
+		w, -ENOENT,
+		"this machine has no container %s: make it with '%s create --name %s ...'", w->name,
+		w->engine, w->name);
 }
 
 static int find(struct fsd_workload *w)

@@ -44,9 +44,9 @@ int fsd_container_prove_object(struct fsd_workload *w, const char *type, const c
 
 	if (rv != -EIO)
 		return rv;
-	return fsd_fail(w->error, -ENOENT, "the %s %s is missing: make it with '%s %s create %s'%s",
-			type, name, w->engine, type, name,
-			strcmp(id, name) ? ", and then create the container again" : "");
+	return fsd_step_fail(w, -ENOENT, "the %s %s is missing: make it with '%s %s create %s'%s",
+			     type, name, w->engine, type, name,
+			     strcmp(id, name) ? ", and then create the container again" : "");
 }
 
 /* Fails with -ENOENT if a network of the container is missing. Once a container has run, Docker knows them by their IDs. */

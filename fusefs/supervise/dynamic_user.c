@@ -7,6 +7,7 @@
 #include "client/layout.h"
 #include "node/paths.h"
 #include "scope.h"
+#include "supervise/step.h"
 
 #define DYNAMIC_MIN 61184
 #define UNUSED 65533 /* above systemd's dynamic IDs, and reserved by Debian */
@@ -39,13 +40,13 @@ static int prepare(struct fsd_workload *w, const struct fsd_binding *all, const 
 	    (top.st_uid != NOBODY && top.st_uid == folder.st_uid))
 		return 0;
 	if (directory == w->mountpoint && !all->is_left)
-		return fsd_fail(
-			w->error, -EXDEV,
+		return fsd_step_fail(
+			w, -EXDEV,
 			"for the left folder %s, systemd would give the added directory %s to the unit's user: undo the setup, and give all directories at once",
 			left, all->path);
 	return fchown(fd, UNUSED, UNUSED)
-		       ? fsd_fail(w->error, -EIO, "cannot change the owner of %s: %s", directory,
-				  strerror(errno))
+		       ? fsd_step_fail(w, -EIO, "cannot change the owner of %s: %s", directory,
+				       strerror(errno))
 		       : 0;
 }
 

@@ -59,7 +59,7 @@ int fsd_engine_inspect(struct fsd_workload *w, const char *const *names, json_t 
 	*containers = text && text[0] ? json_loads(text, JSON_ALLOW_NUL, NULL) : json_array();
 	if (json_is_array(*containers))
 		return 0;
-	return fsd_fail(w->error, -EIO, "'%s container inspect' printed no list", w->engine);
+	return fsd_step_fail(w, -EIO, "'%s container inspect' printed no list", w->engine);
 }
 
 /* ---- finding ------------------------------------------------------------------------------------ */
@@ -82,12 +82,13 @@ static int describe(struct fsd_workload *w, const json_t *containers)
 		const char *unit = fsd_text_at(c, "Config.Labels.PODMAN_SYSTEMD_UNIT");
 
 		if (is_removed && unit[0])
-			return fsd_fail(w->error, -EINVAL,
-					"systemd runs the container %s: give --service %s instead",
-					fsd_engine_name(c), unit);
+			return fsd_step_fail(
+				w, -EINVAL,
+				"systemd runs the container %s: give --service %s instead",
+				fsd_engine_name(c), unit);
 		if (is_removed)
-			return fsd_fail(
-				w->error, -EINVAL,
+			return fsd_step_fail(
+				w, -EINVAL,
 				"a stop would remove the container %s: create it without --rm",
 				fsd_engine_name(c));
 		w->user = !i || w->user == user_of(c) ? user_of(c) : FSD_UNKNOWN_USER;
@@ -100,21 +101,21 @@ static int choose_engine(struct fsd_workload *w, fsd_engine_lister *list, json_t
 {
 	json_auto_t *of_podman = NULL;
 	json_auto_t *of_docker = NULL;
-	char podman_error[FSD_ERRMSG_SIZE];
+	struct fsd_workload podman_failure;
 	int podman, docker;
 
 	w->engine = "podman";
 	podman = list(w, &of_podman);
-	memcpy(podman_error, w->error, sizeof(podman_error));
+	fsd_step_fail_as(&podman_failure, podman, w);
 	w->engine = "docker";
 	docker = list(w, &of_docker);
 	if (podman == -ENOENT && docker == -ENOENT)
-		return fsd_fail(w->error, -ENOENT, "neither podman nor docker is installed");
+		return fsd_step_fail(w, -ENOENT, "neither podman nor docker is installed");
 	if (json_array_size(of_podman) && json_array_size(of_docker) &&
 	    !json_equal(fsd_at(json_array_get(of_podman, 0), "Id"),
 			fsd_at(json_array_get(of_docker, 0), "Id")))
-		return fsd_fail(w->error, -EINVAL, "both podman and docker have %s: add --engine",
-				w->name);
+		return fsd_step_fail(w, -EINVAL, "both podman and docker have %s: add --engine",
+				     w->name);
 	/* A Podman that fails may have the containers, unless Docker does. */
 	if (!json_array_size(of_podman) && docker != -ENOENT &&
 	    (!podman || podman == -ENOENT || json_array_size(of_docker))) {
@@ -122,9 +123,8 @@ static int choose_engine(struct fsd_workload *w, fsd_engine_lister *list, json_t
 		return docker;
 	}
 	w->engine = "podman";
-	memcpy(w->error, podman_error, sizeof(podman_error));
 	*containers = json_incref(of_podman);
-	return podman;
+	return fsd_step_fail_as(w, podman, &podman_failure);
 }
 
 int fsd_engine_find(struct fsd_workload *w, fsd_engine_lister *list)
@@ -133,7 +133,7 @@ int fsd_engine_find(struct fsd_workload *w, fsd_engine_lister *list)
 	int rv;
 
 	if (w->engine && strcmp(w->engine, "podman") != 0 && strcmp(w->engine, "docker") != 0)
-		return fsd_fail(w->error, -EINVAL, "--engine %s: give podman or docker", w->engine);
+		return fsd_step_fail(w, -EINVAL, "--engine %s: give podman or docker", w->engine);
 	rv = w->engine ? list(w, &containers) : choose_engine(w, list, &containers);
 	json_object_set(w->memory, "containers", containers);
 	return rv ? rv : describe(w, containers);

@@ -26,9 +26,7 @@ static struct fsd_workload *briefed(const struct fsd_workload *w, struct fsd_wor
 /* Returns `rv`. After a failure, the group has the member's error. */
 static int pass_up(struct fsd_workload *w, const struct fsd_workload *member, int rv)
 {
-	if (rv)
-		memcpy(w->error, member->error, sizeof(w->error));
-	return rv;
+	return rv ? fsd_step_fail_as(w, rv, member) : 0;
 }
 
 /* Calls `act` for each member, the last first. Continues after a failure, so that one member cannot keep the others running. */
@@ -82,9 +80,9 @@ static int add_member(struct fsd_workload *w, const char *name, enum fsd_members
 	int rv;
 
 	if (w->member_count == MEMBERS_MAX)
-		return fsd_fail(w->error, -EINVAL,
-				"an application can have at most %d units or containers",
-				MEMBERS_MAX);
+		return fsd_step_fail(w, -EINVAL,
+				     "an application can have at most %d units or containers",
+				     MEMBERS_MAX);
 	*member = (struct fsd_workload){.kind = w->kind->is_container ? &fsd_kind_container
 								      : &fsd_kind_unit,
 					.name = name,
@@ -133,10 +131,10 @@ static int find(struct fsd_workload *w)
 
 	fsd_group_close(w);
 	if (fsd_strv_length(names) < 2 && strchr(w->name, '\n'))
-		return fsd_fail(w->error, -EINVAL, "'' is no name of an application");
+		return fsd_step_fail(w, -EINVAL, "'' is no name of an application");
 	w->members = calloc(MEMBERS_MAX, sizeof(*w->members));
 	if (!w->members)
-		return fsd_fail(w->error, -ENOMEM, "out of memory");
+		return fsd_step_fail(w, -ENOMEM, "out of memory");
 
 	for (size_t i = 0; !rv && names && names[i]; i++) {
 		rv = add_named(w, names[i]);

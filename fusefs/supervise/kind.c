@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "raftlog.h"
+#include "supervise/step.h"
 
 #define DEATH_MS 10000 /* a killed process may hang in the kernel */
 #define DEATH_LOOK_US 200000
@@ -16,10 +17,10 @@ int fsd_kind_find(struct fsd_workload *w)
 
 	w->user = FSD_UNKNOWN_USER;
 	if (!w->name[0] || w->name[0] == '-' || strlen(w->name) >= sizeof(w->id))
-		return fsd_fail(w->error, -EINVAL, "'%s' is no name of an application", w->name);
+		return fsd_step_fail(w, -EINVAL, "'%s' is no name of an application", w->name);
 	if (!w->memory)
 		w->memory = json_object();
-	rv = w->memory ? w->kind->find(w) : fsd_fail(w->error, -ENOMEM, "out of memory");
+	rv = w->memory ? w->kind->find(w) : fsd_step_fail(w, -ENOMEM, "out of memory");
 	w->is_found = !rv;
 	if (rv) /* the next attempt chooses again */
 		w->engine = engine;
@@ -67,7 +68,7 @@ int fsd_workload_stop(struct fsd_workload *w)
 	/* Podman can restart a crashed container just after a stop that found nothing to do. */
 	for (bool is_first = true; (rv = fsd_workload_is_running(w)) > 0; is_first = false) {
 		if (rlog_clock_ms() >= until_ms)
-			return fsd_fail(w->error, -EBUSY, "%s still runs after SIGKILL", w->id);
+			return fsd_step_fail(w, -EBUSY, "%s still runs after SIGKILL", w->id);
 		if (!is_first)
 			usleep(DEATH_LOOK_US);
 		w->kind->kill(w);

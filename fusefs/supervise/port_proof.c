@@ -34,11 +34,12 @@ static int need_address(struct fsd_workload *w, const char *host)
 
 	if (!record || w->is_in_setup || fsd_strv_contains(floating, host))
 		return 0;
-	return fsd_fail(w->error, -EADDRNOTAVAIL,
-			"a port is published at %s, which is no address of this machine: publish "
-			"it without an address, and remove the container that has it; if another "
-			"program moves that address, set the sysctl ip_nonlocal_bind",
-			host);
+	return fsd_step_fail(
+		w, -EADDRNOTAVAIL,
+		"a port is published at %s, which is no address of this machine: publish "
+		"it without an address, and remove the container that has it; if another "
+		"program moves that address, set the sysctl ip_nonlocal_bind",
+		host);
 }
 
 /* Only Docker's default is judged: its rules are on, and iptables keeps them in nftables. */
@@ -53,9 +54,10 @@ static int need_firewall_rules(struct fsd_workload *w)
 	if (strcmp(w->engine, "docker") != 0 ||
 	    fsd_step_ask(w, FSD_CALL("/bin/sh", "-c", LACKS_DOCKER_CHAIN), NULL))
 		return 0;
-	return fsd_fail(w->error, -ENOENT,
-			"Docker's firewall rules were flushed, so it cannot publish a port: run "
-			"'systemctl restart docker'");
+	return fsd_step_fail(
+		w, -ENOENT,
+		"Docker's firewall rules were flushed, so it cannot publish a port: run "
+		"'systemctl restart docker'");
 }
 
 int fsd_container_prove_ports(struct fsd_workload *w, const json_t *container)

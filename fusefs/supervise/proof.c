@@ -121,8 +121,8 @@ int fsd_proof_need_path(struct fsd_workload *w, const char *what, const char *pa
 	fsd_proof_mention(w, path);
 	if (!fsd_proof_covers(w, path) || !access(path, F_OK))
 		return 0;
-	return fsd_fail(w->error, -ENOENT,
-			"the %s %s is missing: create it as on the other machines", what, path);
+	return fsd_step_fail(w, -ENOENT, "the %s %s is missing: create it as on the other machines",
+			     what, path);
 }
 
 static bool is_in_path(const char *name, const char *list)
@@ -142,8 +142,8 @@ int fsd_proof_need_program(struct fsd_workload *w, const char *what, const char 
 	if (strchr(name, '/') ? !fsd_proof_covers(w, name) || !access(name, X_OK)
 			      : is_in_path(name, getenv("PATH")) || is_in_path(name, SYSTEM_PATH))
 		return 0;
-	return fsd_fail(w->error, -ENOENT, "the %s %s is missing or not executable: install it",
-			what, name);
+	return fsd_step_fail(w, -ENOENT, "the %s %s is missing or not executable: install it", what,
+			     name);
 }
 
 uint64_t fsd_proof_stamp(const char *path)

@@ -30,9 +30,10 @@
 	3000 /* after the node was down: a restarted daemon has forgotten the observation */
 #define LIMIT_MS (FSD_STEP_QUICK_MS + 10000)
 #define FORGET_MS 1800000 /* in case a change has touched no file that the stamp covers */
-#define MISSING_SIZE 512
+#define NO_PROCESS "no process can be started: free some memory, or raise the limit on tasks"
+#define HANGS "its check does not finish: look for a disk or a share that hangs"
 #define COVERED \
-	"another file system is mounted over %s, and hides the cluster's files: unmount that"
+	"another file system is mounted over %.400s, and hides the cluster's files: unmount that"
 #define OUTDATED                                                                                                     \
 	"'dqlitefs app exec' has replaced its version of the application (%.100s), and may have migrated the data: " \
 	"install the new version through 'dqlitefs app exec', or allow the old one with 'dqlitefs app start --force'"
@@ -42,7 +43,7 @@ struct fsd_prover_board {
 		bool is_found, needs_sweep, is_covered;
 		bool is_obstructed; /* by what the observation has found */
 		uint64_t instance;  /* 0: none runs */
-		char error[FSD_ERRMSG_SIZE];
+		char error[FSD_ERRMSG_SIZE], public_error[FSD_PUBLIC_ERROR_SIZE]; /* workload.h */
 		struct fsd_fingerprint fingerprint;
 	} result;
 	char undecided[512]; /* a line for each name; kept from one proof to the next */
@@ -163,6 +164,7 @@ static void prove(const struct fsd_run_options *o, struct fsd_prover_board *boar
 	if (!rv && o->health.argv)
 		rv = need_health_program(w, o->health.argv);
 	snprintf(result->error, sizeof(result->error), "%s", rv ? w->error : "");
+	memcpy(result->public_error, w->public_error, sizeof(result->public_error));
 	if (result->is_found)
 		note_undecided(w, board);
 	store(w->answers, board->answers, sizeof(board->answers));
@@ -187,6 +189,8 @@ static void prove_and_observe(const struct fsd_prover *p)
 	result->is_covered = is_covered(mountpoint_of(p));
 	if (result->is_covered) {
 		snprintf(result->error, sizeof(result->error), COVERED, mountpoint_of(p));
+		snprintf(result->public_error, sizeof(result->public_error), COVERED,
+			 mountpoint_of(p));
 		return;
 	}
 	result->is_obstructed =
@@ -222,17 +226,6 @@ static json_t *disabled_units(const char *mountpoint)
 	return disabled;
 }
 
-/* The error for other nodes, as a new string. It omits a client's own words, which may quote a secret: only the log gets those. */
-static json_t *public_text(const char *error)
-{
-	const char *said = strstr(error, "' failed: ");
-	char text[MISSING_SIZE];
-
-	snprintf(text, sizeof(text), "%.*s%s", (int)(said ? (size_t)(said - error) : strlen(error)),
-		 error, said ? "' fails or hangs: run that to see why" : "");
-	return fsd_bytes_json(text);
-}
-
 static const char *name_of(const struct fsd_workload *w)
 {
 	if (!w)
@@ -240,16 +233,16 @@ static const char *name_of(const struct fsd_workload *w)
 	return w->is_found ? w->id : strchr(w->name, '\n') ? "the application" : w->name;
 }
 
-/* A proof's fact, as a new object. `f` NULL: the proof has failed with `error`, or without that has not ended. */
-static json_t *fact_of(const struct fsd_workload *w, const char *error,
+/* A proof's fact, as a new object. A proof that has passed has `f`, and one that has failed has `missing`; else they are NULL. */
+static json_t *fact_of(const struct fsd_workload *w, const char *missing,
 		       const struct fsd_fingerprint *f)
 {
 	struct utsname system = {0};
 
 	uname(&system);
 	return json_pack("{s:o, s:b, s:o?, s:o?, s:s, s:o?, s:o?, s:o*, s:o}", "name",
-			 fsd_bytes_json(name_of(w)), "checked", f || error[0], "missing",
-			 error[0] ? public_text(error) : NULL, "version",
+			 fsd_bytes_json(name_of(w)), "checked", f || missing, "missing",
+			 missing ? fsd_bytes_json(missing) : NULL, "version",
 			 f && f->version[0] ? fsd_bytes_json(f->version) : NULL, "platform",
 			 system.machine, "checksum", f ? fsd_hex_json(4, f->checksum) : NULL,
 			 "nameless_checksum", f ? fsd_hex_json(4, f->nameless_checksum) : NULL,
@@ -267,43 +260,45 @@ static void add_undecided(json_t *fact, const struct fsd_prover_board *board)
 	json_object_set_new(fact, "more_undecided", json_boolean(board->has_more_undecided));
 }
 
-/* Sets the fact of a workload. Returns why that could not start, which may be in `barred`; or "". */
-static const char *describe(struct fsd_prover *p, const char *error, char barred[MISSING_SIZE])
+/* Sets the fact of a workload; `missing` is NULL if its proof has passed. Returns why its version must not start, in `barred`;
+ * or NULL. */
+static const char *describe(struct fsd_prover *p, const char *missing,
+			    char barred[FSD_PUBLIC_ERROR_SIZE])
 {
 	const struct fsd_workload *w = p->options->workload;
-	const struct fsd_fingerprint *f = error[0] ? NULL : &p->board->result.fingerprint;
+	const struct fsd_fingerprint *f = missing ? NULL : &p->board->result.fingerprint;
 	const char *old;
 
-	p->fact = fact_of(w, error, f);
+	p->fact = fact_of(w, missing, f);
 	if (f && f->release[0])
 		json_object_set_new(p->fact, "release", fsd_bytes_json(f->release));
 	old = fsd_replaced_here(p->outdated, p->fact);
 	p->was_current = !old && (p->was_current || f);
 	if (old) {
-		snprintf(barred, MISSING_SIZE, OUTDATED, old);
-		error = barred;
-		json_object_set_new(p->fact, "missing", fsd_bytes_json(error));
+		snprintf(barred, FSD_PUBLIC_ERROR_SIZE, OUTDATED, old);
+		json_object_set_new(p->fact, "missing", fsd_bytes_json(barred));
 	}
 	if (w->members)
 		json_object_set_new(p->fact, "members", fsd_strv_json(w->names));
 	json_object_set_new(p->fact, "ticket", fsd_number_json(p->ticket));
 	json_object_set_new(p->fact, "has_health", json_boolean(p->options->health.argv));
 	add_undecided(p->fact, p->board);
-	return error;
+	return old ? barred : NULL;
 }
 
-static void publish(struct fsd_prover *p, const char *error)
+/* Makes a proof's outcome the fact, and logs a change. `error` is "" after a success. The node gets only `public_error`. */
+static void publish(struct fsd_prover *p, const char *error, const char *public_error)
 {
 	const struct fsd_workload *w = p->options->workload;
 	const struct result *result = &p->board->result;
 	json_auto_t *before = TAKE_POINTER(p->fact);
-	char barred[MISSING_SIZE];
+	char barred[FSD_PUBLIC_ERROR_SIZE];
 
-	if (w)
-		error = describe(p, error, barred);
-	else if (result->is_covered)
-		p->fact =
-			json_pack("{s:s, s:o}", "name", name_of(w), "missing", public_text(error));
+	if (w && describe(p, error[0] ? public_error : NULL, barred))
+		error = barred;
+	else if (!w && result->is_covered)
+		p->fact = json_pack("{s:s, s:o}", "name", name_of(w), "missing",
+				    fsd_bytes_json(public_error));
 	p->is_unfit = w ? error[0] : result->is_covered;
 	if (p->is_unfit || result->is_obstructed ||
 	    json_object_size(json_object_get(p->fact, "disabled"))) {
@@ -333,12 +328,12 @@ bool fsd_prover_open(struct fsd_prover *p, const struct fsd_run_options *options
 		return false;
 	if (!w)
 		return true;
-	p->fact = fact_of(w, "", NULL);
+	p->fact = fact_of(w, NULL, NULL);
 	if (w->members)
 		json_object_set_new(p->fact, "members", fsd_strv_json(w->names));
 	json_object_set_new(p->fact, "ticket", json_integer(0));
 	if (!w->is_found)
-		publish(p, w->error);
+		publish(p, w->error, w->public_error);
 	return true;
 }
 
@@ -384,8 +379,7 @@ static void begin(struct fsd_prover *p, struct fsd_run_child *child)
 		_exit(0);
 	}
 	if (pid < 0)
-		publish(p,
-			"no process can be started: free some memory, or raise the limit on tasks");
+		publish(p, NO_PROCESS, NO_PROCESS);
 }
 
 /* Brings the next proof forward while the instance is young, because a new one opens its ports one by one. */
@@ -415,7 +409,7 @@ bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool 
 			uint32_t ticket)
 {
 	const struct result *result = &p->board->result;
-	const char *error = "its check does not finish: look for a disk or a share that hangs";
+	const bool has_hung = child->pid || child->code;
 
 	follow_node(p, is_down);
 	if (!child->group) {
@@ -439,13 +433,13 @@ bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool 
 		p->began_ms = rlog_clock_ms();
 	} else {
 		child->group = 0;
-		error = child->code ? error : result->error;
 	}
 	p->is_found = result->is_found;
 	p->needs_sweep = result->needs_sweep;
 	follow_instance(p, result->instance);
-	p->is_void &= error[0] != '\0' && !result->is_covered;
+	p->is_void &= (has_hung || result->error[0]) && !result->is_covered;
 	if (!p->is_void)
-		publish(p, error);
+		publish(p, has_hung ? HANGS : result->error,
+			has_hung ? HANGS : result->public_error);
 	return true;
 }

@@ -98,8 +98,8 @@ static int lock(struct proxy *p, const struct fsd_workload *member)
 	const int fd = open_lock(member);
 
 	if (fd < 0)
-		return fsd_fail(p->w->error, -errno, "cannot create a lock in %s: %s",
-				FSD_RUNTIME_DIR, strerror(errno));
+		return fsd_step_fail(p->w, -errno, "cannot create a lock in %s: %s",
+				     FSD_RUNTIME_DIR, strerror(errno));
 	for (unsigned waited_ms = 0; flock(fd, LOCK_EX | LOCK_NB); waited_ms += LOCK_LOOK_MS) {
 		if (waited_ms == LOCK_QUIET_MS)
 			SAY('W', "waiting for another 'dqlitefs run', which supervises %s",
@@ -278,7 +278,7 @@ static const char *start_and_watch(struct proxy *p)
 	int rv = permit(p->w);
 
 	if (rv)
-		fsd_fail(p->w->error, rv, "cannot write in %s: %s", FSD_PERMITS, strerror(-rv));
+		fsd_step_fail(p->w, rv, "cannot write in %s: %s", FSD_PERMITS, strerror(-rv));
 	mark(p);
 	p->board->may_run = true;
 	if (!rv)

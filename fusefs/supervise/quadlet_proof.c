@@ -18,8 +18,8 @@ static int need_image(struct fsd_workload *w, const char *image, struct fsd_fing
 	const int rv = fsd_step_ask(w, call, &id);
 
 	if (rv == -EIO)
-		return fsd_fail(w->error, -ENOENT, "the image %s is missing: run 'podman pull %s'",
-				image, image);
+		return fsd_step_fail(w, -ENOENT, "the image %s is missing: run 'podman pull %s'",
+				     image, image);
 	return rv ? rv : fsd_release_add_image(w, f, "", fsd_text_trim(id));
 }
 
@@ -38,8 +38,8 @@ static int need_no_pull(struct fsd_workload *w, const char *source, const char *
 	if ((strcmp(policy, "always") != 0 && strcmp(policy, "newer") != 0) ||
 	    access(drop_in, F_OK))
 		return 0;
-	return fsd_fail(w->error, -EINVAL, "a start would pull its image: remove Pull=%s from %s",
-			policy, source);
+	return fsd_step_fail(w, -EINVAL, "a start would pull its image: remove Pull=%s from %s",
+			     policy, source);
 }
 
 int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_fingerprint *f)
@@ -49,8 +49,7 @@ int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_
 	int rv = fsd_text_read_file(generated, FILE_MAX_BYTES, &text);
 
 	if (rv)
-		return fsd_fail(w->error, rv, "cannot read %s: %s", generated,
-				fsd_text_strerror(rv));
+		return fsd_step_fail(w, rv, "cannot read %s: %s", generated, fsd_text_strerror(rv));
 	for (char *rest = text, *value; !rv && (value = strsep(&rest, "\n"));) {
 		const char *key = strsep(&value, "=");
 

@@ -65,8 +65,8 @@ static int create_in_place(struct fsd_workload *engine, const char *path, const 
 	     before.st_mode == after.st_mode))
 		return rv;
 	if (fchown(fd, before.st_uid, before.st_gid) || fchmod(fd, before.st_mode & ALLPERMS))
-		return fsd_fail(engine->error, -EIO, "cannot give %s back to %u:%u: %s", path,
-				before.st_uid, before.st_gid, strerror(errno));
+		return fsd_step_fail(engine, -EIO, "cannot give %s back to %u:%u: %s", path,
+				     before.st_uid, before.st_gid, strerror(errno));
 	return rv;
 }
 
@@ -83,7 +83,7 @@ static int create(struct fsd_workload *w, const char *path, const char *name)
 
 		if (!locate(&engine, name, its) && !strcmp(its, path))
 			return create_in_place(&engine, path, name)
-				       ? fsd_fail(w->error, -EIO, "%s", engine.error)
+				       ? fsd_step_fail_as(w, -EIO, &engine)
 				       : 0;
 	}
 	return 0;
@@ -117,8 +117,8 @@ int fsd_replicated_volumes_prove(struct fsd_workload *w, const char *name)
 	{
 		if (!strcmp(json_string_value(each), name) && !locate(&podman, name, its) &&
 		    !json_object_get(volumes, its))
-			return fsd_fail(
-				w->error, -EXDEV,
+			return fsd_step_fail(
+				w, -EXDEV,
 				"Podman keeps the volume %s in %s, but the cluster replicates %s: set graphroot in /etc/containers/storage.conf as on the other machines",
 				name, its, path);
 	}

@@ -149,7 +149,7 @@ static int release(struct fsd_workload *w, const json_t *container)
 	if (rv == -ENOENT)
 		return 0;
 	if (rv)
-		return fsd_fail(w->error, rv, "cannot read %s: %s", note, fsd_text_strerror(rv));
+		return fsd_step_fail(w, rv, "cannot read %s: %s", note, fsd_text_strerror(rv));
 	if (!policy_of(container, policy) && can_update(w))
 		rv = update(w, container, fsd_text_trim(before));
 	return rv ? rv : fsd_step_remove(w, note);

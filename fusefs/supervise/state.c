@@ -80,10 +80,8 @@ int fsd_state_find(struct fsd_workload *w, const char *const *earlier, json_t *s
 	FSD_EACH_MEMBER(member, w) {
 		const int rv = member->kind->places(member, state);
 
-		if (rv) {
-			memmove(w->error, member->error, sizeof(w->error));
-			return rv;
-		}
+		if (rv)
+			return fsd_step_fail_as(w, rv, member);
 	}
 	FSD_EACH_STRING(path, w->kind->is_container ? NULL : earlier)
 		fsd_state_add(state, FSD_STATE_DATABASE, path, NULL, w->id);

@@ -17,6 +17,25 @@
 #define EXIT_NOT_FOUND 127
 #define FILE_MAX_BYTES 65536
 
+int fsd_step_fail(struct fsd_workload *w, int rv, const char *format, ...)
+{
+	va_list args;
+
+	va_start(args, format);
+	vsnprintf(w->error, sizeof(w->error), format, args);
+	va_end(args);
+	snprintf(w->public_error, sizeof(w->public_error), "%.*s", FSD_PUBLIC_ERROR_SIZE - 1,
+		 w->error);
+	return rv;
+}
+
+int fsd_step_fail_as(struct fsd_workload *w, int rv, const struct fsd_workload *other)
+{
+	memmove(w->error, other->error, sizeof(w->error));
+	memmove(w->public_error, other->public_error, sizeof(w->public_error));
+	return rv;
+}
+
 void fsd_step_warn(const struct fsd_workload *w, const char *format, ...)
 {
 	char text[FSD_ERRMSG_SIZE];
@@ -58,7 +77,8 @@ static int prepare(void *arg)
 	return chdir(call->directory ? call->directory : "/") ? -errno : 0;
 }
 
-/* Puts the command and the end of its errors, as one line, into the workload's `error`. Returns `rv`. */
+/* Puts the command and the end of its errors, as one line, into the workload's `error`, and only the command into its
+ * `public_error`. Returns `rv`. */
 static int fail_with_output(struct fsd_workload *w, const char *const *words, int rv,
 			    const struct fsd_child *child)
 {
@@ -66,7 +86,8 @@ static int fail_with_output(struct fsd_workload *w, const char *const *words, in
 	char *said = all ? fsd_text_trim(all) : NULL, command[FSD_STRV_LINE_SIZE];
 	const size_t len = said ? strlen(said) : 0;
 
-	fsd_strv_line(words, command);
+	fsd_step_fail(w, rv, "'%s' fails or hangs: run that to see why",
+		      fsd_strv_line(words, command));
 	if (!len || (child->code < 0 && !child->signal))
 		return fsd_fail(w->error, rv, "'%s' failed: it %s", command, child->failure);
 	for (char *at = said; (at = strchr(at, '\n'));)
@@ -89,7 +110,7 @@ int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
 	int rv = fsd_child_run(&child);
 
 	if (out && !(*out = strdup(child.output)))
-		return fsd_fail(w->error, -ENOMEM, "out of memory");
+		return fsd_step_fail(w, -ENOMEM, "out of memory");
 	if (child.code == EXIT_NOT_FOUND || rv == -EACCES || rv == -ENOTDIR)
 		rv = -ENOENT;
 	return rv ? fail_with_output(w, call.words, rv, &child) : 0;
@@ -147,7 +168,7 @@ int fsd_step_write(struct fsd_workload *w, const char *path, const char *text)
 		rv = rlog_draft_finish(AT_FDCWD, draft, path, fd,
 				       fchmod(fd, 0644) || dprintf(fd, "%s", text) < 0 ? -errno
 										       : 0);
-	return rv ? fsd_fail(w->error, rv, "cannot write %s: %s", path, strerror(-rv)) : 0;
+	return rv ? fsd_step_fail(w, rv, "cannot write %s: %s", path, strerror(-rv)) : 0;
 }
 
 int fsd_step_remove(struct fsd_workload *w, const char *path)
@@ -159,7 +180,7 @@ int fsd_step_remove(struct fsd_workload *w, const char *path)
 		return 0;
 	rv = rlog_remove_file(AT_FDCWD, path);
 	if (rv)
-		return fsd_fail(w->error, rv, "cannot remove %s: %s", path, strerror(-rv));
+		return fsd_step_fail(w, rv, "cannot remove %s: %s", path, strerror(-rv));
 	snprintf(copy, sizeof(copy), "%s", path);
 	rmdir(dirname(copy));
 	return 0;

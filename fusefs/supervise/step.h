@@ -22,6 +22,13 @@ struct fsd_call {
 /* A call of these words, with the defaults. */
 #define FSD_CALL(...) ((struct fsd_call){.words = FSD_STRV(__VA_ARGS__)})
 
+/* Sets the workload's `error` and `public_error`, and returns `rv`. The text must not quote what another program has printed. */
+int fsd_step_fail(struct fsd_workload *w, int rv, const char *format, ...)
+	__attribute__((format(printf, 3, 4)));
+
+/* Copies both errors from `other`, which may be `w`, and returns `rv`. */
+int fsd_step_fail_as(struct fsd_workload *w, int rv, const struct fsd_workload *other);
+
 /* Calls the workload's `warn`. */
 void fsd_step_warn(const struct fsd_workload *w, const char *format, ...)
 	__attribute__((format(printf, 2, 3)));

@@ -71,8 +71,8 @@ int fsd_unit_show(struct fsd_workload *w, const char *properties, const char *co
 		return rv;
 	*out = fsd_unit_parse(text);
 	if (json_array_size(*out) != fsd_strv_length(names))
-		return fsd_fail(w->error, -EINVAL, "systemd does not describe %s",
-				fsd_strv_get(names, 0));
+		return fsd_step_fail(w, -EINVAL, "systemd does not describe %s",
+				     fsd_strv_get(names, 0));
 	return 0;
 }
 
@@ -83,8 +83,8 @@ static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 	int rv;
 
 	if (strpbrk(name, "*?[/ \t\n"))
-		return fsd_fail(w->error, -EINVAL, "'%s' is no name of a unit, such as app.service",
-				name);
+		return fsd_step_fail(w, -EINVAL, "'%s' is no name of a unit, such as app.service",
+				     name);
 	rv = fsd_unit_show(w, FIND_PROPERTIES, FSD_STRV(name), &found);
 	if (rv)
 		return rv;
@@ -92,14 +92,14 @@ static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 	if (fsd_says_at(*out, "LoadState", "loaded"))
 		return 0;
 	if (fsd_says_at(*out, "LoadState", "not-found"))
-		return fsd_fail(w->error, -ENOENT, "this machine has no unit %s: install it first",
-				fsd_text_at(*out, "Id"));
+		return fsd_step_fail(w, -ENOENT, "this machine has no unit %s: install it first",
+				     fsd_text_at(*out, "Id"));
 	/* Debian masks the unit of a removed package. */
-	return fsd_fail(w->error,
-			w->skips_missing && fsd_says_at(*out, "LoadState", "masked") ? -ENOENT
-										     : -EINVAL,
-			"the unit %s is %s: see 'systemctl status'", fsd_text_at(*out, "Id"),
-			fsd_text_at(*out, "LoadState"));
+	return fsd_step_fail(w,
+			     w->skips_missing && fsd_says_at(*out, "LoadState", "masked") ? -ENOENT
+											  : -EINVAL,
+			     "the unit %s is %s: see 'systemctl status'", fsd_text_at(*out, "Id"),
+			     fsd_text_at(*out, "LoadState"));
 }
 
 /* Adds the service's triggers to the workload's units. One that is neither enabled nor running is not part of the application. */
@@ -141,7 +141,7 @@ static int find(struct fsd_workload *w)
 	int rv;
 
 	if (access("/run/systemd/system", F_OK))
-		return fsd_fail(w->error, -ENOENT, "systemd does not run on this machine");
+		return fsd_step_fail(w, -ENOENT, "systemd does not run on this machine");
 	rv = find_one(w, w->name, &named);
 	if (rv)
 		return rv;
@@ -155,8 +155,8 @@ static int find(struct fsd_workload *w)
 	id = fsd_text_at(service, "Id");
 	snprintf(w->id, sizeof(w->id), "%s", fsd_text_at(named, "Id"));
 	if (!fsd_unit_is(id, ".service") && !fsd_unit_is(w->id, ".target"))
-		return fsd_fail(
-			w->error, -EINVAL,
+		return fsd_step_fail(
+			w, -EINVAL,
 			"%s is no service, and starts no single one: name the application's service",
 			w->id);
 	snprintf(w->service, sizeof(w->service), "%s", id);

@@ -59,16 +59,16 @@ int fsd_unit_parts(struct fsd_workload *w, const char *target, const char ***par
 	if (rv || !fsd_says_at(named, "LoadState", "loaded"))
 		return rv; /* finding the target tells what is wrong with it */
 	if (is_of_the_system(named))
-		return fsd_fail(
-			w->error, -EINVAL,
+		return fsd_step_fail(
+			w, -EINVAL,
 			"%s is no service, but a target of the system: name the application's units",
 			target);
 	for (size_t i = 0; !rv && i < json_array_size(targets); i++)
 		rv = add_parts(w, json_array_get(targets, i), parts, targets);
 	if (rv || *parts)
 		return rv;
-	return fsd_fail(
-		w->error, -EINVAL,
+	return fsd_step_fail(
+		w, -EINVAL,
 		"%s starts no unit of its own: enable its units, or name each with --service",
 		target);
 }

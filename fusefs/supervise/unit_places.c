@@ -97,7 +97,7 @@ static int add_containers(struct fsd_workload *w, json_t *state)
 		rv = fsd_engine_inspect(&podman, ids, &containers);
 	if (!rv)
 		rv = fsd_state_add_mounts(&podman, containers, state);
-	return rv ? fsd_fail(w->error, rv, "%s", podman.error) : 0;
+	return rv ? fsd_step_fail_as(w, rv, &podman) : 0;
 }
 
 int fsd_unit_places(struct fsd_workload *w, json_t *state)

@@ -105,8 +105,8 @@ static int need_accounts(struct fsd_workload *w, const json_t *unit, const char 
 	FSD_EACH_OWNED(name, fsd_unit_names(unit, property)) {
 		if (name[strspn(name, "0123456789")] &&
 		    (is_user ? !getpwnam(name) : !getgrnam(name)))
-			return fsd_fail(w->error, -ENOENT, "the %s %s is missing: add it",
-					is_user ? "user" : "group", name);
+			return fsd_step_fail(w, -ENOENT, "the %s %s is missing: add it",
+					     is_user ? "user" : "group", name);
 	}
 	return 0;
 }
@@ -117,12 +117,12 @@ static int need_parts(struct fsd_workload *w, const json_t *unit)
 	const bool is_absent = !strcmp(state, "not-found");
 
 	if (strcmp(state, "loaded") != 0)
-		return fsd_fail(w->error, -ENOENT, "the unit %s is %s: %s", fsd_text_at(unit, "Id"),
-				is_absent ? "missing" : state,
-				is_absent ? "install it"
-				: !strcmp(state, "masked")
-					? "install its package again, or unmask it"
-					: "see 'systemctl status'");
+		return fsd_step_fail(w, -ENOENT, "the unit %s is %s: %s", fsd_text_at(unit, "Id"),
+				     is_absent ? "missing" : state,
+				     is_absent ? "install it"
+				     : !strcmp(state, "masked")
+					     ? "install its package again, or unmask it"
+					     : "see 'systemctl status'");
 	if (fsd_proof_need_path(w, "unit file", file_of(unit)) || need_environment(w, unit))
 		return -ENOENT;
 	if (strcmp(fsd_text_at(unit, "DynamicUser"), "yes") != 0 &&

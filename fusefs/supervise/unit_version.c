@@ -97,8 +97,8 @@ static int find_version(struct fsd_workload *w, const char *file, const char *pr
 		return -EIO;
 	state = fsd_strv_split(text, " ");
 	if (!strcmp(fsd_strv_get(state, 0), "config-files"))
-		return fsd_fail(w->error, -ENOENT, "the package %s was removed: install it again",
-				package);
+		return fsd_step_fail(w, -ENOENT, "the package %s was removed: install it again",
+				     package);
 	*out = json_sprintf("%s %s", package, fsd_strv_get(state, 1));
 	return is_packaged ? add_plugins(w, package, out) : 0;
 }

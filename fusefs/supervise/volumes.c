@@ -24,7 +24,7 @@ int fsd_volume_path(struct fsd_workload *w, const char *name, char out[PATH_MAX]
 		if (rv)
 			return rv;
 		if (!strcmp(fsd_text_trim(text), "/volumes")) /* an old client still exits with 0 */
-			return fsd_fail(w->error, -EIO, "%s does not answer: start it", w->engine);
+			return fsd_step_fail(w, -EIO, "%s does not answer: start it", w->engine);
 		json_object_set_new(known, ROOT, json_string(text));
 	}
 	snprintf(out, PATH_MAX, "%s/%s/_data", fsd_text_at(known, ROOT), name);
@@ -41,7 +41,7 @@ int fsd_volume_inspect(struct fsd_workload *w, const char *name, json_t **volume
 	*volume = json_incref(json_array_get(list, 0));
 	/* Podman also accepts the beginning of a name. */
 	if (!rv && !fsd_says_at(*volume, "Name", name))
-		return fsd_fail(w->error, -EIO, "%s has no volume %s", w->engine, name);
+		return fsd_step_fail(w, -EIO, "%s has no volume %s", w->engine, name);
 	return rv;
 }
 

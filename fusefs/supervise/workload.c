@@ -7,6 +7,7 @@
 #include "supervise/group.h"
 #include "supervise/proof.h"
 #include "supervise/replicated_volumes.h"
+#include "supervise/step.h"
 
 int fsd_workload_find(struct fsd_workload *w)
 {
@@ -37,11 +38,12 @@ int fsd_workload_check(struct fsd_workload *w)
 int fsd_workload_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 {
 	const bool is_docker = w->engine && !strcmp(w->engine, "docker");
+	char error[FSD_ERRMSG_SIZE];
 	int rv;
 
 	/* Other conditions tell of a node that is down. */
-	if (!w->is_in_setup && fsd_bindings_ensure(w->mountpoint, w->error) == -EXDEV)
-		return -EXDEV;
+	if (!w->is_in_setup && fsd_bindings_ensure(w->mountpoint, error) == -EXDEV)
+		return fsd_step_fail(w, -EXDEV, "%s", error);
 	if (is_docker && !w->is_in_setup)
 		fsd_replicated_volumes_fill(w->mountpoint);
 	rv = w->kind->prove(w, f);

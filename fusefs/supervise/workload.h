@@ -17,6 +17,7 @@
 #include "supervise/traits.h"
 
 #define FSD_UNKNOWN_USER ((uid_t)-1)
+#define FSD_PUBLIC_ERROR_SIZE 512
 
 struct fsd_fingerprint;
 struct fsd_mentions;
@@ -65,7 +66,9 @@ struct fsd_workload {
 
 	json_t *answers; /* of expensive calls in earlier proofs; NULL: none are kept */
 	json_t *memory;	 /* private to the kind */
-	char error[FSD_ERRMSG_SIZE];
+	char error
+		[FSD_ERRMSG_SIZE]; /* for root and the log: it may quote a client, and so a secret */
+	char public_error[FSD_PUBLIC_ERROR_SIZE]; /* the same failure, for every user and node */
 };
 
 /* Each unit, container or project of a found workload. A workload that is no group is its own only member. */

@@ -1,4 +1,4 @@
-"""`dqlitefs run` tells the cluster on which ports a plain command listens."""
+"""`dqlitefs run` tells the cluster on which ports a plain command listens, and why an application cannot start."""
 
 import os
 import subprocess
@@ -45,3 +45,15 @@ def test_fixed_port_is_listed_and_not_taken_for_a_node_on_the_same_machine(works
         for process in runs:
             process.terminate()
             process.wait(30)
+
+
+def test_words_of_a_failing_engine_reach_the_log_but_not_the_status(node, tmp_path):
+    (tmp_path / "podman").write_text("#!/bin/sh\necho password=hunter2 >&2; exit 1\n")
+    (tmp_path / "podman").chmod(0o755)
+    (tmp_path / "conf").write_text("container = web\n")
+    with open(tmp_path / "log", "wb") as log:
+        command = [PROGRAM, "run", node.mnt, "--on-leader", "--config", tmp_path / "conf"]
+        node.workspace.children.append(subprocess.Popen(command, env={"PATH": str(tmp_path)}, stderr=log))
+    until("the node knows", lambda: "'podman container inspect web' fails or hangs: run that" in str(node.status()))
+    assert "hunter2" not in str(node.status())
+    assert "'podman container inspect web' failed: password=hunter2" in (tmp_path / "log").read_text()
