@@ -28,7 +28,7 @@ void fsd_warnings_add(const char *machine, const char *text)
 	}
 	if (!*at)
 		*at = fsd_setup_memory(sizeof(**at));
-	(*at)->text = text;
+	(*at)->text = fsd_setup_text("%s", text);
 	(*at)->is_here |= !machine;
 	if (machine)
 		(*at)->machines =

@@ -4,8 +4,7 @@
 
 #include <stdbool.h>
 
-/* Adds a warning about `machine`, or with NULL about this one, unless it is there. Both texts must last as long as the
- * process. */
+/* Adds a warning about `machine`, or with NULL about this one, unless it is there. Both texts are copied. */
 void fsd_warnings_add(const char *machine, const char *text);
 
 /* Prints the warnings that are new since the last call, and adds them to the result. With `repeats`, it prints the earlier
