@@ -105,15 +105,15 @@ static bool drain(struct node *n, const struct options *o)
 /* Warns of each other cluster on this machine. They do not fail the command, because a script may drain one after the other. */
 static bool is_only_cluster(const char *path)
 {
-	FSD_AUTO_CLUSTERS struct fsd_clusters all;
+	AUTO_STRV const char **all = NULL;
 	bool is_only = !fsd_clusters_find(&all);
 
-	for (size_t i = 0; i < all.count; i++) {
-		if (!strcmp(all.paths[i], path))
+	FSD_EACH_STRING(other, all) {
+		if (!strcmp(other, path))
 			continue;
 		fsd_complain(
 			"warning: this machine also has a node of %s: before a reboot, run: dqlitefs drain",
-			all.paths[i]);
+			other);
 		is_only = false;
 	}
 	return is_only;
@@ -153,26 +153,26 @@ static int drain_one(const char *mountpoint, const struct options *o)
 
 /* ---- the machine -------------------------------------------------------------------------------- */
 
-static bool undo_each(const struct fsd_clusters *all, struct node *nodes)
+static bool undo_each(const char *const *all, struct node *nodes)
 {
 	bool ok = true;
 
-	for (size_t i = 0; i < all->count; i++) {
-		fsd_complain_of(all->paths[i]);
-		ok &= find(&nodes[i], all->paths[i]) &&
+	for (size_t i = 0; all[i]; i++) {
+		fsd_complain_of(all[i]);
+		ok &= find(&nodes[i], all[i]) &&
 		      (!nodes[i].was_drained || set_drained(&nodes[i], false, false));
 	}
 	return ok;
 }
 
 /* Drains this machine's node of each cluster, also after a failure. A node that does not run needs no drain. */
-static bool force_each(const struct fsd_clusters *all, struct node *nodes, const struct options *o)
+static bool force_each(const char *const *all, struct node *nodes, const struct options *o)
 {
 	bool ok = true;
 
-	for (size_t i = 0; i < all->count; i++) {
-		fsd_complain_of(all->paths[i]);
-		if (find(&nodes[i], all->paths[i]))
+	for (size_t i = 0; all[i]; i++) {
+		fsd_complain_of(all[i]);
+		if (find(&nodes[i], all[i]))
 			ok &= may_go(&nodes[i], o) && drain(&nodes[i], o);
 		else
 			ok &= !geteuid() && fsd_client_pid(nodes[i].mount.source) < 0;
@@ -181,20 +181,20 @@ static bool force_each(const struct fsd_clusters *all, struct node *nodes, const
 }
 
 /* Drains every cluster's node here, but only if each can be spared. The last pass finds what the later moves have changed. */
-static bool drain_each(const struct fsd_clusters *all, struct node *nodes, const struct options *o)
+static bool drain_each(const char *const *all, struct node *nodes, const struct options *o)
 {
 	bool ok = true;
 
-	for (size_t i = 0; i < all->count; i++) {
-		fsd_complain_of(all->paths[i]);
-		ok &= find(&nodes[i], all->paths[i]) && may_go(&nodes[i], o);
+	for (size_t i = 0; all[i]; i++) {
+		fsd_complain_of(all[i]);
+		ok &= find(&nodes[i], all[i]) && may_go(&nodes[i], o);
 	}
-	for (size_t i = 0; ok && i < all->count; i++) {
-		fsd_complain_of(all->paths[i]);
+	for (size_t i = 0; ok && all[i]; i++) {
+		fsd_complain_of(all[i]);
 		ok = drain(&nodes[i], o);
 	}
-	for (size_t i = 0; ok && i + 1 < all->count; i++) {
-		fsd_complain_of(all->paths[i]);
+	for (size_t i = 0; ok && all[i + 1]; i++) {
+		fsd_complain_of(all[i]);
 		ok = is_replaced(&nodes[i], o);
 	}
 	return ok;
@@ -221,24 +221,24 @@ static bool print_state(const char *path, const struct node *n)
 
 static int drain_machine(const struct options *o)
 {
-	FSD_AUTO_CLUSTERS struct fsd_clusters all;
+	AUTO_STRV const char **all = NULL;
 	AUTO_FREE struct node *nodes = NULL;
 	bool ok, has_drained = false, is_proven = !o->is_forced;
 
 	if (fsd_clusters_find(&all))
 		return FSD_EXIT_FAILED;
-	if (!all.count) {
+	if (!all) {
 		fsd_complain(FSD_NO_CLUSTER);
 		return FSD_EXIT_USAGE;
 	}
-	nodes = calloc(all.count, sizeof(*nodes));
+	nodes = calloc(fsd_strv_length(all), sizeof(*nodes));
 	if (!nodes)
 		abort();
-	ok = o->undoes ? undo_each(&all, nodes)
-		       : (o->is_forced ? force_each : drain_each)(&all, nodes, o);
+	ok = o->undoes ? undo_each(all, nodes)
+		       : (o->is_forced ? force_each : drain_each)(all, nodes, o);
 	fsd_complain_of(NULL);
-	for (size_t i = 0; i < all.count; i++) {
-		has_drained |= print_state(all.paths[i], &nodes[i]);
+	for (size_t i = 0; all[i]; i++) {
+		has_drained |= print_state(all[i], &nodes[i]);
 		is_proven &= !nodes[i].is_unproven;
 	}
 	fflush(stdout);

@@ -221,18 +221,18 @@ static int wait_for(const struct wish *w, const char *mountpoint, uint64_t until
 /* Waits for the node of each cluster, and returns the exit code. It continues after a failure, so that each node gets its line. */
 static int wait_for_all(const struct wish *w, uint64_t until_ms)
 {
-	FSD_AUTO_CLUSTERS struct fsd_clusters all;
+	AUTO_STRV const char **all = NULL;
 	int code = 0;
 
 	if (fsd_clusters_find(&all))
 		return FSD_EXIT_FAILED;
-	if (!all.count) {
+	if (!all) {
 		fsd_complain(FSD_NO_CLUSTER);
 		return FSD_EXIT_USAGE;
 	}
-	for (size_t i = 0; i < all.count; i++) {
-		fsd_complain_of(all.paths[i]);
-		if (wait_for(w, all.paths[i], until_ms))
+	FSD_EACH_STRING(path, all) {
+		fsd_complain_of(path);
+		if (wait_for(w, path, until_ms))
 			code = FSD_EXIT_FAILED;
 	}
 	fsd_complain_of(NULL);

@@ -185,37 +185,39 @@ static void print_lines(const struct result *results, size_t count)
 
 int fsd_overview_print(const char *scope, bool as_json)
 {
-	FSD_AUTO_CLUSTERS struct fsd_clusters all;
+	AUTO_STRV const char **all = NULL;
 	AUTO_FREE struct result *results = NULL;
 	AUTO_FREE char *check = NULL;
+	size_t count;
 	int code;
 
 	if (fsd_clusters_find(&all))
 		return is_strict(scope) ? (int)fsd_status_fail_strictly(FSD_STRICT_UNKNOWN, as_json)
 					: FSD_EXIT_FAILED;
-	if (!all.count && !is_strict(scope)) {
+	if (!all && !is_strict(scope)) {
 		fsd_complain(FSD_NO_CLUSTER);
 		return FSD_EXIT_USAGE;
 	}
-	results = calloc(all.count + 1, sizeof(*results));
+	count = fsd_strv_length(all);
+	results = calloc(count + 1, sizeof(*results));
 	if (!results)
 		abort();
-	for (size_t i = 0; i < all.count; i++) {
-		results[i].path = all.paths[i];
+	for (size_t i = 0; i < count; i++) {
+		results[i].path = all[i];
 		begin(&results[i], scope);
 	}
-	for (size_t i = 0; i < all.count; i++)
+	for (size_t i = 0; i < count; i++)
 		finish(&results[i], scope);
-	qsort_r(results, all.count, sizeof(*results), worst_first, (void *)scope);
-	code = all.count ? results->code : FSD_STRICT_UNKNOWN;
-	check = scope ? join(results, all.count, scope) : NULL;
+	qsort_r(results, count, sizeof(*results), worst_first, (void *)scope);
+	code = count ? results->code : FSD_STRICT_UNKNOWN;
+	check = scope ? join(results, count, scope) : NULL;
 	if (as_json)
-		print_json(results, all.count, code, check);
+		print_json(results, count, code, check);
 	else if (check)
 		puts(check);
 	else
-		print_lines(results, all.count);
-	for (size_t i = 0; i < all.count; i++)
+		print_lines(results, count);
+	for (size_t i = 0; i < count; i++)
 		json_decref(results[i].status);
 	return fflush(stdout) ? failure_code(scope) : code;
 }

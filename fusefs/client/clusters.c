@@ -19,33 +19,11 @@
 #include "node/paths.h"
 #include "scope.h"
 
-static bool has(const struct fsd_clusters *c, const char *path)
-{
-	for (size_t i = 0; i < c->count; i++)
-		if (!strcmp(c->paths[i], path))
-			return true;
-	return false;
-}
-
-static void add(struct fsd_clusters *c, const char *path)
-{
-	char **paths, *copy;
-
-	if (has(c, path))
-		return;
-	paths = reallocarray(c->paths, c->count + 1, sizeof(*paths));
-	copy = strdup(path);
-	if (!paths || !copy)
-		abort();
-	c->paths = paths;
-	c->paths[c->count++] = copy;
-}
-
-static void add_resolved(struct fsd_clusters *c, const char *path)
+static void add_resolved(const char ***c, const char *path)
 {
 	char resolved[PATH_MAX];
 
-	add(c, fsd_path_resolve(path, resolved) ? path : resolved);
+	fsd_strv_add_once(c, fsd_path_resolve(path, resolved) ? path : resolved);
 }
 
 /* ---- files that are named after a mount point --------------------------------------------------- */
@@ -59,7 +37,7 @@ static bool path_of(const char *instance, char path[PATH_MAX])
 	return instance[0] && !fsd_unescape(path);
 }
 
-static void add_unit(struct fsd_clusters *c, const char *instance)
+static void add_unit(const char ***c, const char *instance)
 {
 	char path[PATH_MAX];
 
@@ -68,7 +46,7 @@ static void add_unit(struct fsd_clusters *c, const char *instance)
 }
 
 /* Adds the node of a setup record. Only root can read it; other users see that a retired one has no configuration file. */
-static void add_record(struct fsd_clusters *c, const char *instance)
+static void add_record(const char ***c, const char *instance)
 {
 	char path[PATH_MAX], file[PATH_MAX];
 
@@ -93,15 +71,15 @@ static bool find_mount_point(const char *path, char *rest)
 }
 
 /* Adds the node of a configuration file. A dash in its name is ambiguous, and with --config the name may fit no path. */
-static void add_configuration(struct fsd_clusters *c, const char *name)
+static void add_configuration(const char ***c, const char *name)
 {
 	char path[PATH_MAX], known[FSD_UNITS_INSTANCE_SIZE];
 
 	snprintf(path, sizeof(path), "/%s", name);
 	if (fsd_unescape(path))
 		return;
-	for (size_t i = 0; i < c->count; i++) {
-		fsd_units_instance(c->paths[i], known);
+	FSD_EACH_STRING(each, *c) {
+		fsd_units_instance(each, known);
 		if (!fsd_unescape(known) && !strcmp(known, path + 1))
 			return;
 	}
@@ -120,8 +98,8 @@ static int is_fatal(const char *directory, int error)
 }
 
 /* Calls `take` with the text that the pattern's last star stands for. */
-static int add_files(struct fsd_clusters *c, const char *pattern,
-		     void (*take)(struct fsd_clusters *c, const char *name))
+static int add_files(const char ***c, const char *pattern,
+		     void (*take)(const char ***c, const char *name))
 {
 	const size_t before = strcspn(strrchr(pattern, '/'), "*");
 	glob_t found = {0};
@@ -137,7 +115,7 @@ static int add_files(struct fsd_clusters *c, const char *pattern,
 
 /* ---- mounts and tiebreakers --------------------------------------------------------------------- */
 
-static void add_fstab(struct fsd_clusters *c)
+static void add_fstab(const char ***c)
 {
 	FILE *table = setmntent("/etc/fstab", "re");
 
@@ -158,7 +136,7 @@ static bool is_same_node(const struct fsd_mountinfo *a, const struct fsd_mountin
 }
 
 struct mounts {
-	struct fsd_clusters *clusters;
+	const char ***clusters;
 	size_t configured_count;
 };
 
@@ -166,64 +144,59 @@ struct mounts {
 static void add_mount(void *arg, const struct fsd_mountinfo *mount)
 {
 	const struct mounts *m = arg;
-	struct fsd_clusters *c = m->clusters;
+	const char ***c = m->clusters;
 	struct fsd_mountinfo known;
 
-	for (size_t i = 0; i < c->count; i++) {
-		if (fsd_mountinfo_at(c->paths[i], &known) || !is_same_node(mount, &known))
+	for (size_t i = 0; i < fsd_strv_length(*c); i++) {
+		if (fsd_mountinfo_at((*c)[i], &known) || !is_same_node(mount, &known))
 			continue;
 		if (i < m->configured_count || known.device == mount->device)
 			return;
-		free(c->paths[i]);
-		c->paths[i] = c->paths[--c->count];
+		fsd_strv_remove(c, i);
 		break;
 	}
-	add(c, mount->mountpoint);
+	fsd_strv_add_once(c, mount->mountpoint);
 }
 
 static void add_tiebreaker(void *arg, const char *path)
 {
-	struct fsd_clusters *c = arg;
+	const char ***c = arg;
 	struct fsd_mountinfo node, known;
 
-	if (has(c, path) || !fsd_client_seems_tiebreaker(path))
+	if (fsd_strv_contains(*c, path) || !fsd_client_seems_tiebreaker(path))
 		return;
-	for (size_t i = 0; i < c->count; i++)
-		if (fsd_client_names_tiebreaker(c->paths[i], &known) &&
+	FSD_EACH_STRING(each, *c)
+		if (fsd_client_names_tiebreaker(each, &known) &&
 		    fsd_client_names_tiebreaker(path, &node) && !strcmp(known.source, node.source))
 			return;
 	add_resolved(c, path);
 }
 
-static int compare(const void *a, const void *b)
-{
-	return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
-int fsd_clusters_find(struct fsd_clusters *out)
+/* Adds the mount points to `found`, in the order of their sources. Returns as fsd_clusters_find(). */
+static int find_unsorted(const char ***found)
 {
 	int rv;
 
-	*out = (struct fsd_clusters){0};
-	if (add_files(out, FSD_UNITS_ETC "/setup/*.json", add_record) ||
-	    add_files(out, "/etc/systemd/system/*.wants/dqlitefs@*.service", add_unit))
+	if (add_files(found, FSD_UNITS_ETC "/setup/*.json", add_record) ||
+	    add_files(found, "/etc/systemd/system/*.wants/dqlitefs@*.service", add_unit))
 		return -EIO;
-	add_fstab(out);
-	rv = fsd_mountinfo_each(add_mount, &(struct mounts){out, out->count});
+	add_fstab(found);
+	rv = fsd_mountinfo_each(add_mount, &(struct mounts){found, fsd_strv_length(*found)});
 	if (rv) {
 		fsd_complain("cannot read the mount table (%s): mount /proc", strerror(-rv));
 		return rv;
 	}
-	rv = add_files(out, FSD_UNITS_ETC "/*.conf", add_configuration);
-	fsd_programs_each_node_path(add_tiebreaker, out);
-	if (out->count)
-		qsort(out->paths, out->count, sizeof(*out->paths), compare);
+	rv = add_files(found, FSD_UNITS_ETC "/*.conf", add_configuration);
+	fsd_programs_each_node_path(add_tiebreaker, found);
 	return rv;
 }
 
-void fsd_clusters_free(struct fsd_clusters *clusters)
+int fsd_clusters_find(const char ***out)
 {
-	for (size_t i = 0; i < clusters->count; i++)
-		free(clusters->paths[i]);
-	free(clusters->paths);
+	const char **found = NULL;
+	const int rv = find_unsorted(&found);
+
+	FSD_EACH_OWNED(path, found)
+		fsd_strv_add_sorted(out, path);
+	return rv;
 }

@@ -185,6 +185,15 @@ void fsd_strv_extend(const char ***list, const char *const *more)
 		push(list, length++, strdup(string));
 }
 
+void fsd_strv_remove(const char ***list, size_t index)
+{
+	free((char *)(*list)[index]);
+	for (const char **at = *list + index; (at[0] = at[1]);)
+		at++;
+	if (!**list)
+		fsd_strv_clear(list);
+}
+
 void fsd_strv_clear(const char ***list)
 {
 	const int error = errno;

@@ -79,6 +79,8 @@ void fsd_strv_add_once(const char ***list, const char *string);
 void fsd_strv_add_sorted(const char ***list, const char *string);
 /* Appends the strings of another list. */
 void fsd_strv_extend(const char ***list, const char *const *more);
+/* Removes the string at `index`, which must exist. */
+void fsd_strv_remove(const char ***list, size_t index);
 /* Frees the list and its strings, and sets it to NULL. Keeps errno. */
 void fsd_strv_clear(const char ***list);
 

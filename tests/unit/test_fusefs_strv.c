@@ -71,7 +71,11 @@ static void additions_keep_their_order_and_copy(void **state)
 	fsd_strv_extend(&list, FSD_STRV("b", NULL, "unseen"));
 	fsd_strv_add(&list, list[1]);
 	assert_list(list, "b|a1|a|b|a1");
-	fsd_strv_clear(&list);
+	fsd_strv_remove(&list, 4);
+	fsd_strv_remove(&list, 1);
+	assert_list(list, "b|a|b");
+	for (int i = 0; i < 3; i++)
+		fsd_strv_remove(&list, 0);
 	assert_null(list);
 }
 
