@@ -394,6 +394,7 @@ fusefs_sources = files(
   'supervise/unit_paths.c',
   'supervise/unit_places.c',
   'supervise/unit_proof.c',
+  'supervise/unit_show.c',
   'supervise/unit_state.c',
   'supervise/unit_version.c',
   'supervise/uses.c',

@@ -56,26 +56,6 @@ static int run_on_units(struct fsd_workload *w, struct fsd_call call, size_t fir
 	return fsd_step_run(w, call);
 }
 
-int fsd_unit_show(struct fsd_workload *w, const char *properties, const char *const *names,
-		  json_t **out)
-{
-	AUTO_STRV const char **words =
-		fsd_strv_concat(FSD_STRV("systemctl", "show", "--property", properties, "--"),
-				names);
-	AUTO_FREE char *text = NULL;
-	const int rv = fsd_strv_length(names)
-			       ? fsd_step_ask(w, (struct fsd_call){.words = words}, &text)
-			       : 0;
-
-	if (rv)
-		return rv;
-	*out = fsd_unit_parse(text);
-	if (json_array_size(*out) != fsd_strv_length(names))
-		return fsd_step_fail(w, -EINVAL, "systemd does not describe %s",
-				     fsd_strv_get(names, 0));
-	return 0;
-}
-
 /* Sets `*out` to the properties of the unit `name`. -ENOENT: this machine lacks it; -EINVAL: it cannot be used; -errno. */
 static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 {
