@@ -23,7 +23,6 @@
 struct parsed {
 	struct fsd_run_options options;
 	const char *health, *health_option; /* the latter names an option that needs --health */
-	const char **health_words;
 	struct fsd_workload workload;
 	char names[PATH_MAX]; /* of the workload; a line for each */
 	bool has_settle, has_config, stops, releases, needs_setup;
@@ -259,13 +258,6 @@ static char **new_words(size_t count)
 	return words;
 }
 
-static bool take_health(struct parsed *p)
-{
-	p->health_words = fsd_run_health_parse(p->health);
-	p->options.health.argv = (char **)p->health_words;
-	return p->health_words;
-}
-
 static bool take_command(struct fsd_run_options *o, int argc, char **argv)
 {
 	if (optind + !o->workload >= argc || !argv[optind][0]) {
@@ -381,10 +373,11 @@ int fsd_cmd_run(int argc, char **argv)
 	p.options.workload = p.workload.kind ? &p.workload : NULL;
 	if (options_agree(&p) && workload_agrees(&p) && take_command(&p.options, argc, argv) &&
 	    has_needed_record(&p) &&
-	    (!p.health || (is_health_quoted(&p.options, after_dashes) && take_health(&p))))
+	    (!p.health || (is_health_quoted(&p.options, after_dashes) &&
+			   (p.options.health.argv = fsd_run_health_parse(p.health)))))
 		code = p.workload.kind ? run_workload(&p) : fsd_run(&p.options);
 	fsd_workload_close(&p.workload);
 	free(p.options.command);
-	fsd_strv_clear(&p.health_words);
+	fsd_strv_clear(&p.options.health.argv);
 	return code;
 }

@@ -111,7 +111,7 @@ const char *fsd_run_health_advance(struct fsd_run_health *h, struct fsd_run_proc
 			now_ms < h->counts_from_ms && now_ms - h->heard_ms < START_PAUSE_MAX_MS;
 		if (!p->mutes_check)
 			h->heard_ms = now_ms;
-		if (fsd_run_spawn(p, &p->check, h->options->argv))
+		if (fsd_run_spawn(p, &p->check, (char *const *)h->options->argv))
 			return NULL;
 		return judge(h, "its health check could not start", now_ms);
 	}

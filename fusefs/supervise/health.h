@@ -7,7 +7,7 @@
 #define FSD_HEALTH_TIMEOUT_MS 5000 /* the default of --health-timeout */
 
 struct fsd_run_health_options {
-	char **argv; /* NULL: there is no check */
+	const char **argv; /* NULL: there is no check */
 	uint64_t interval_ms, timeout_ms, start_period_ms;
 	uint64_t start_period_max_ms; /* writes to the mount extend the start period up to this */
 	unsigned retries;

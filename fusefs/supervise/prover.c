@@ -55,7 +55,7 @@ struct fsd_prover_board {
 /* ---- the child ---------------------------------------------------------------------------------- */
 
 /* Fails if the health check's program is missing. Checks only the first word of a shell command, and accepts a builtin. */
-static int need_health_program(struct fsd_workload *w, char *const *argv)
+static int need_health_program(struct fsd_workload *w, const char *const *argv)
 {
 	const bool is_shell =
 		!strcmp(argv[0], "/bin/sh") && argv[1] && !strcmp(argv[1], "-c") && argv[2];

@@ -10,7 +10,7 @@
 
 enum { MINUTE = 60000, HOUR = 60 * MINUTE };
 
-static char *check[] = {NULL};
+static const char *check[] = {NULL};
 
 /* An instance whose first period is over, and which has missed two checks since. */
 static struct fsd_run_health late(const struct fsd_run_health_options *options)
