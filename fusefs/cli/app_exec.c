@@ -38,7 +38,7 @@ struct exec {
 	json_t *before, *after; /* this machine's proofs; NULL without a unit or container */
 	uint64_t term;		/* in which this node leads */
 	char outdated[FSD_OUTDATED_SIZE]; /* before any change */
-	struct fsd_software software;	  /* likewise */
+	struct fsd_software software;	  /* this machine's, before the command */
 	bool was_current; /* this machine had a known version, and the list allowed it */
 	char replaced[FSD_REPLACED_SIZE]; /* after the command */
 	struct fsd_replacement change;
@@ -139,7 +139,7 @@ static bool prove(struct exec *e, json_t **out)
 	return false;
 }
 
-/* Has the cluster count the proof's version `as` "outdated" or "current". False after a line. */
+/* Tells the cluster to count the proof's version of the application `as` "outdated" or "current". False after a line. */
 static bool count_version(struct exec *e, const json_t *proof, const char *as)
 {
 	json_auto_t *answer = NULL;
@@ -343,7 +343,7 @@ static bool has_directories(const struct exec *e)
 	return !rv;
 }
 
-/* May the command run here? Notes the version before it, and changes nothing but the claim. False after a line. */
+/* May the command run here? Notes the version before it, and changes nothing but the fact "exec". False after a line. */
 static bool may_begin(struct exec *e)
 {
 	json_auto_t *known = NULL;
@@ -375,7 +375,7 @@ static bool may_begin(struct exec *e)
 	return true;
 }
 
-/* Renews the claim, and checks again for another `app exec`. Two that began at once have heard of each other by now. */
+/* Renews the fact "exec", and checks again for another `app exec`. Two that began at once have heard of each other by now. */
 static bool is_still_alone(struct exec *e)
 {
 	json_auto_t *status = NULL;

@@ -2,8 +2,8 @@
 #include "conditions/predicates.h"
 #include "node/values.h"
 
-/* Finds the first database whose `key` is set. The flag `unlisted` tells the same of the databases that a redacted or a brief
- * status leaves out; "": none does. */
+/* Adds an entry for the first database whose `key` is set. If there is none, the status' flag named `unlisted` tells of the
+ * databases that a redacted or a brief status leaves out; "": there is no such flag. */
 static void find_database(struct fsd_inquiry *q, const char *key, const char *unlisted,
 			  const char *what)
 {

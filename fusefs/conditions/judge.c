@@ -135,7 +135,7 @@ static json_t *readiness(const json_t *status)
 	return fsd_text_at(status, "unknown_because")[0] ? json_null() : json_true();
 }
 
-/* Adds the machines' names to an entry. A node passes the messages of its own conditions on, so those stay as they are. */
+/* Adds "machine" to an entry, and the machines' names to its message, unless the node passes that message on. */
 static void add_names(const json_t *status, json_t *entry)
 {
 	json_t *name = fsd_label_name(status, fsd_text_at(entry, "address"));

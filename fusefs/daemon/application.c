@@ -436,8 +436,8 @@ static void hand_over(struct fsd *fs, uint64_t node, const char *why)
 	fsd_task_schedule(&task, 0);
 }
 
-/* A drained node is elected if no other can be. raftlog would then take leadership away at the first chance, without a planned move.
- * Returns whether this node has taken that duty from raftlog. [the task] */
+/* Does this node lead although it is drained, and have to hand over by a planned move? A drained node is elected if no other
+ * can be. Meanwhile this keeps raftlog from taking leadership away at the first chance. [the task] */
 static bool leads_while_drained(struct fsd *fs, const struct rlog_status *status, bool fails_over)
 {
 	static bool has_followed, had_duty; /* since the drain; at the last call */

@@ -39,7 +39,8 @@ bool fsd_application_is_expected(const struct fsd *fs);
  * commit. [any thread that may wait] */
 json_t *fsd_application_forget(struct fsd *fs);
 
-/* Call it when the cluster's settings or this node's drain may have changed. [under any lock] */
+/* Wakes the task that decides on failovers. Call it when the cluster's settings or this node's drain may have changed.
+ * [under any lock] */
 void fsd_application_review(void);
 
 /* Does a `run` of this node report a command that has not ended? Maintenance knows nothing else of the `run` of an
@@ -52,7 +53,7 @@ void fsd_application_disconnected(uint64_t id);
 /* Takes the FSD_NOTE_APPLICATION of node `from`. */
 void fsd_application_told(uint64_t from, const struct fsd_note *note);
 
-/* No failover before that time of rlog_clock_ms(). [under any lock] */
+/* Suspends the application's failovers until that time of rlog_clock_ms(). [under any lock] */
 void fsd_application_pin(uint64_t until_ms);
 
 /* Is `node` a good choice as the next leader? Not if it lacks something or is a last resort (conditions/conditions.h). Where any node

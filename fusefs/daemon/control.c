@@ -2,8 +2,8 @@
  *
  * A client connects, sends one line of JSON and gets JSON back:
  *
- *   {"command": "status", "ask": true}     the keys of `status --json`; "ask" may be absent: whose disk is full among
- *                                          the others? With "brief": true, "databases" and "files" are left out
+ *   {"command": "status", "ask": true}     the keys of `status --json`; with "ask", the node asks the other members
+ *                                          for their state. With "brief": true, "databases" and "files" are left out
  *   {"command": "role"}                    {"serves": true, "leads": false, "has_leader": true, "forwards": true,
  *                                           "election_timeout_ms": 500, "maintenance": null, ...}: see runs.h
  *   {"command": "maintenance", ...}        see fsd_maintenance_answer()
@@ -20,8 +20,8 @@
  *   {"command": "quorum", "index": 17}     see fsd_control_quorum(); "index" may be absent
  *   {"command": "pid"}                     {"pid": 4711, "descriptor_limit": 1024}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
- *    "keep_ms": 10000}                     the lead stays, wherever somebody wants to write
- *   {"command": "drain", "on": true}       {"leader": {...}}: this node leads no more, nor asks for the lead
+ *    "keep_ms": 10000}                     leadership stays there, even if other nodes write
+ *   {"command": "drain", "on": true}       {"leader": {...}}: this node hands leadership over, and asks for it no more
  *                                          Both are planned moves (move.h). With "repeats": true, the answer may be
  *                                          {"stopping": TERM}, which the next request includes. With "force": true,
  *                                          no other node needs a `run`
@@ -30,10 +30,10 @@
  *   {"command": "list", "to": "DIR"}       see fsd_tiebreaker_list()
  *   {"command": "stand_by", "on": true}    {}: what --role says, until the next mount
  *   {"command": "remove", "to": "..."}     {"removed": {...}}: a member
- *   {"command": "voters", "wanted": 3}     {}: so many are to vote in this cluster; 0: all
+ *   {"command": "voters", "wanted": 3}     {}: sets the cluster's number of voters; 0: all members
  *   {"command": "token", "minutes": 60}    {"token": "..."}: for a node to join
  *   {"command": "events", "after": 17}     {"events": [...], "last": 18, "missed": 0}: see monitor/events.h; "after" may be
- *                                          absent: what is yet to come
+ *                                          absent, for future events only
  *   {"command": "verify", "to": "...", "name": "...", "page": 1, "more": ["...", ...]}
  *                                          {"page": 0, "damaged": false, ..., "more": [{...}, ...]}: see
  *                                          wrep_verify_pages(). "more" names files to go on with, and has such an answer
@@ -585,8 +585,8 @@ static json_t *answer_stop(struct fsd *fs)
 	return json_object();
 }
 
-/* A tiebreaker always counts as drained for leadership, so a fact tells the members that an operator is about to stop it.
- * Returns the previous value. */
+/* Sets or clears the fact "drain", which tells the members that an operator is about to stop this tiebreaker. Returns the
+ * previous value. A tiebreaker needs that fact because it always counts as drained for leadership. */
 static bool mark_tiebreaker(bool on)
 {
 	static _Atomic bool is_marked;
@@ -828,7 +828,7 @@ static json_t *answer_admits(struct fsd *fs, const char *name, const json_t *req
 	return json_pack("{s:i}", "refusal", -wrep_admits_copy(fs->wrep, name, bytes, is_database));
 }
 
-/* `files` are requests "admits". The answer counts those before the first refusal. */
+/* Answers each request "admits" in `files`, up to the first refusal. Returns {"admitted": N}. */
 static json_t *answer_admits_all(struct fsd *fs, const json_t *files)
 {
 	size_t count = 0;

@@ -46,7 +46,7 @@ static void judge_lock(void *arg, uint64_t number, pid_t pid, const struct wrep_
 	fsd_inode_unref(fs, inode);
 }
 
-/* Is something open on which a lock would give a hint? So a node that serves only databases never scans. */
+/* Is a file open on which a lock would deserve a hint? If not, as on a node that serves only databases, no scan is needed. */
 static bool may_find_locks(struct fsd *fs)
 {
 	const bool files = fsd_hint_is_open(fs, FSD_HINT_FCNTL);
@@ -157,7 +157,7 @@ static void compare_members(struct fsd *fs, const struct rlog_status *status)
 #define CONTACT_MS 1000
 #define CONTACT_PAUSE_MS 20
 
-/* Is there a member to ask, or will there be none? */
+/* Is another member connected, or is it clear that none will be? */
 static bool is_contact_settled(const struct fsd *fs, const struct rlog_status *status)
 {
 	bool is_listed = false, is_pending = false;

@@ -7,7 +7,7 @@
 
 #define FSD_TOUR_SETTING "tour"
 
-/* The setting as a new object, or NULL if there is none. */
+/* The results of the tours (tours.h) as a new object, or NULL if the cluster has none. */
 json_t *fsd_tour_results(const struct fsd *fs);
 
 #endif

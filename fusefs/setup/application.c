@@ -208,7 +208,8 @@ bool fsd_setup_application_find_if_any(struct fsd_job *job)
 	return true;
 }
 
-/* Notes how the containers run. Stopped ones do not show the services in use, so later on they only correct the binds. */
+/* Records in the plan's traits how the containers run. In a later setup, stopped ones only correct the binds, because they
+ * do not show the services in use. */
 static bool survey(struct fsd_job *job)
 {
 	struct fsd_workload *w = &job->application;

@@ -27,7 +27,7 @@ enum fsd_stage {
 	FSD_STAGE_MOVED,     /* the mount is current */
 	FSD_STAGE_RETURNING, /* the original is on its way back */
 	FSD_STAGE_LEAVING,   /* the node may no longer be a member */
-	FSD_STAGE_LEFT,	     /* it is none */
+	FSD_STAGE_LEFT,	     /* the node is no longer a member */
 	FSD_STAGE_RETIRED,   /* all is undone, except that the application is held */
 	FSD_STAGE_EXPORTING, /* the mount is still current */
 	FSD_STAGE_EXPORTED,  /* the export is current */
@@ -54,9 +54,9 @@ struct fsd_job {
 	struct fsd_workload application;  /* found, unless its `kind` is NULL */
 	const char *step;		  /* the one that was announced last, or NULL */
 	const char *downtime;		  /* of the import, in words; or NULL */
-	bool has_changed;		  /* or would have, in a dry run */
+	bool has_changed;		  /* something was changed, or in a dry run would be */
 	bool has_published;		  /* this run has made its options the current ones */
-	bool is_outdated;		  /* it has ended with others than those */
+	bool is_outdated;		  /* this run has ended with outdated options */
 	bool is_done_here;		  /* only other machines are left to set up */
 	bool has_warned_of_archive;	  /* that it may have the files of another cluster */
 	bool has_told_all;		  /* all members have got the invitation from this run */
@@ -90,8 +90,9 @@ bool fsd_job_open(struct fsd_job *job, const char *directory);
 /* Writes a plan as JSON. False after a line. */
 bool fsd_job_write_plan(const char *path, const struct fsd_plan *plan);
 
-/* Write the plan as the record, except in a dry run. False after a line. */
+/* Writes the plan as this machine's record, except in a dry run. False after a line. */
 bool fsd_job_save(struct fsd_job *job);
+/* Moves the job to `stage`, and saves it. After a failure it keeps the previous stage, and returns false after a line. */
 bool fsd_job_enter(struct fsd_job *job, enum fsd_stage stage);
 
 /* A file of this instance in /etc/dqlitefs/setup: "json" for the record, "secret", "invitation" or "undone". */

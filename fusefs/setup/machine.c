@@ -45,9 +45,9 @@ bool fsd_machine_capture(const char *const *words, const char **output)
 	return call((struct fsd_child){.argv = words, .timeout_ms = FSD_STEP_QUICK_MS}, output);
 }
 
-/* In its own session, or Ctrl-C would reach it twice: from the terminal, and from setup. */
 bool fsd_machine_run_interruptibly(const char *const *words, const char **output)
 {
+	/* In its own session, or Ctrl-C would reach it twice: from the terminal, and from setup. */
 	return call((struct fsd_child){.argv = words,
 				       .errors_fd = STDERR_FILENO,
 				       .timeout_ms = CHANGE_TIMEOUT_MS,

@@ -82,13 +82,14 @@ static bool has_terminal(pid_t pid)
 	return at && strtol(at, NULL, 10);
 }
 
-/* A container's processes descend from conmon or a shim, which has the ID as an argument. If containers nest, the outermost counts. */
 struct fsd_manager fsd_manager_of(pid_t pid)
 {
 	struct fsd_manager manager = {.pid = pid,
 				      .unit = unit_of(pid),
 				      .has_terminal = has_terminal(pid)};
 
+	/* A container's processes descend from conmon or a shim, which has the ID as an argument. If containers nest, the
+	 * outermost counts. */
 	for (; pid; pid = fsd_process_parent(pid)) {
 		const bool is_podman = is_named(pid, "conmon");
 

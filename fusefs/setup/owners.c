@@ -116,7 +116,7 @@ static int add_file(void *census, struct fsd_entry *e)
 	return 0;
 }
 
-/* The import reports what cannot be read. */
+/* Ignores an entry that cannot be read, because the import reports it. */
 static void ignore(void *census, const char *path, int error)
 {
 }

@@ -1,4 +1,6 @@
-/* The memory has "containers", those of the last look, and three maps from a container's ID to its start time: "before" for those
+/* See engine.h.
+ *
+ * The workload's `memory` has "containers", those of the last look, and three maps from a container's ID to its start time: "before" for those
  * that were down when the workload was started, "stopped" for those that an operator has stopped, "running" for those that ran last. */
 #include "supervise/engine.h"
 
@@ -379,9 +381,9 @@ int fsd_engine_stop(struct fsd_workload *w)
 	return act_on_all(w, FSD_STRV(w->engine, "stop", w->grace_ms ? "-t" : NULL, seconds), true);
 }
 
-/* After `podman kill`, unlike after a stop, the restart policy can apply. */
 int fsd_engine_kill(struct fsd_workload *w)
 {
+	/* After `podman kill`, unlike after a stop, the restart policy can apply. */
 	const int rv = act_on_all(w, FSD_STRV(w->engine, "stop", "-t", "0"), false);
 
 	return rv ? act_on_all(w, FSD_STRV(w->engine, "kill"), false) : 0;
