@@ -1,7 +1,8 @@
 /* See engine.h.
  *
- * The workload's `memory` has "containers", those of the last look, and three maps from a container's ID to its start time: "before" for those
- * that were down when the workload was started, "stopped" for those that an operator has stopped, "running" for those that ran last. */
+ * The workload's `memory` has "containers", those of the last look, and three maps from a container's ID to its start time:
+ * "before" for those that were down when the workload was started, "stopped" for those that an operator has stopped, and
+ * "running" for those that ran last. */
 #include "supervise/engine.h"
 
 #include <fcntl.h>
