@@ -4,6 +4,7 @@
 #include <sys/statvfs.h>
 #include "backup/upkeep.h"
 #include "client/client.h"
+#include "node/frozen_texts.h"
 #include "node/space.h"
 
 #define REPORT_MS 1000
@@ -32,24 +33,31 @@ void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_uplo
 			     bool is_last)
 {
 	const char *problem = r->problem ? r->problem : fsd_uploader_problem(uploader);
+	const char *kind = NULL;
 	uint64_t oldest_unsent;
 	json_t *json;
 	size_t unsent;
 
 	if (!is_last && rlog_clock_ms() < r->due_ms)
 		return;
-	if (!problem && r->is_damaged)
+	if (problem) {
+		kind = "failure";
+	} else if (r->is_damaged) {
+		kind = "damaged";
 		problem = FSD_DAMAGED_TEXT;
-	if (!problem && r->rivals)
-		problem = FSD_RIVALS_TEXT;
-	if (!problem && r->is_unchecked)
+	} else if (r->rivals) {
+		kind = "other-lines";
+		problem = FSD_TEXT_OTHER_LINES;
+	} else if (r->is_unchecked) {
+		kind = "unchecked";
 		problem = FSD_UNCHECKED_TEXT;
+	}
 	unsent = fsd_uploader_backlog(uploader, &oldest_unsent);
 	if (!r->is_damaged)
 		advance(r, oldest_unsent);
-	json = json_pack("{s:s, s:o, s:b, s:o*}", "command", "archive", "directory",
+	json = json_pack("{s:s, s:o, s:b, s:o*, s:s*}", "command", "archive", "directory",
 			 fsd_bytes_json(r->dir), "running", (int)!is_last, "problem",
-			 problem ? fsd_bytes_json(problem) : NULL);
+			 problem ? fsd_bytes_json(problem) : NULL, "problem_kind", kind);
 	json_object_set_new(json, "until", json_integer(r->safe.until_ms / 1000));
 	json_object_set_new(json, "lag_ms", fsd_number_json(rlog_clock_ms() - r->safe.seen_ms));
 	json_object_set_new(json, "index", fsd_number_json(r->safe.index));

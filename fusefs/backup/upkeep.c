@@ -306,7 +306,7 @@ static void take_result(struct fsd_upkeep *u, uint64_t now)
 		take_verdict(u, found);
 	if (u->child.code >= 0 && found->has_counted) {
 		if (found->rivals > u->rivals)
-			fsd_log('W', FSD_RIVALS_TEXT " own_line=%08" PRIx32, u->cluster);
+			fsd_log('W', FSD_TEXT_OTHER_LINES " own_line=%08" PRIx32, u->cluster);
 		if (found->is_reset && !u->is_reset)
 			fsd_log('W', FSD_RESET_TEXT " line=%08" PRIx32, u->cluster);
 		u->rivals = found->rivals;

@@ -11,8 +11,6 @@
 #include "backup/expiry.h"
 #include "node/child.h"
 
-#define FSD_RIVALS_TEXT \
-	"another cluster has archived to the same place, so a restore needs --line: give each cluster its own place; see 'dqlitefs restore --spans'"
 #define FSD_RESET_TEXT \
 	"the cluster's machines were reset or copied, so the archive holds two histories: archive to a new directory and a new place"
 

@@ -31,7 +31,7 @@ struct archive {
 	uint64_t since;		     /* Unix time of the first report */
 	uint64_t until, base_at;     /* Unix times, or 0 */
 	uint64_t index, interval_seconds, unsent_files, other_lines;
-	char line[9];
+	char line[9], problem_kind[16]; /* each may be "" */
 	bool is_disk_low, is_damaged, has_lost_history;
 	uint64_t complete_ms; /* `until`, or else `since`, on the monotonic clock; it may wrap */
 	uint64_t heard_ms;    /* of the last report of a running archiver, or 0 */
@@ -90,6 +90,8 @@ static void take(struct archive *a, const json_t *report)
 	a->base_at = fsd_number_at(report, "base_at");
 	a->interval_seconds = fsd_number_at(report, "interval_seconds");
 	a->unsent_files = fsd_number_at(report, "unsent_files");
+	snprintf(a->problem_kind, sizeof(a->problem_kind), "%s",
+		 fsd_text_at(report, "problem_kind"));
 	json_decref(a->problem);
 	a->problem = json_is_string(problem) ? json_deep_copy(problem) : NULL;
 }
@@ -151,15 +153,17 @@ static json_t *archive_json(const struct archive *a, bool is_for_file)
 	const bool runs = is_running(a);
 
 	return json_pack(
-		"{s:o, s:b, s:b, s:b, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o?, s:o?, s:o, s:o*, s:o*}",
+		"{s:o, s:b, s:b, s:b, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o?, s:o?, s:o?, s:o, s:o*, s:o*}",
 		"directory", json_deep_copy(a->directory), "running", (int)runs, "disk_low",
 		(int)a->is_disk_low, "damaged", (int)a->is_damaged, "lost_history",
 		(int)a->has_lost_history, "lag_seconds", fsd_number_json(lag_ms / 1000), "until",
 		time_json(a->until), "index", fsd_number_json(a->index), "base_at",
 		time_json(a->base_at), "interval_seconds", fsd_number_json(a->interval_seconds),
 		"unsent_files", fsd_number_json(a->unsent_files), "problem",
-		json_deep_copy(a->problem), "line", a->line[0] ? json_string(a->line) : NULL,
-		"other_lines", fsd_number_json(a->other_lines), "since",
+		json_deep_copy(a->problem), "problem_kind",
+		a->problem_kind[0] ? json_string(a->problem_kind) : NULL, "line",
+		a->line[0] ? json_string(a->line) : NULL, "other_lines",
+		fsd_number_json(a->other_lines), "since",
 		is_for_file ? fsd_number_json(a->since) : NULL, "expected",
 		is_for_file ? json_boolean(a->was_expected) : NULL);
 }

@@ -258,6 +258,17 @@ static json_t *refused_by_json(const struct rlog_status *status)
 	return addresses;
 }
 
+static json_t *rejected_by_json(const struct rlog_status *status)
+{
+	json_t *addresses = json_array();
+
+	for (unsigned i = 0; i < status->member_count; i++)
+		if (status->members[i].rejects)
+			json_array_append_new(addresses,
+					      fsd_bytes_json(status->members[i].address));
+	return addresses;
+}
+
 static json_t *closed_ports_json(const struct rlog_status *status)
 {
 	json_t *addresses = json_array();
@@ -301,13 +312,14 @@ static json_t *network_json(const struct fsd_monitor *m, const struct fsd_readin
 		joining = "root";
 	else
 		joining = r->raft.open_until > (uint64_t)time(NULL) ? "anybody" : "token";
-	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o, s:o, s:o}", "insecure",
+	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o, s:o, s:o, s:o}", "insecure",
 			 takes_plain && !alone, "joining", joining, "encryption", encryption,
 			 "also_plain", (int)r->tls.also_plain, "secrets",
 			 fsd_number_json(r->tls.secret_count), "secret_fingerprints",
 			 fingerprints_json(&r->tls), "secret_warning",
 			 text_or_null_json(r->tls.secret_warning), "refused_by",
-			 refused_by_json(&r->raft), "closed_ports", closed_ports_json(&r->raft));
+			 refused_by_json(&r->raft), "closed_ports", closed_ports_json(&r->raft),
+			 "rejected_by", rejected_by_json(&r->raft));
 }
 
 static json_t *program_json(void)

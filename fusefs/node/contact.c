@@ -3,6 +3,7 @@
 #include "node/contact.h"
 
 #include <stdio.h>
+#include "node/frozen_texts.h"
 #include "node/secret.h"
 
 #define SPLIT "SPLIT in 'dqlitefs status'"
@@ -84,7 +85,7 @@ static bool advise_on_member(const struct rlog_status *status, const struct rlog
 			 "%s runs, but this node cannot connect to it: " FSD_PORT_ADVICE,
 			 m->address);
 	else if (m->rejects)
-		snprintf(out, FSD_ADVICE_SIZE, FSD_REJECTS_FORMAT ": see %s", m->address,
+		snprintf(out, FSD_ADVICE_SIZE, FSD_TEXT_REJECTS_FORMAT ": see %s", m->address,
 			 m->is_recovered ? SPLIT : "the daemon log");
 	else if (m->is_recovered)
 		snprintf(out, FSD_ADVICE_SIZE, "%s has left for another cluster: see " SPLIT,

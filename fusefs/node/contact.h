@@ -26,8 +26,4 @@ bool fsd_contact_is_closed(const struct rlog_status *status, const struct rlog_m
  * only if the node is in contact with no majority of the voters, because a recovery would split a cluster that works. */
 const char *fsd_contact_advice(const struct rlog_status *status, char out[FSD_ADVICE_SIZE]);
 
-/* How that advice begins if a member rejects this node. */
-#define FSD_REJECTS_FORMAT \
-	"the node at %s runs, but belongs to another cluster or has an incompatible version"
-
 #endif

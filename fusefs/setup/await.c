@@ -2,12 +2,11 @@
 #include "setup/await.h"
 
 #include <string.h>
-#include "backup/upkeep.h"
 #include "client/client.h"
 #include "client/health.h"
 #include "conditions/conditions.h"
 #include "node/application.h"
-#include "node/contact.h"
+#include "node/frozen_texts.h"
 #include "raftlog.h"
 #include "scope.h"
 #include "setup/application.h"
@@ -76,16 +75,17 @@ bool fsd_await_node(struct fsd_job *job)
 	       fsd_setup_fail("the node does not get ready: %s", line);
 }
 
-/* The sentence of the status that says so, if a member of the invitation rejects this node; or NULL. */
+/* If the node has no leader, and a member of the invitation rejects it: a sentence that says so. Otherwise NULL. */
 static const char *find_rejection(const struct fsd_job *job, const json_t *status)
 {
 	const char *why = fsd_string_at(status, "why_no_leader");
+	const json_t *rejected_by = fsd_at(status, "network.rejected_by"); /* 0.6.0 lacks it */
 
 	FSD_EACH_PART(member, why ? job->invitation.members : NULL, ",") {
-		const char *rejection = fsd_setup_text(FSD_REJECTS_FORMAT, member);
+		const char *sentence = fsd_setup_text(FSD_TEXT_REJECTS_FORMAT, member);
 
-		if (strstr(why, rejection))
-			return rejection;
+		if (rejected_by ? fsd_array_has(rejected_by, member) : !!strstr(why, sentence))
+			return sentence;
 	}
 	return NULL;
 }
@@ -200,6 +200,15 @@ bool fsd_await_application(struct fsd_job *job)
 	return fsd_setup_fail("%s does not run on the mount: %s", name, why);
 }
 
+/* Is the archive's problem only that it also holds the files of another cluster? It works then, and a warning follows. */
+static bool is_only_shared(const json_t *archive)
+{
+	const char *kind = fsd_string_at(archive, "problem_kind"); /* 0.6.0 lacks it */
+
+	return kind ? !strcmp(kind, "other-lines")
+		    : fsd_says_at(archive, "problem", FSD_TEXT_OTHER_LINES);
+}
+
 bool fsd_await_archive(struct fsd_job *job)
 {
 	const uint64_t until_ms = rlog_clock_ms() + ARCHIVE_MS;
@@ -215,9 +224,7 @@ bool fsd_await_archive(struct fsd_job *job)
 		json_t *own = entry_of(status, "archives", "directory", name);
 
 		runs = fsd_flag_at(own, "running");
-		/* Beside another cluster's files the archive works, and a warning follows. */
-		if (runs && json_is_string(json_object_get(own, "problem")) &&
-		    !fsd_says_at(own, "problem", FSD_RIVALS_TEXT)) {
+		if (runs && fsd_string_at(own, "problem") && !is_only_shared(own)) {
 			fsd_client_text(own, "problem", problem);
 			runs = false;
 		}

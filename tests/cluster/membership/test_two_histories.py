@@ -82,6 +82,7 @@ def return_after_recovery(cluster):
         node.options += ["--election-timeout", "1000"]
         node.start()
         assert split_of(node, "successor")["waits"]
+        until("it is rejected", lambda node=node: node.status()["network"]["rejected_by"] == [survivor.address])
     return survivor, lost
 
 
