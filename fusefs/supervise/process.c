@@ -14,7 +14,7 @@
 #include "node/paths.h"
 #include "raftlog.h"
 #include "scope.h"
-#include "supervise/keeper.h"
+#include "supervise/subreaper.h"
 
 #define EXIT_NOT_FOUND 127
 
@@ -50,7 +50,7 @@ static _Noreturn void execute(const struct fsd_run_processes *p, char *const *ar
 	sigemptyset(&none);
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	setpgid(0, 0);
-	prctl(PR_SET_PDEATHSIG, p->has_keepers ? SIGKILL : SIGTERM);
+	prctl(PR_SET_PDEATHSIG, p->has_subreapers ? SIGKILL : SIGTERM);
 	if (null_fd >= 0) {
 		dup2(null_fd, STDIN_FILENO);
 		dup2(null_fd, STDOUT_FILENO);
@@ -97,8 +97,8 @@ bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, cha
 	const bool is_check = child == &p->check;
 	const pid_t pid = fork_child(child);
 
-	if (!pid && p->has_keepers)
-		fsd_run_fork_kept(is_check ? 0 : p->grace_ms);
+	if (!pid && p->has_subreapers)
+		fsd_run_fork_under_subreaper(is_check ? 0 : p->grace_ms);
 	if (!pid)
 		execute(p, argv, is_check);
 	if (pid > 0 && !is_check)
@@ -198,14 +198,14 @@ void fsd_run_sleep(struct fsd_run_processes *p, uint64_t wait_ms, int fd)
 void fsd_run_kill_check(struct fsd_run_processes *p)
 {
 	if (p->check.pid)
-		kill(p->check.pid, FSD_KEEPER_KILL);
+		kill(p->check.pid, FSD_SUBREAPER_KILL);
 	p->check = (struct fsd_run_child){0};
 }
 
 int fsd_run_stop(struct fsd_run_processes *p, bool (*ends_grace)(void *arg), void *arg)
 {
 	uint64_t until_ms = rlog_clock_ms() + p->grace_ms;
-	const int fatal = p->has_keepers ? FSD_KEEPER_KILL : SIGKILL;
+	const int fatal = p->has_subreapers ? FSD_SUBREAPER_KILL : SIGKILL;
 	const pid_t pid = p->command.pid, group = p->command.group;
 	const bool is_of_image = pid && p->stop_signal && p->stop_signal != SIGTERM;
 

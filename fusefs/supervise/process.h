@@ -18,10 +18,10 @@ struct fsd_run_child {
 struct fsd_run_processes {
 	struct fsd_run_child command, check, sweep, proof;
 	char directory[PATH_MAX]; /* where they start, or "" */
-	int stop_signal;   /* `run` is to end, and to stop the command with this signal; or 0 */
-	bool mutes_check;  /* the next check has no standard error */
-	bool has_keepers;  /* each child is a keeper: keeper.h */
-	uint64_t grace_ms; /* between the stop signal and SIGKILL */
+	int stop_signal;     /* `run` is to end, and to stop the command with this signal; or 0 */
+	bool mutes_check;    /* the next check has no standard error */
+	bool has_subreapers; /* each child is a subreaper: subreaper.h */
+	uint64_t grace_ms;   /* between the stop signal and SIGKILL */
 	uint64_t may_stop_until_ms; /* the command got a signal that stops some programs; or 0 */
 	sigset_t signals;
 	int signal_fd; /* readable while one of them is pending; or -1 */

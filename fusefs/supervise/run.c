@@ -658,7 +658,7 @@ int fsd_run(const struct fsd_run_options *options)
 	if (!fsd_run_prepare(&r.processes,
 			     options->on_change ? NULL : r.node.query.mount.mountpoint))
 		return FSD_EXIT_FAILED;
-	r.processes.has_keepers = r.is_service;
+	r.processes.has_subreapers = r.is_service;
 	await_workload(&r);
 	code = r.state == MISSING ? 0 : supervise(&r);
 	fsd_run_kill_check(&r.processes);

@@ -1,4 +1,4 @@
-#include "supervise/keeper.h"
+#include "supervise/subreaper.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -15,7 +15,7 @@
 #define LOOK_NS 100000000L
 #define DEATH_MS 2000 /* an orphan may belong to another user, or hang in the kernel */
 
-struct keeper {
+struct subreaper {
 	pid_t child, group; /* each 0 after its end */
 	int code;
 	uint64_t kill_ms; /* 0: nothing is being stopped */
@@ -41,7 +41,7 @@ static int signal_if_child(const struct fsd_process *process, void *arg)
 }
 
 /* Signals the children outside the group. Their own children are adopted when they end. */
-static void signal_strays(const struct keeper *k, int signal)
+static void signal_strays(const struct subreaper *k, int signal)
 {
 	struct sweep s = {.spared_group = k->group, .signal = signal};
 	char self[16] = ""; /* /proc may be that of an outer PID namespace */
@@ -52,14 +52,14 @@ static void signal_strays(const struct keeper *k, int signal)
 	fsd_process_visit_all(signal_if_child, &s);
 }
 
-static void signal_group(struct keeper *k, int signal)
+static void signal_group(struct subreaper *k, int signal)
 {
 	if (k->group && kill(-k->group, signal) && errno == ESRCH)
 		k->group = 0;
 }
 
 /* Reaps the children that have ended, and notes the command's code. Returns whether any descendant is left. */
-static bool collect(struct keeper *k)
+static bool collect(struct subreaper *k)
 {
 	int status;
 	pid_t pid;
@@ -72,8 +72,8 @@ static bool collect(struct keeper *k)
 	return !pid;
 }
 
-/* Handles one signal. Returns whether the keeper continues. */
-static bool keep(struct keeper *k, const sigset_t *all, uint64_t grace_ms)
+/* Handles one signal. Returns whether the subreaper continues. */
+static bool handle_signal(struct subreaper *k, const sigset_t *all, uint64_t grace_ms)
 {
 	const struct timespec look = {.tv_nsec = LOOK_NS};
 	const int signal = sigtimedwait(all, NULL, k->kill_ms ? &look : NULL);
@@ -82,7 +82,7 @@ static bool keep(struct keeper *k, const sigset_t *all, uint64_t grace_ms)
 
 	if (!collect(k))
 		return false;
-	if (signal == FSD_KEEPER_KILL) {
+	if (signal == FSD_SUBREAPER_KILL) {
 		if (!k->kill_ms || now_ms < k->kill_ms)
 			k->kill_ms = now_ms;
 	} else if (!k->kill_ms && (signal == SIGTERM || !k->child)) {
@@ -104,9 +104,9 @@ static bool keep(struct keeper *k, const sigset_t *all, uint64_t grace_ms)
 	return k->child || now_ms < k->kill_ms + DEATH_MS;
 }
 
-void fsd_run_fork_kept(uint64_t grace_ms)
+void fsd_run_fork_under_subreaper(uint64_t grace_ms)
 {
-	struct keeper k = {0};
+	struct subreaper k = {0};
 	sigset_t all;
 
 	prctl(PR_SET_CHILD_SUBREAPER, 1);
@@ -120,7 +120,7 @@ void fsd_run_fork_kept(uint64_t grace_ms)
 	setpgid(k.child, k.child);
 	prctl(PR_SET_NAME, "fsd-keeper");
 	sigfillset(&all);
-	while (keep(&k, &all, grace_ms))
+	while (handle_signal(&k, &all, grace_ms))
 		;
 	_exit(k.code);
 }
