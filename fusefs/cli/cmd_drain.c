@@ -241,7 +241,7 @@ static int drain_machine(const struct options *o)
 		has_drained |= print_state(all[i], &nodes[i]);
 		is_proven &= !nodes[i].is_unproven;
 	}
-	fflush(stdout);
+	fflush(stdout); // NOLINT(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 	if (!o->undoes && ok && is_proven)
 		puts("this machine can be rebooted");
 	else if (!o->undoes && !ok)

@@ -203,7 +203,7 @@ int fsd_overview_print(const char *scope, bool as_json)
 	if (!results)
 		abort();
 	for (size_t i = 0; i < count; i++) {
-		results[i].path = all[i];
+		results[i].path = fsd_strv_get(all, i);
 		begin(&results[i], scope);
 	}
 	for (size_t i = 0; i < count; i++)

@@ -62,7 +62,8 @@ static void add_application(const char ***units, const struct fsd_job *job)
 		if (member->kind == &fsd_kind_unit)
 			fsd_strv_add_once(units, member->service);
 		for (; next < fsd_strv_length(*units); next++) {
-			json_auto_t *unit = fsd_machine_unit((*units)[next], DEPENDENTS);
+			json_auto_t *unit =
+				fsd_machine_unit(fsd_strv_get(*units, next), DEPENDENTS);
 
 			FSD_EACH_OWNED(name, fsd_unit_related(unit, DEPENDENTS))
 				fsd_strv_add_once(units, name);

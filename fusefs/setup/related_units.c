@@ -153,7 +153,7 @@ static void warn_of_cron(const struct search *s)
 static json_t *loaded_units(struct fsd_job *job)
 {
 	const struct fsd_call call =
-		FSD_CALL("systemctl", "show", "--all", "--property", PROPERTIES, "*.service",
+		FSD_CALL("systemctl", "show", "--all", "--property", (PROPERTIES), "*.service",
 			 "*.timer", "*.socket", "*.path");
 	AUTO_FREE char *text = NULL;
 

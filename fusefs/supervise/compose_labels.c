@@ -170,7 +170,7 @@ int fsd_compose_list(struct fsd_workload *w, json_t **containers)
 {
 	const char *const *words =
 		FSD_STRV(w->engine, "ps", "--all", "--quiet", "--no-trunc", "--filter",
-			 "label=" FSD_COMPOSE_LABEL "project.working_dir");
+			 ("label=" FSD_COMPOSE_LABEL "project.working_dir"));
 	AUTO_FREE char *text = NULL;
 	int rv = fsd_docker_cache_ask(w, words, &text);
 	AUTO_STRV const char **ids = rv ? NULL : fsd_strv_split(text, "\n");

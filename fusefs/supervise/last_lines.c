@@ -42,7 +42,7 @@ static void add_unit(struct fsd_workload *unit, json_t *lines)
 				       .limit_ms = CALL_MS},
 		     NULL);
 	add_output(unit,
-		   FSD_STRV("journalctl", "--quiet", "--lines=" LINES, "--output=cat", "--unit",
+		   FSD_STRV("journalctl", "--quiet", ("--lines=" LINES), "--output=cat", "--unit",
 			    name),
 		   unit->membership == FSD_ALONE ? "" : name, lines);
 }
@@ -56,7 +56,7 @@ static void add_containers(struct fsd_workload *w, json_t *lines)
 	FSD_EACH(container, fsd_engine_containers(w))
 		add_output(w,
 			   FSD_STRV("/bin/sh", "-c", MERGED, "sh", w->engine, "logs",
-				    "--tail=" LINES, fsd_text_at(container, "Id")),
+				    ("--tail=" LINES), fsd_text_at(container, "Id")),
 			   fsd_engine_name(container), lines);
 }
 
