@@ -74,6 +74,7 @@ static int add_plugins(struct fsd_workload *w, const char *package, json_t **ver
 	return 0;
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 static int find_version(struct fsd_workload *w, const char *file, const char *program, json_t **out)
 {
 	AUTO_FREE char *package = NULL;
@@ -102,6 +103,7 @@ static int find_version(struct fsd_workload *w, const char *file, const char *pr
 	*out = json_sprintf("%s %s", package, fsd_strv_get(state, 1));
 	return is_packaged ? add_plugins(w, package, out) : 0;
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 /* Adds the names of the packages that own `directory` to the sorted list `names`. */
 static int add_owners(struct fsd_workload *w, const char *directory, const char ***names)
