@@ -16,8 +16,8 @@ HEAD = """# Conditions
 A condition is a problem that `dqlitefs status`, the status page and the metrics report under a stable name. Each
 warning and each critical condition fails the [strict check](../monitoring.md#health-checks). A notice fails no check:
 only `status` and the status page of that node list it. Run a command on the machine that the condition names. The
-commands here assume the directory `/var/lib/app`. [Troubleshooting](../troubleshooting.md#warnings-in-status) has more help for the harder
-cases.
+commands here assume the directory `/var/lib/app`. [Troubleshooting](../troubleshooting.md#warnings-in-status) has more
+help for the harder cases.
 """
 
 

@@ -4,6 +4,7 @@
 
 #define LIST_SIZE 1024
 
+/* Returns the report of the member's address holder, or NULL. */
 static json_t *report_of(const json_t *status, const json_t *member)
 {
 	return fsd_flag_at(member, "tiebreaker") ? NULL
@@ -27,6 +28,7 @@ static bool names_addresses(const json_t *report)
 	return json_array_size(fsd_at(report, "addresses"));
 }
 
+/* Is a floating address set up on the member, whether or not it holds it now? */
 static bool has_address(const json_t *status, const json_t *member)
 {
 	const json_t *held = fsd_at(report_of(status, member), "held");

@@ -39,6 +39,7 @@ bool fsd_member_owes_report(const json_t *status, const json_t *member)
 	       !fsd_entry_about(fsd_at(status, "application"), member);
 }
 
+/* Advances `*text` past `word` if it begins with that. Returns whether it did. */
 static bool skips(const char **text, const char *word)
 {
 	if (strncmp(*text, word, strlen(word)) != 0)
@@ -47,6 +48,7 @@ static bool skips(const char **text, const char *word)
 	return true;
 }
 
+/* Returns `command` with its placeholders filled in, as a new string; null if `command` is NULL. */
 static json_t *expanded(const struct fsd_inquiry *q, const json_t *entry, const char *command)
 {
 	AUTO_FREE char *text = NULL;

@@ -3,6 +3,7 @@
 #include <string.h>
 #include "conditions/predicates.h"
 
+/* Adds an entry if the member's proof names undecided data. Returns whether it did. */
 static bool find_on(struct fsd_inquiry *q, const json_t *member)
 {
 	const json_t *proof = fsd_member_facts(q->status, member, "application");
@@ -25,6 +26,7 @@ static bool find_on(struct fsd_inquiry *q, const json_t *member)
 			 has_more ? ", ..." : "");
 }
 
+/* Returns the digest of the member's options of setup, or "". */
 static const char *options_of(const struct fsd_inquiry *q, const json_t *member)
 {
 	return fsd_text_at(fsd_member_facts(q->status, member, "options"), "digest");

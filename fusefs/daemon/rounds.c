@@ -22,6 +22,7 @@ static uint64_t committed[ASK_ROUNDS]; /* the commit index of each of the last r
 static unsigned rounds, settling_looks;
 static bool was_amiss;
 
+/* Publishes this node's own conditions as a fact. Returns as fsd_facts_put(). */
 static int tell(const json_t *status, bool with_messages)
 {
 	json_auto_t *told = json_object();

@@ -14,6 +14,7 @@ static json_t *onsets GUARDED_BY(
 	lock); /* by name and node: rlog_clock_ns(), which may be negative for a peer's */
 static json_t *last_quorum GUARDED_BY(lock);
 
+/* Returns for how long another member says that it has had the condition `entry`; 0 for this node's own. */
 static int64_t told_age_ns(const json_t *status, const json_t *entry)
 {
 	const json_t *told = fsd_member_facts(status, entry, FSD_CONDITIONS_TOPIC);
@@ -24,6 +25,7 @@ static int64_t told_age_ns(const json_t *status, const json_t *entry)
 		       : (int64_t)(age_s * RLOG_NS_PER_S);
 }
 
+/* Sets "since" in each condition of `status`, and remembers it. `forgets`: drops what it remembers of other conditions. */
 static void stamp(const json_t *status, bool forgets)
 {
 	json_auto_t *holding = json_object();
