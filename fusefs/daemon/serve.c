@@ -48,8 +48,8 @@
 #include "daemon/move.h"
 #include "daemon/peer_calls.h"
 #include "daemon/questions.h"
-#include "daemon/rounds.h"
 #include "daemon/runs.h"
+#include "daemon/self_check.h"
 #include "daemon/shared_options.h"
 #include "daemon/tiebreaker.h"
 #include "daemon/wish.h"
@@ -172,7 +172,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_application_start(fs, fsd_move);
 	fsd_archivers_start(fs);
 	fsd_disks_start(fs);
-	fsd_rounds_start(fs);
+	fsd_self_check_start(fs);
 	fsd_shared_options_start(fs);
 	start_servers(fs, s);
 	fsd_http_note_serving(&fs->daemon->monitor);
@@ -197,7 +197,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_follow_stop(fs->daemon->follow);
 	if (!fsd_stop_exit_code(fs->stop))
 		fsd_hand_over(fs, "handed over because this node is stopping");
-	fsd_rounds_stop();
+	fsd_self_check_stop();
 	fsd_monitor_stop(&fs->daemon->monitor);
 	fsd_questions_stop(fs->daemon->questions);
 	fsd_lock_mode_stop();

@@ -1,5 +1,5 @@
 /* What the daemon remembers for the conditions: since when each holds, and the voters' last answers. Nothing here waits.
- * daemon/rounds.c keeps both current. [any thread] */
+ * daemon/self_check.c keeps both current. [any thread] */
 #ifndef FUSEFS_MONITOR_VERDICT_H
 #define FUSEFS_MONITOR_VERDICT_H
 

@@ -1,5 +1,5 @@
-/* See rounds.h. */
-#include "daemon/rounds.h"
+/* See self_check.h. */
+#include "daemon/self_check.h"
 
 #include <errno.h>
 #include <time.h>
@@ -57,7 +57,7 @@ static bool is_settling(const json_t *status)
 
 /* Judges this node, and tells its conditions to the members. While anything is amiss, each round asks the voters, so that a
  * repair shows soon. */
-static int go_round(void *arg)
+static int check(void *arg)
 {
 	const struct fsd_monitor *m = arg;
 	json_auto_t *status = fsd_status_brief(m);
@@ -82,12 +82,12 @@ static int go_round(void *arg)
 	return settling_looks ? SETTLE_MS : ROUND_MS;
 }
 
-void fsd_rounds_start(struct fsd *fs)
+void fsd_self_check_start(struct fsd *fs)
 {
-	fsd_task_start(&task, FSD_ON_WORKER, go_round, &fs->daemon->monitor, 0);
+	fsd_task_start(&task, FSD_ON_WORKER, check, &fs->daemon->monitor, 0);
 }
 
-void fsd_rounds_stop(void)
+void fsd_self_check_stop(void)
 {
 	fsd_task_stop(&task);
 }
