@@ -83,8 +83,10 @@ def test_crashed_dependency_is_a_failure_but_a_stopped_one_is_not(site, restart)
     site.sh("systemctl kill --signal=KILL cache")
     report = site.wait_instance(2)
     assert restart == "always" or report["last_failure"] == "cache.service failed"  # else systemd may be quicker
+    assert report["stopped_by_operator"] is False
     site.sh("systemctl stop cache")
-    assert site.wait_state("failed")["last_failure"] == "an operator has stopped it"
+    report = site.wait_state("failed")
+    assert report["stopped_by_operator"] and report["last_failure"] == "an operator has stopped it"
 
 
 def test_supervisor_reports_a_missing_unit_and_then_starts_it(site):
