@@ -9,6 +9,7 @@
 #include "client/conditions.h"
 #include "client/tours.h"
 #include "node/json.h"
+#include "node/strv.h"
 #include "scope.h"
 
 struct tour {
@@ -104,12 +105,11 @@ static enum fsd_drill_result reserve(struct fsd_drill *d)
 /* Would the application have all its data wherever it goes, and could it come back? False with a reason. */
 static bool may_leave_home(struct tour *t)
 {
-	static const char *const obstacles[] = {"state-undecided", "leader-unfit", NULL};
 	struct fsd_drill *d = t->drill;
 
-	for (const char *const *name = obstacles; *name; name++) {
+	FSD_EACH_STRING(name, FSD_STRV("state-undecided", "leader-unfit")) {
 		const json_t *entry =
-			fsd_conditions_find(d->status, *name, fsd_text_at(t->home, "node"));
+			fsd_conditions_find(d->status, name, fsd_text_at(t->home, "node"));
 
 		if (!entry)
 			continue;

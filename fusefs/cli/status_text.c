@@ -306,8 +306,7 @@ static void print_network(json_t *network)
 static void print_setup(json_t *status)
 {
 	json_t *config = json_object_get(status, "config"), *fingerprint;
-	json_t *fingerprints =
-		json_object_get(json_object_get(status, "network"), "secret_fingerprints");
+	json_t *fingerprints = fsd_at(status, "network.secret_fingerprints");
 	char shown[FSD_SHOWN_SIZE];
 	size_t i;
 

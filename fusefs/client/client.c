@@ -397,7 +397,7 @@ int fsd_client_feed(const char *data)
 
 json_t *fsd_client_refused_by(const json_t *status)
 {
-	return json_object_get(json_object_get(status, "network"), "refused_by");
+	return fsd_at(status, "network.refused_by");
 }
 
 /* How many of these secrets the daemon has too. */
@@ -430,7 +430,7 @@ int fsd_client_check_secrets(const char *mountpoint, const struct rlog_tls_state
 	    fsd_mountinfo_at(path, &mount) || strcmp(mount.fstype, FSD_FSTYPE) != 0)
 		return 0;
 	status = fsd_client_ask(mount.source, fsd_client_brief_status());
-	fingerprints = json_object_get(json_object_get(status, "network"), "secret_fingerprints");
+	fingerprints = fsd_at(status, "network.secret_fingerprints");
 	if (!json_array_size(fingerprints) ||
 	    json_array_size(json_object_get(status, "members")) < 2)
 		return 0;

@@ -7,6 +7,7 @@
 #include <unistd.h>
 #include "client/client.h"
 #include "client/conditions.h"
+#include "node/strv.h"
 
 #define PATIENCE_MS 3000 /* for the voters to follow a new leader */
 #define LOOK_US 100000
@@ -66,18 +67,17 @@ static json_t *foresee(const struct fsd_mountinfo *node, bool *may_recover)
 
 static void complain_of_majority(const json_t *status, const struct fsd_voters *v)
 {
-	static const char *const names[] = {"member-gone", "port-closed", "handshake-refused",
-					    "voter-unhealthy", NULL};
+	const char *const *names =
+		FSD_STRV("member-gone", "port-closed", "handshake-refused", "voter-unhealthy");
 	char causes[FSD_SHOWN_SIZE] = "";
 
 	FSD_EACH(entry, fsd_at(status, "conditions")) {
 		const size_t len = strlen(causes);
 
-		for (const char *const *name = names; *name; name++)
-			if (fsd_says_at(entry, "name", *name) &&
-			    !fsd_condition_is_own(status, entry))
-				snprintf(causes + len, sizeof(causes) - len, "%s; ",
-					 fsd_text_at(entry, "message"));
+		if (fsd_strv_contains(names, fsd_text_at(entry, "name")) &&
+		    !fsd_condition_is_own(status, entry))
+			snprintf(causes + len, sizeof(causes) - len, "%s; ",
+				 fsd_text_at(entry, "message"));
 	}
 	fsd_complain("without this node the cluster has %zu of %zu voters, and %zu are needed: "
 		     "no application could write any more; %s%s first, or use --force",

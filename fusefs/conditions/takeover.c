@@ -24,7 +24,7 @@ static const char *lack_of(const json_t *facts, const json_t *of_leader)
 	if (facts && !fsd_at(facts, "address") &&
 	    json_is_boolean(fsd_at(of_leader, "address.held")))
 		return "it is not set up for the floating address: see 'dqlitefs status'";
-	return json_string_value(fsd_at(facts, "address.problem"));
+	return fsd_string_at(facts, "address.problem");
 }
 
 static const json_t *facts_of(const json_t *status, const json_t *member)

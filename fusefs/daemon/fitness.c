@@ -66,7 +66,7 @@ uint32_t fsd_fitness_ticket(void)
 static bool order_from(struct rlog *log, const struct rlog_member *m, uint32_t ticket)
 {
 	json_auto_t *facts = fsd_facts_of(m);
-	const json_t *its = json_object_get(json_object_get(facts, "application"), "ticket");
+	const json_t *its = fsd_at(facts, "application.ticket");
 
 	if (!its || fsd_number_of(its) == ticket)
 		return false;

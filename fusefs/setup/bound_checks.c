@@ -286,9 +286,9 @@ static void warn_of_local_folders(struct fsd_job *job, const char *option)
 
 	if (strcmp(strsep(&rest, "="), "local") != 0)
 		return;
-	for (const char *name; (name = strsep(&rest, ", "));)
-		for (const char *const *top = fsd_places_replicated(job); name[0] && *top; top++) {
-			const char *path = fsd_setup_text("%s/%s", *top, name);
+	FSD_EACH_PART(name, rest, ", ")
+		FSD_EACH_STRING(top, fsd_places_replicated(job)) {
+			const char *path = fsd_setup_text("%s/%s", top, name);
 
 			if (!access(fsd_setup_text("%s/.", path), F_OK))
 				fsd_job_warn(

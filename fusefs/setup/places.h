@@ -18,8 +18,8 @@ bool fsd_places_is_common(const struct fsd_job *job);
 
 /* All replicated directories, as the application knows them. */
 const char *const *fsd_places_replicated(const struct fsd_job *job);
-/* The replicated directories as "A, B and C". */
 
+/* The replicated directories as "A, B and C". */
 const char *fsd_places_name(const struct fsd_job *job);
 
 /* The replicated directory that is or contains `path`, or NULL. */

@@ -35,7 +35,7 @@ static bool is_in_use(const json_t *unit)
 {
 	AUTO_STRV const char **starters = fsd_unit_related(unit, "WantedBy RequiredBy TriggeredBy");
 
-	return starters || !strcmp(fsd_text_at(unit, "ActiveState"), "active");
+	return starters || fsd_says_at(unit, "ActiveState", "active");
 }
 
 /* Why the unit belongs with the application, or NULL. In the mode `all`, every machine can use the directory. */

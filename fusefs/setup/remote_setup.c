@@ -4,6 +4,7 @@
 #include <string.h>
 #include "client/cli.h"
 #include "node/escape.h"
+#include "node/json.h"
 #include "scope.h"
 #include "setup/plan.h"
 #include "setup/result.h"
@@ -126,7 +127,7 @@ bool fsd_remote_setup_run(struct fsd_remote_setup *remote, const char *arguments
 
 static const char *made_safe(const char *text)
 {
-	char *rest = fsd_setup_text("%s", text ? text : "");
+	char *rest = fsd_setup_text("%s", text);
 	const char *lines = NULL;
 
 	for (const char *line; (line = strsep(&rest, "\n"));) {
@@ -141,13 +142,11 @@ static const char *made_safe(const char *text)
 
 const char *const *fsd_remote_setup_texts(const struct fsd_remote_setup *remote, const char *key)
 {
-	const json_t *array = json_object_get(remote->result, key);
-	const size_t count = json_array_size(array);
-	const char **texts = (const char **)fsd_setup_memory((count + 1) * sizeof(*texts));
+	const char **texts = NULL;
 
-	for (size_t i = 0; i < count; i++)
-		texts[i] = made_safe(json_string_value(json_array_get(array, i)));
-	return texts;
+	FSD_EACH_TEXT(text, fsd_at(remote->result, key))
+		fsd_strv_add(&texts, made_safe(text));
+	return fsd_setup_list(texts);
 }
 
 void fsd_remote_setup_close(struct fsd_remote_setup *remote)

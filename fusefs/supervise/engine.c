@@ -146,7 +146,7 @@ int fsd_engine_find(struct fsd_workload *w, fsd_engine_lister *list)
 
 static bool has_status(const json_t *container, const char *status)
 {
-	return !strcmp(fsd_text_at(container, "State.Status"), status);
+	return fsd_says_at(container, "State.Status", status);
 }
 
 bool fsd_engine_is_down(const json_t *c)

@@ -44,7 +44,7 @@ static json_t *content_hash(const char *text)
 {
 	json_auto_t *images = json_loads(text, JSON_ALLOW_NUL, NULL);
 	const json_t *image = json_array_get(images, 0), *config = json_object_get(image, "Config");
-	const json_t *layers = json_object_get(json_object_get(image, "RootFS"), "Layers");
+	const json_t *layers = fsd_at(image, "RootFS.Layers");
 	uint64_t hash = hash_words(layers, 0);
 
 	hash = hash_words(json_object_get(config, "Entrypoint"), hash);

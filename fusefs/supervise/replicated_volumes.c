@@ -73,10 +73,9 @@ static int create_in_place(struct fsd_workload *engine, const char *path, const 
 /* Creates the volume in the engine that keeps it at `path`. A unit does not tell its engine, but only one has that path. */
 static int create(struct fsd_workload *w, const char *path, const char *name)
 {
-	static const char *const engines[] = {"podman", "docker", NULL};
 	char its[PATH_MAX];
 
-	FSD_EACH_STRING(each, engines) {
+	FSD_EACH_STRING(each, FSD_STRV("podman", "docker")) {
 		struct fsd_workload engine = {.engine = each,
 					      .announce = w->announce,
 					      .is_dry_run = w->is_dry_run};

@@ -5,6 +5,7 @@
 #include "node/json.h"
 #include "node/text.h"
 #include "scope.h"
+#include "supervise/engine.h"
 #include "supervise/step.h"
 
 #define NOTES "/etc/dqlitefs/held"
@@ -25,17 +26,10 @@ static const char scope_drop_in[] =
 	"[Unit]\n"
 	"Before=network-online.target\n";
 
-static const char *name_of(const json_t *container)
-{
-	const char *name = fsd_string_at(container, "Name");
-
-	return name ? name + (name[0] == '/') : "";
-}
-
 static const char *note_of(const struct fsd_workload *w, const json_t *container,
 			   char out[PATH_MAX])
 {
-	snprintf(out, PATH_MAX, NOTES "/%s/%s", w->engine, name_of(container));
+	snprintf(out, PATH_MAX, NOTES "/%s/%s", w->engine, fsd_engine_name(container));
 	return out;
 }
 
@@ -98,8 +92,8 @@ static bool update_resets_limits(struct fsd_workload *w)
 
 static int update(struct fsd_workload *w, const json_t *container, const char *policy)
 {
-	return fsd_step_run(w,
-			    FSD_CALL(w->engine, "update", "--restart", policy, name_of(container)));
+	return fsd_step_run(w, FSD_CALL(w->engine, "update", "--restart", policy,
+					fsd_engine_name(container)));
 }
 
 static int reload(struct fsd_workload *w)

@@ -40,7 +40,7 @@ enum fsd_state_type fsd_state_type_of(const json_t *place);
 /* Does one of `choices`, which are paths and names, cover the place? */
 bool fsd_state_is_among(const json_t *place, const char *const *choices);
 
-/* The sorted names of the places that setup's record neither replicates nor leaves, as a new array. It is empty without a record,
+/* The sorted names of the places that setup's record neither replicates nor leaves, as a new list. It is empty without a record,
  * and `earlier` again if the manager does not answer. */
 const char **fsd_state_undecided(struct fsd_workload *w, const char *const *earlier);
 

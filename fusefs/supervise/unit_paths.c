@@ -55,7 +55,7 @@ static void note_sandbox(struct fsd_workload *w, const json_t *unit)
 {
 	/* A command with a "+" runs outside of the sandbox, and often prepares that. */
 	if (strstr(fsd_text_at(unit, "ExecStartPreEx"), "privileged") ||
-	    !strcmp(fsd_text_at(unit, "PermissionsStartOnly"), "yes"))
+	    fsd_says_at(unit, "PermissionsStartOnly", "yes"))
 		return;
 	FSD_EACH_OWNED(entry, fsd_unit_related(unit, SANDBOX)) {
 		AUTO_STRV const char **parts = fsd_strv_split(entry, ":");

@@ -19,7 +19,7 @@
 
 static void add_directories(const struct fsd_workload *w, const json_t *unit, json_t *state)
 {
-	const bool is_private = !strcmp(fsd_text_at(unit, "DynamicUser"), "yes");
+	const bool is_private = fsd_says_at(unit, "DynamicUser", "yes");
 	char path[PATH_MAX];
 
 	FSD_EACH_OWNED(name, fsd_unit_names(unit, "StateDirectory")) {

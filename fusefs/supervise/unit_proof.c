@@ -125,7 +125,7 @@ static int need_parts(struct fsd_workload *w, const json_t *unit)
 					     : "see 'systemctl status'");
 	if (fsd_proof_need_path(w, "unit file", file_of(unit)) || need_environment(w, unit))
 		return -ENOENT;
-	if (strcmp(fsd_text_at(unit, "DynamicUser"), "yes") != 0 &&
+	if (!fsd_says_at(unit, "DynamicUser", "yes") &&
 	    (need_accounts(w, unit, "User") || need_accounts(w, unit, "Group") ||
 	     need_accounts(w, unit, "SupplementaryGroups")))
 		return -ENOENT;
@@ -224,7 +224,7 @@ static int describe(struct fsd_workload *w, const json_t *service, struct fsd_fi
 	char code[PATH_MAX];
 	int rv = fsd_unit_prove_version(w, file_of(service),
 					code_of(fsd_text_at(service, "ExecStart"), code), f);
-	const bool is_dynamic = !strcmp(fsd_text_at(service, "DynamicUser"), "yes");
+	const bool is_dynamic = fsd_says_at(service, "DynamicUser", "yes");
 
 	if (!rv)
 		rv = fsd_configuration_mention_packages(w, file_of(service), code);
