@@ -68,6 +68,13 @@ def test_later_mount_option_drops_no_earlier_one_in_silence(app):
     assert options() == {"xattrs"}
 
 
+def test_local_option_that_names_a_folder_gets_a_warning(app):
+    app.machine.sh(f"mkdir {app.quoted}/cache.d")
+    plan = app.must(f"--service {app.name} --dry-run --mount-option 'local=*.log,cache.d'")
+    assert f"local=cache.d does not apply to the files in that folder. Use: --leave {app.directory}/cache.d" in plan
+    assert "local=*.log does not" not in plan
+
+
 def test_short_commit_interval_needs_no_line_that_the_previous_release_refuses(app):
     def interval_ms():
         log = app.machine.sh(f"journalctl --sync; journalctl -u {app.unit()}")
