@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <xxhash.h>
+#include "node/json.h"
 #include "scope.h"
 #include "supervise/kind.h"
 #include "supervise/step.h"
