@@ -483,7 +483,8 @@ void rlog_server_regain(struct rlog_server *s)
 #define TIMEOUT_MS 1000 /* for the other to take over */
 
 /* Chooses among the answering voters whose files, or log, reach at least to `index`: those that suit the owner go first, and
- * among them the one that reaches furthest. Returns 0 if there is none. */
+ * among them the one that reaches furthest. After a failed transfer only the reach counts, because a voter that suits may lag
+ * or hang for good. Returns 0 if there is none. */
 static uint64_t furthest_voter(const struct rlog_server *s, uint64_t index, bool files)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
@@ -499,7 +500,7 @@ static uint64_t furthest_voter(const struct rlog_server *s, uint64_t index, bool
 		if (id == s->id || conf->servers[i].role != RAFT_VOTER ||
 		    !rlog_server_heard(s, id) || has < index)
 			continue;
-		suits = rlog_server_suits_as_leader(s, id);
+		suits = s->transfer.result == 0 && rlog_server_suits_as_leader(s, id);
 		if (best != 0 && (suits == best_suits ? has <= best_has : best_suits))
 			continue;
 		best = id;

@@ -1,4 +1,5 @@
 /* A leader that is slower than the other voters hands over, and no other leader does. */
+#include <errno.h>
 #include <string.h>
 #include "../rig/server_rig.h"
 #include "bytes.h"
@@ -257,6 +258,28 @@ static void tiebreaker_prefers_the_server_that_suits_the_owner(void **state)
 	}
 }
 
+static void tiebreaker_gives_up_a_suitable_server_that_does_not_take_over(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->cb.suits_as_leader = suits;
+	r->server->members.is_tiebreaker = true;
+	suitable = THIRD;
+	acknowledge(r);
+	step(r);
+	assert_int_equal(r->server->transfer.to, THIRD);
+	while (r->server->transfer.is_on) {
+		rlog_server_now(r->server, r->now += 100);
+		r->sent_count = 0;
+		acknowledge(r);
+		rlog_server_transfer_turn(r->server);
+	}
+	assert_int_equal(rlog_server_transfer_result(r->server), -ETIMEDOUT);
+	step(r);
+	assert_true(r->server->transfer.is_on);
+	assert_int_equal(r->server->transfer.to, OTHER);
+}
+
 static void surveyed_voter_reports_its_trip_to_a_majority(void **state)
 {
 	struct rig *r = *state;
@@ -289,6 +312,7 @@ int main(void)
 		TEST(former_slow_leaders_are_avoided_for_ever_longer),
 		TEST(slow_leader_yields_only_to_a_voter_that_suits_the_owner),
 		TEST(tiebreaker_prefers_the_server_that_suits_the_owner),
+		TEST(tiebreaker_gives_up_a_suitable_server_that_does_not_take_over),
 		TEST(surveyed_voter_reports_its_trip_to_a_majority),
 	};
 
