@@ -453,8 +453,7 @@ static bool leads_while_drained(struct fsd *fs, const struct rlog_status *status
 	return has_duty;
 }
 
-/* Lists the members that are unfit or a last resort, for Raft's thread, which should not parse facts. Followers keep the lists too,
- * because a tiebreaker or a drained node hands over right after its election. */
+/* Lists the members that are unfit or a last resort, for Raft's thread, which should not parse facts. */
 static void rate_members(const struct rlog_status *status, const json_t *candidates)
 {
 	for (unsigned i = 0; i < status->member_count; i++) {
@@ -486,9 +485,11 @@ static int tell_and_decide(void *arg)
 	json_auto_t *candidates = NULL;
 
 	rlog_status(wrep_log(fs->wrep), &status);
-	candidates = fsd_application_candidates(fs, &status);
-	if (status.view.leader_id)
+	/* A drained node or a tiebreaker hands over right after its election, so it keeps the lists as a follower too. */
+	if (status.view.role == RLOG_LEADER || (fs->daemon->drained && status.view.leader_id)) {
+		candidates = fsd_application_candidates(fs, &status);
 		rate_members(&status, candidates);
+	}
 	is_in_maintenance = fsd_maintenance_reason(fs);
 	if (!is_in_maintenance)
 		fsd_outdated_review(fs, &status);

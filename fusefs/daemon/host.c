@@ -444,6 +444,8 @@ static void view(void *ctx, const struct rlog_view *view)
 		fsd_stop_wake(fs->stop); /* leadership may have to go: handover.c */
 	if (view->role == RLOG_LEADER)
 		fsd_tiebreaker_look();
+	if (view->role == RLOG_LEADER && last->role != RLOG_LEADER)
+		fsd_application_review(); /* rates the successors */
 	*last = *view;
 }
 
