@@ -44,10 +44,15 @@ static enum verdict judge_application(struct fsd_drill *d)
 void fsd_drill_explain_obstacle(struct fsd_drill *d, const json_t *member,
 				const struct fsd_obstacle *obstacle)
 {
-	fsd_drill_explain(d, "%s %s", FSD_DRILL_LABEL(d, member), obstacle->why);
-	if (obstacle->condition)
-		fsd_drill_explain(d, " (%s: %s)", fsd_text_at(obstacle->condition, "message"),
-				  fsd_text_at(obstacle->condition, "remedy"));
+	const json_t *condition = obstacle->condition;
+
+	/* The message of a cluster's condition names the member itself. */
+	if (!fsd_says_at(condition, "scope", "cluster"))
+		fsd_drill_explain(d, "%s %s%s", FSD_DRILL_LABEL(d, member), obstacle->why,
+				  condition ? ": " : "");
+	if (condition)
+		fsd_drill_explain(d, "%s: %s", fsd_text_at(condition, "message"),
+				  fsd_text_at(condition, "remedy"));
 }
 
 /* Aims the drill at the first member after the leader that can take over, so that repeated drills visit every node. A last

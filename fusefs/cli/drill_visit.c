@@ -42,7 +42,7 @@ static bool has_same_version(struct fsd_drill *d)
 	if (!fsd_versions_differ(its, running) &&
 	    !version[0] == !fsd_text_at(running, "version")[0])
 		return true;
-	fsd_drill_explain(d, "%s has another version of the application (%s) than the leader (%s)",
+	fsd_drill_explain(d, "%s has another version of the application: %s instead of %s",
 			  FSD_DRILL_LABEL(d, d->move.to), version[0] ? version : "unknown",
 			  fsd_text_at(running, "version")[0] ? fsd_text_at(running, "version")
 							     : "unknown");

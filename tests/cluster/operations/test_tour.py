@@ -213,6 +213,8 @@ def test_handover_avoids_the_standby_whose_port_is_taken(trio):
     trio.supervisors[index].wait(60)
     trio.supervisors[index] = trio.supervise(trio.first)
     until("the leader knows", lambda: "standby-port-taken" in json.dumps(trio.home.status()["conditions"]))
+    refusal = json.loads(run([PROGRAM, "drill", trio.home.mnt, "--to", trio.first.address, "--json"], 60).out)["reason"]
+    assert refusal.startswith(f"a port of the application is taken on {trio.first.address}"), refusal
     known = len(trio.home.log_text())
     trio.break_home()
     until("it starts on the other standby", lambda: trio.starts() == [trio.second])
