@@ -361,7 +361,8 @@ static int hold(struct fsd_workload *w)
 {
 	const size_t count = fsd_strv_length(w->units);
 	char path[PATH_MAX], text[TEXT_SIZE], by_hand[FSD_RELEASE_COMMAND_SIZE];
-	size_t len;
+	AUTO_STRV const char **lines = NULL;
+	AUTO_FREE char *reference = NULL;
 	int rv = 0;
 
 	snprintf(text, sizeof(text),
@@ -370,15 +371,16 @@ static int hold(struct fsd_workload *w)
 		 FSD_SHELL_WORD(w->id), fsd_unit_release_command(w, by_hand), w->id);
 	for (size_t i = 0; i < count && !rv; i++)
 		rv = fsd_step_write(w, drop_in(w, i, path), text);
-	len = (size_t)snprintf(
-		text, sizeof(text),
+	fsd_strv_addf(
+		&lines,
 		NOTICE
 		"[Unit]\n# This reference keeps a stopped unit loaded, so that systemd remembers how it ended.\n",
 		FSD_SHELL_WORD(w->id), by_hand);
-	for (size_t i = 0; i < count && len < sizeof(text); i++)
-		len += (size_t)snprintf(text + len, sizeof(text) - len, "Before=%s\n", w->units[i]);
+	FSD_EACH_STRING(unit, w->units)
+		fsd_strv_addf(&lines, "Before=%s\n", unit);
+	reference = fsd_strv_join(lines, "");
 	if (!rv)
-		rv = fsd_step_write(w, drop_in(w, count, path), text);
+		rv = fsd_step_write(w, drop_in(w, count, path), reference);
 	if (!rv && quadlet_drop_in(w, path))
 		rv = fsd_step_write(w, path, NO_PULL);
 	return rv ? rv : reload(w);

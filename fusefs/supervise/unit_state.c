@@ -9,7 +9,6 @@
 #include "supervise/step.h"
 
 #define EXIT_SIGNAL 128
-#define TEXT_SIZE 16384
 
 bool fsd_unit_is(const char *name, const char *suffix)
 {
@@ -47,13 +46,13 @@ json_t *fsd_unit_parse(char *text)
 
 const char **fsd_unit_names(const json_t *unit, const char *property)
 {
-	char text[TEXT_SIZE];
+	const char **names = fsd_strv_split(fsd_text_at(unit, property), " \"");
 
-	snprintf(text, sizeof(text), "%s", fsd_text_at(unit, property));
 	/* systemctl quotes a name that has a backslash, and doubles that. */
-	for (char *at = text; (at = strstr(at, "\\\\")); at++)
-		memmove(at, at + 1, strlen(at));
-	return fsd_strv_split(text, " \"");
+	FSD_EACH_STRING(name, names)
+		for (char *at = (char *)name; (at = strstr(at, "\\\\")); at++)
+			memmove(at, at + 1, strlen(at));
+	return names;
 }
 
 const char **fsd_unit_related(const json_t *unit, const char *properties)

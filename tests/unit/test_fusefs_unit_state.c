@@ -75,11 +75,28 @@ static void gone_means_no_process_job_or_trigger(void **state)
 	assert_false(judge(CLEAN TRIGGER).is_gone);
 }
 
+static void a_long_list_of_names_is_read_to_its_end(void **state)
+{
+	AUTO_STRV const char **shown = NULL, **names = NULL;
+	AUTO_FREE char *text = NULL;
+	json_auto_t *unit = NULL;
+
+	for (int i = 0; i < 2000; i++)
+		fsd_strv_addf(&shown, "worker@%d.service", i);
+	fsd_strv_add(&shown, "\"srv-a\\\\x2db.mount\"");
+	text = fsd_strv_join(shown, " ");
+	unit = json_pack("{s:s}", "RequiredBy", text);
+	names = fsd_unit_names(unit, "RequiredBy");
+	assert_int_equal(fsd_strv_length(names), 2001);
+	assert_string_equal(names[2000], "srv-a\\x2db.mount");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_an_order_counts_as_a_stop),
 		cmocka_unit_test(gone_means_no_process_job_or_trigger),
+		cmocka_unit_test(a_long_list_of_names_is_read_to_its_end),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
