@@ -35,7 +35,7 @@ static bool call(struct fsd_child request, const char **output)
 	rv = rv ? rv : fsd_child_wait(&child);
 	fsd_interrupt_watch(0);
 	*output = fsd_setup_text("%s", child.output);
-	if (rv && rv != -EIO)
+	if (child.code < 0 && !fsd_interrupt_is_pending())
 		fsd_setup_fail("%s %s", child.argv[0], child.failure);
 	return !rv;
 }

@@ -1,5 +1,5 @@
 /* The programs that setup calls: dqlitefs itself, and systemctl. A program ends with setup, and reads no input.
- * One that cannot start, or is killed at its time limit, has failed, and a line on stderr says so. */
+ * One that cannot start, or is killed by a signal or at its time limit, has failed, and a line on stderr says so. */
 #ifndef FUSEFS_SETUP_MACHINE_H
 #define FUSEFS_SETUP_MACHINE_H
 

@@ -85,7 +85,7 @@ static bool call(struct fsd_ssh *ssh, const char *option, const char *command, c
 	ssh->code = child.code;
 	ssh->output = safe_lines(child.output);
 	ssh->errors = safe_lines(child.errors);
-	if (rv && rv != -EIO)
+	if (child.code < 0)
 		ssh->errors = fsd_setup_text("%sssh %s%s\n", ssh->errors, child.failure,
 					     rv == -ENOENT ? ": install openssh-client" : "");
 	return !rv;

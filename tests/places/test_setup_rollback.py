@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import signal
 import struct
 
 import pytest
@@ -132,6 +133,16 @@ def test_failed_import_returns_the_original_and_a_plain_setup_tries_again(app):
     app.must()
     app.assert_serves(True)
     assert "failover-after = 7" in app.file("run/{}.conf").read_text()
+
+
+def test_import_or_program_that_a_signal_kills_is_named_as_the_cause(app):
+    app.machine.sh(f"head -c 9M /dev/urandom >{app.quoted}/large")
+    result = app.setup(f"--service {app.name}", f"prlimit --core=0 --fsize={8 << 20}")
+    refused(result, f"the copying process was killed by signal {signal.SIGXFSZ:d}")
+    app.assert_serves(False)
+    app.machine.sh("rm -f /run/calls")
+    refused(app.setup("", "NTH=1 FAULT='kill -9 $$' PATH=/root/bin:$PATH"), "was killed by signal 9")
+    app.assert_serves(False)
 
 
 @pytest.mark.parametrize("writes", [False, True])
