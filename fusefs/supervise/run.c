@@ -14,10 +14,12 @@
  *   stop      the node has left its place, gives an order, or has revoked the command's files; or `run` is to end
  *   failure   the command has exited, or its checks fail
  *
+ * Each state in the right box can change to each other one there.
  * A stop or a failure ends the instance before the loop continues. Until then the daemon hears "active", and a planned move waits.
  *
  * With --health or --failover-after the command is a service: `run` restarts it after every failure, and reports its state.
- * A unit or a container is always a service, and its command is a proxy (proxy.h). The calls of --on-change happen in WAITING.
+ * A unit or a container is always a service, and its command is a proxy (proxy.h).
+ * The calls of --on-change happen in WAITING, and only a signal to stop leads from there to STOPPING.
  */
 #include "supervise/run.h"
 
