@@ -116,6 +116,9 @@ static bool enter(struct run *r, enum state to, bool is_minor)
 	r->state = to;
 	if (is_minor && !is_muted)
 		r->muted_until_ms[to] = rlog_clock_ms() + MUTE_MS;
+	/* Outside a cycle of restarts, the log must not end with a start or a pause while the command runs. */
+	if (!is_muted && !r->has_failed && to != RUNNING)
+		r->muted_until_ms[RUNNING] = 0;
 	return !is_muted;
 }
 
@@ -444,7 +447,7 @@ static void follow_instance(struct run *r)
 		CHANGE(r, RUNNING, MINOR, "%s %s", r->name,
 		       r->options->health.argv ? "has passed its health check" : "has started");
 	else if (!runs && proxy != FSD_PROXY_PAUSED && r->state != STARTING)
-		CHANGE(r, STARTING, MINOR, "the manager of %s is stopping or starting it", r->name);
+		CHANGE(r, STARTING, MINOR, "%s is being stopped or started from outside", r->name);
 }
 
 /* Makes the changes that need no start or stop. While the node is in place, only a start ends FAILED. */
