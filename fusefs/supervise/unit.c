@@ -72,7 +72,8 @@ static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 	if (fsd_says_at(*out, "LoadState", "loaded"))
 		return 0;
 	if (fsd_says_at(*out, "LoadState", "not-found"))
-		return fsd_step_fail(w, -ENOENT, "this machine has no unit %s: install it first",
+		return fsd_step_fail(w, -ENOENT,
+				     "this machine has no unit %s: check the name, or install it",
 				     fsd_text_at(*out, "Id"));
 	/* Debian masks the unit of a removed package. */
 	return fsd_step_fail(w,
