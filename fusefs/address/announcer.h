@@ -20,8 +20,8 @@
 
 struct fsd_announcer;
 
-/* Borrows 1 to FSD_ADDRESSES_MAX placed addresses, and `stop_fd`, which ends every wait while it is readable. Sends nothing yet.
- * Returns 0, or -errno after a line on stderr. */
+/* Borrows 1 to FSD_ADDRESSES_MAX placed addresses, and `stop_fd`, which ends every wait while it is readable. Sends nothing
+ * yet. Returns 0, or -errno after an error message. */
 int fsd_announcer_open(const struct fsd_floating *addresses, size_t count, int stop_fd,
 		       struct fsd_announcer **out);
 void fsd_announcer_close(struct fsd_announcer *announcer);

@@ -109,7 +109,7 @@ bool fsd_address_is_floating(const char *text)
 	return fsd_iproute_is_floating(&a);
 }
 
-/* Asks the segment who has the address. 1 if another machine answers, 0, or -errno after a line. */
+/* Asks the segment who has the address. 1 if another machine answers, 0, or -errno after an error message. */
 static int ask_segment(const struct fsd_floating *a)
 {
 	AUTO_CLOSE const int fd = fsd_neighbour_open(a);

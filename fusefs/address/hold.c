@@ -81,7 +81,7 @@ static int release(const struct holder *h, int rv)
 	return rv;
 }
 
-/* Returns a descriptor that is readable once a signal to stop has come, or -errno after a line. */
+/* Returns a descriptor that is readable once a signal to stop has come, or -errno after an error message. */
 static int watch_signals(void)
 {
 	sigset_t stop;

@@ -5,7 +5,7 @@
  * address moves: an IPv4 address stands after the device's own, and an IPv6 address is deprecated. A narrower scope would do that
  * too, but the kernel lists such an address first, where programs take it for the machine's own.
  *
- * Unless it says otherwise, a function returns 0, or -errno after a line on stderr. [main thread]
+ * Unless it says otherwise, a function returns 0, or -errno after an error message. [main thread]
  */
 #ifndef FUSEFS_ADDRESS_IPROUTE_H
 #define FUSEFS_ADDRESS_IPROUTE_H

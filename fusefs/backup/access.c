@@ -122,7 +122,8 @@ static int wait_until_leading(const struct fsd_access *a)
 	return -ETIMEDOUT;
 }
 
-/* Makes this node the leader, if only the leader may write. 0, or -errno after a line. Call return_leadership() in any case. */
+/* Makes this node the leader, if only the leader may write. 0, or -errno after an error message. Call return_leadership() in
+ * any case. */
 static int take_leadership(struct fsd_access *a)
 {
 	json_auto_t *status = fsd_client_call(a->mount->source, fsd_client_brief_status());
@@ -208,8 +209,8 @@ static void prepare_unfinished_line(const struct fsd_access *a)
 		 fsd_shown(FSD_SHELL_WORD(a->mount->mountpoint), shown));
 }
 
-/* Stops the application by turning maintenance on. 0, also if the cluster has no maintenance; or -errno after a line. Call
- * resume_application() in any case. */
+/* Stops the application by turning maintenance on. 0, also if the cluster has no maintenance; or -errno after an error
+ * message. Call resume_application() in any case. */
 static int stop_application(struct fsd_access *a)
 {
 	unsigned previous = 0;

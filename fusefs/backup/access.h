@@ -3,7 +3,7 @@
  * Where only the leader may write, the command brings leadership to its own node, keeps it there, and gives it back at the end.
  * Maintenance (client/maintenance.h) stops the application during a whole restore, and while leadership is borrowed. Only a whole
  * restore that is done ends the maintenance of one that has failed or was killed.
- * One thread of a process may use these functions. "After a line" means a message on stderr.
+ * One thread of a process may use these functions.
  */
 #ifndef FUSEFS_BACKUP_ACCESS_H
 #define FUSEFS_BACKUP_ACCESS_H
@@ -33,25 +33,26 @@ enum fsd_access_outcome {
 	FSD_ACCESS_DONE,
 };
 
-/* Does this node know of a leader? `what` is the command's name. 0, or -errno after a line. */
+/* Does this node know of a leader? `what` is the command's name. 0, or -errno after an error message. */
 int fsd_access_check_leader(const struct fsd_mountinfo *mount, const char *what);
 
 /* Could this node write, if necessary as the leader? Changes nothing. `what` is the command's name. 0, or -errno after a
  * line. */
 int fsd_access_check(const struct fsd_mountinfo *mount, const char *what);
 
-/* Waits while a restore or an import has the application stopped, also one that was killed. 0, or -errno after a line. */
+/* Waits while a restore or an import has the application stopped, also one that was killed. 0, or -errno after an error
+ * message. */
 int fsd_access_await_others(const struct fsd_mountinfo *mount);
 
 /* Has the mount's daemon ended? Then that is the cause of a command's errors. */
 bool fsd_mount_is_dead(const struct fsd_mountinfo *mount);
 
 /* Gets this node the right to write, as the top of this file describes. Returns 0, and fsd_access_end() must follow.
- * Otherwise undoes its steps, and returns -errno after a line. */
+ * Otherwise undoes its steps, and returns -errno after an error message. */
 int fsd_access_begin(struct fsd_access *a);
 
 /* Undoes the steps of fsd_access_begin(). A command that has nothing to write may also call it alone. Prints a line if the
- * application stays stopped. 0, or -errno after a line. */
+ * application stays stopped. 0, or -errno after an error message. */
 int fsd_access_end(struct fsd_access *a, enum fsd_access_outcome outcome);
 
 #endif

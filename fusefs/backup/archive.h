@@ -66,7 +66,8 @@ struct fsd_log_part {
 };
 
 int fsd_log_part_write(int dir_fd, const struct fsd_archived *a, const struct fsd_log_part *part);
-/* Reads a part of the log, and checks all of it. `part` is empty, or that of another call. 0, or -errno after a line. */
+/* Reads a part of the log, and checks all of it. `part` is empty, or that of another call. 0, or -errno after an error
+ * message. */
 int fsd_log_part_read(int dir_fd, const struct fsd_archived *a, struct fsd_log_part *part);
 /* Append a copy of a mark, and return 0 or -ENOMEM. A mark of the same run as the last one, and no later index, only extends
  * that. */

@@ -986,7 +986,7 @@ static int write_last_commits(struct archive *a, uint64_t until_ms)
 	return a->seam.is_sure && !a->is_behind ? 0 : -ETIMEDOUT;
 }
 
-/* Archives and uploads what the cluster has committed by now. False, after a line: some of it may be missing. */
+/* Archives and uploads what the cluster has committed by now. False, after an error message: some of it may be missing. */
 static bool end(struct archive *a)
 {
 	const uint64_t until_ms = rlog_clock_ms() + LAST_MS;
@@ -1042,7 +1042,8 @@ static int run(struct archive *a)
 	return end(a) && !a->seam.is_parted ? 0 : FSD_EXIT_FAILED;
 }
 
-/* Returns the locked directory, or -errno after a line. A missing parent is not made: it may be on a disk that is not mounted. */
+/* Returns the locked directory, or -errno after an error message. A missing parent is not made: it may be on a disk that is
+ * not mounted. */
 static int open_archive(const char *dir, const struct fsd_mountinfo *mount)
 {
 	char name[NAME_MAX + 1];

@@ -160,7 +160,7 @@ static __attribute__((format(printf, 2, 3))) int disturbed(struct backup *b, con
 }
 
 /* Handles a database that SQLite could not read. Returns DISTURBED, because a backup from a temporary copy can read it; or
- * -EBADMSG after a line if it is damaged. */
+ * -EBADMSG after an error message if it is damaged. */
 static int cannot_read(struct backup *b, const char *name, const char *problem)
 {
 	struct stat st;
@@ -175,7 +175,7 @@ static int cannot_read(struct backup *b, const char *name, const char *problem)
 }
 
 /* Opens a database through the descriptor of its directory, whose owner could replace that with a link. Returns 1 if it is
- * open; 0: not now; DISTURBED; or -EBADMSG after a line. */
+ * open; 0: not now; DISTURBED; or -EBADMSG after an error message. */
 static int open_database(struct backup *b, const char *name, struct backup_database *out)
 {
 	char path[2 * PATH_MAX], problem[WREP_PROBLEM_SIZE] = "";
@@ -223,7 +223,7 @@ static int no_such_database(const struct backup *b, const char *name)
 	return -ENOENT;
 }
 
-/* Checks that each database that the user has named is open. 0, or -ENOENT after a line. */
+/* Checks that each database that the user has named is open. 0, or -ENOENT after an error message. */
 static int find_wanted(const struct backup *b)
 {
 	for (char **wanted = b->wanted; *wanted; wanted++)
@@ -318,7 +318,7 @@ static int check_names(struct backup *b)
 }
 
 /* Sends `request` to the daemon, and consumes it. Returns the answer; or NULL, and then `*rv` becomes DISTURBED, or -EMFILE
- * after a line, if it was 0. */
+ * after an error message, if it was 0. */
 static json_t *call(struct backup *b, json_t *request, const char *refusal, int *rv)
 {
 	json_t *answer = fsd_client_ask(b->data, request);
@@ -337,8 +337,8 @@ static json_t *call(struct backup *b, json_t *request, const char *refusal, int 
 }
 
 /* Pauses the node's writers, and begins a read transaction in each database. Returns 1 if all have begun, as of b->index; 0
- * if new databases have appeared, which are open now; DISTURBED; or -errno after a line. No database can be opened or closed
- * during the pause. */
+ * if new databases have appeared, which are open now; DISTURBED; or -errno after an error message. No database can be opened
+ * or closed during the pause. */
 static int try_to_begin(struct backup *b)
 {
 	int rv = 0;
@@ -383,7 +383,7 @@ static bool has_descriptors(const char *whose, uint64_t needed, uint64_t limit)
 }
 
 /* Refuses a backup for which the daemon has too few descriptors, because its applications would fail too. 0, or -EMFILE
- * after a line. */
+ * after an error message. */
 static int check_descriptors(const struct backup *b, const json_t *listed)
 {
 	json_t *item, *daemon = fsd_client_ask(b->data, json_pack("{s:s}", "command", "pid"));
@@ -407,7 +407,7 @@ static int check_descriptors(const struct backup *b, const json_t *listed)
 }
 
 /* Opens the wanted databases, and begins a read transaction in each, all as of b->index. `listed`: the databases in the node's
- * status. 0, DISTURBED, or -errno after a line. Close them in every case. */
+ * status. 0, DISTURBED, or -errno after an error message. Close them in every case. */
 static int begin_reading(struct backup *b, const json_t *listed)
 {
 	int rv = check_descriptors(b, listed);
@@ -639,7 +639,7 @@ static int put_databases(struct backup *b)
 	return rv;
 }
 
-/* Handles the -errno `error` of a file's read. Returns DISTURBED, or -EIO after a line. */
+/* Handles the -errno `error` of a file's read. Returns DISTURBED, or -EIO after an error message. */
 static int cannot_read_file(struct backup *b, const char *path, int error)
 {
 	if (error == -ESTALE)
@@ -714,8 +714,8 @@ static int stop_unless_ok(struct backup *b, int rv)
 	return rv ? FSD_WALK_STOP : 0;
 }
 
-/* Adds an open file that begins like a database to the list of regular files, if it is none, so that `restore` reports no
- * damage. 1: it is a regular file; 0; -errno after a line. */
+/* Adds an open file that begins like a database to the list of regular files, if it is no database, so that `restore`
+ * reports no damage. 1: it is a regular file; 0; -errno after an error message. */
 static int note_if_regular(struct backup *b, const struct fsd_entry *e)
 {
 	const int rv = b->is_via_copy
@@ -823,7 +823,7 @@ static int put_rest(void *backup, struct fsd_entry *e)
 	return S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) ? put_file(b, e) : 0;
 }
 
-/* Walks the mount with `visit`; `is_brief` is as in walk.h. Returns 0, DISTURBED, or -errno after a line. */
+/* Walks the mount with `visit`; `is_brief` is as in walk.h. Returns 0, DISTURBED, or -errno after an error message. */
 static int walk(struct backup *b, fsd_visit_fn *visit, bool is_brief)
 {
 	const struct fsd_walk walk = {visit, .ctx = b, .root = b->mountpoint, .is_brief = is_brief};
@@ -992,7 +992,7 @@ static int read_through_mount(struct backup *b, const json_t *listed, uint64_t a
 
 /* ---- the second way: via a temporary copy --------------------------------------------------------- */
 
-/* Fills `copy` with all files as of one entry. 0, or -errno after a line. */
+/* Fills `copy` with all files as of one entry. 0, or -errno after an error message. */
 static int make_copy(struct backup *b, const struct fsd_staging *copy, struct fsd_restored *out)
 {
 	struct fsd_staging archive;
@@ -1173,7 +1173,8 @@ static void summarize(const struct backup *b, struct fsd_backed_up *out)
 #define NOT_A_DATABASE \
 	"a backup is a tar file, and 'dqlitefs export' writes files that SQLite can open"
 
-/* Refuses a backup file that is a database, or is named like one: its user expects a database. 0, or -EEXIST after a line. */
+/* Refuses a backup file that is a database, or is named like one: its user expects a database. 0, or -EEXIST after an error
+ * message. */
 static int check_name(const char *file)
 {
 	static const char *const ends[] = {".db", ".db3", ".sqlite", ".sqlite3", ".sql"};
@@ -1202,7 +1203,8 @@ static bool has_content(const char *file)
 	return S_ISREG(st.st_mode) ? st.st_size > 0 : S_ISBLK(st.st_mode) || S_ISCHR(st.st_mode);
 }
 
-/* Refuses to replace `file` during an unfinished restore, which may need that very backup. 0, or -EEXIST after a line. */
+/* Refuses to replace `file` during an unfinished restore, which may need that very backup. 0, or -EEXIST after an error
+ * message. */
 static int spare_earlier_backup(const struct backup *b, const char *file, bool would_replace)
 {
 	if (!b->is_half_restored || !would_replace)

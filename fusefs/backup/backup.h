@@ -1,5 +1,5 @@
 /* The work of the commands backup, archive, restore, import and export. Each has its file in this folder, and
- * point_in_time.c says which files of an archive a restore reads. "After a line" means a message on stderr. */
+ * point_in_time.c says which files of an archive a restore reads. */
 #ifndef FUSEFS_BACKUP_BACKUP_H
 #define FUSEFS_BACKUP_BACKUP_H
 
@@ -25,11 +25,11 @@ struct fsd_backed_up {
 	char why[PATH_MAX]; /* it started over via a temporary copy; or "" */
 };
 
-/* Backs up all databases and files as of one moment, or the named databases.
- * During an unfinished restore it replaces nothing, and fails even after it has written a new file.
- * If a file of that moment changes and the backup cannot start over, it also writes the backup and fails.
- * A stale node marks its backup, and fails rather than replace a newer one.
- * Raises this process's limit of descriptors, and may warn on stderr. Returns 0 and fills `out`, or -errno after a line. */
+/* Backs up all databases and files as of one moment, or the named databases. During an unfinished restore it replaces
+ * nothing, and fails even after it has written a new file. If a file of that moment changes and the backup cannot start
+ * over, it also writes the backup and fails. A stale node marks its backup, and fails rather than replace a newer one.
+ * Raises this process's limit of descriptors, and may warn on stderr. Returns 0 and fills `out`, or -errno after an error
+ * message. */
 int fsd_backup(const struct fsd_backup_request *request, struct fsd_backed_up *out);
 
 struct fsd_archiver_options {
@@ -45,7 +45,7 @@ int fsd_archiver_run(const struct fsd_archiver_options *o, const struct fsd_moun
 		     const char *dir);
 /* Writes one base, with the log that completes it, into the empty directory `dir_fd`. The node's status does not show this
  * archive. `has_read` is called with the size of each piece of the base. Returns 0; 1 without a base if nothing was ever
- * written to the mount; or -errno after a line on stderr. */
+ * written to the mount; or -errno after an error message. */
 int fsd_archiver_once(const char *data, int dir_fd, void (*has_read)(void *ctx, size_t bytes),
 		      void *ctx);
 
@@ -64,9 +64,9 @@ struct fsd_source_place {
 };
 
 /* Parses the value of --to: an index, or a time as node/parse.h takes it. A line shows what a relative time means. False
- * after a line. */
+ * after an error message. */
 bool fsd_moment_parse(const char *text, struct fsd_moment *out);
-/* Parses the name of a line of history. False after a line on stderr. */
+/* Parses the name of a line of history. False after an error message. */
 bool fsd_moment_parse_line(const char *text, struct fsd_moment *out);
 
 struct fsd_restore_request {
@@ -112,7 +112,8 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 /* Is a restore or an import unfinished in that mount, whose data directory is `data`? Prints nothing. */
 bool fsd_restore_is_unfinished(const char *mountpoint, const char *data);
 
-/* Removes FSD_RESTORE_MARKER, if it exists, from the mount whose directory is `mount_fd`. Returns 0, or -errno after a line. */
+/* Removes FSD_RESTORE_MARKER, if it exists, from the mount whose directory is `mount_fd`. Returns 0, or -errno after an
+ * error message. */
 int fsd_restore_abandon_marked(int mount_fd);
 
 #endif

@@ -174,7 +174,7 @@ static int open_nearest_safely(const char *path, char missing[PATH_MAX])
 	return !fstat(safe_fd, &safe) && is_that(fd, &safe) ? TAKE_FD(fd) : -ENOENT;
 }
 
-/* Creates the directory `path` with its missing parents. Returns a descriptor, or -errno after a line. */
+/* Creates the directory `path` with its missing parents. Returns a descriptor, or -errno after an error message. */
 static int create_directory(const char *path, mode_t mode, const struct fsd_mountinfo *source)
 {
 	char missing[PATH_MAX];

@@ -22,11 +22,11 @@ bool fsd_directory_is_within(int dir_fd, const char *path);
 bool fsd_directory_is_in_a_mount(int dir_fd);
 
 /* May a command write into the directory `dir_fd`? `shown` is the path that the user gave. `source` is the mount that the
- * command reads, or NULL. 0, or -EINVAL after a line on stderr. */
+ * command reads, or NULL. 0, or -EINVAL after an error message. */
 int fsd_destination_check(int dir_fd, const char *shown, const struct fsd_mountinfo *source);
 
-/* Open the directory `path` and check it. A missing one is created with `mode`, along with its missing parents, after the nearest
- * directory above has passed the check. A descriptor, or -errno after a line on stderr. */
+/* Open the directory `path` and check it. A missing one is created with `mode`, along with its missing parents, after the
+ * nearest directory above has passed the check. A descriptor, or -errno after an error message. */
 int fsd_destination_open(const char *path, mode_t mode, const struct fsd_mountinfo *source);
 
 /* Open the directory that holds `path`, which need not exist. `name` gets the last part. A descriptor, or -errno. */

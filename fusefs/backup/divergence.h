@@ -1,5 +1,5 @@
 /* Finds two histories in one line. Machines that were reset or copied keep their cluster's ID, and archive other entries under
- * the same indexes. Both functions may download parts of the log, and return 0, or -ENOENT after a line.
+ * the same indexes. Both functions may download parts of the log, and return 0, or -ENOENT after an error message.
  */
 #ifndef FUSEFS_BACKUP_DIVERGENCE_H
 #define FUSEFS_BACKUP_DIVERGENCE_H

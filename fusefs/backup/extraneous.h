@@ -2,7 +2,7 @@
  *
  * `restore --exact` removes them, and any other whole restore names them. These are never extraneous, nor are the directories
  * that hold them: local files, left folders, other mounts, the cluster's bound directories (client/layout.h), and the source itself.
- * Functions that return int give 0, or -errno after a line on stderr. One thread.
+ * Functions that return int give 0, or -errno after an error message. One thread.
  */
 #ifndef FUSEFS_BACKUP_EXTRANEOUS_H
 #define FUSEFS_BACKUP_EXTRANEOUS_H

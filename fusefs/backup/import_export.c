@@ -95,7 +95,7 @@ static const char *in_mount(const struct copy *c, const char *path)
 	return whole;
 }
 
-/* Opens the directory of the mount that is copied. Returns a descriptor, or a negative number after a line. */
+/* Opens the directory of the mount that is copied. Returns a descriptor, or a negative number after an error message. */
 static int open_part(const struct copy *c, int root_fd)
 {
 	const int fd = root_fd < 0 ? -1 : openat(root_fd, in_mount(c, "."), FSD_OPEN_DIRECTORY);
@@ -410,7 +410,7 @@ static void ignore(void *ctx, const char *path, int error)
 {
 }
 
-/* Notes the devices of both roots. 0, or -errno after a line. */
+/* Notes the devices of both roots. 0, or -errno after an error message. */
 static int check_roots(struct copy *c, int from_fd, int to_fd)
 {
 	struct stat from, to;
@@ -469,7 +469,7 @@ static void show_position(void *progress, uint64_t bytes)
 	fsd_progress_show(progress, bytes);
 }
 
-/* May the export replace an earlier copy of the entry? Not if a program uses that. False after a line. */
+/* May the export replace an earlier copy of the entry? Not if a program uses that. False after an error message. */
 static bool may_replace(struct copy *c, const struct fsd_entry *e, bool is_database)
 {
 	static const char *const sides[] = {"-wal", "-journal"};
@@ -1013,7 +1013,7 @@ static bool is_applications_directory(int fd, const struct stat *st)
 }
 
 /* Gives a new mount or folder the attributes of the application's directory. Setup gives a folder its owner and mode. 0, or
- * -errno after a line. */
+ * -errno after an error message. */
 static int import_top(struct copy *c, const struct fsd_mountinfo *mount, int from_fd, int to_fd)
 {
 	struct fsd_entry top = {.path = c->from, .dir_fd = from_fd, .name = "."};

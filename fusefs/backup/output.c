@@ -88,7 +88,7 @@ static int follow_link(struct fsd_output *out, int link_fd)
 }
 
 /* Set dir_fd and name to the end of the chain of links that begins at `path`. A link in /proc stands for an open file, and
- * ends the chain. `st` describes what is there; its mode is 0 when nothing is. 0, or -errno after a line. */
+ * ends the chain. `st` describes what is there; its mode is 0 when nothing is. 0, or -errno after an error message. */
 static int find_place(struct fsd_output *out, const char *path, struct stat *st)
 {
 	int rv = 0;

@@ -26,10 +26,10 @@ struct fsd_output {
 };
 
 /* Opens the output of a backup. `path`, which the caller keeps, is "-" for standard output. `source` is the mount that is
- * read. Waits for the reader of a named pipe. 0, or -errno after a line on stderr. Call fsd_output_close() in both cases. */
+ * read. Waits for the reader of a named pipe. 0, or -errno after an error message. Call fsd_output_close() in both cases. */
 int fsd_output_open(struct fsd_output *out, const char *path, const struct fsd_mountinfo *source);
 
-/* Call it after writing: it sends what a stream holds back, once that is too much. 0, or -errno after a line on stderr. */
+/* Call it after writing: it sends what a stream holds back, once that is too much. 0, or -errno after an error message. */
 int fsd_output_flow(struct fsd_output *out);
 
 /* Will the commit create or replace a regular file? */
@@ -39,7 +39,7 @@ bool fsd_output_is_file(const struct fsd_output *out);
 bool fsd_output_rewind(struct fsd_output *out);
 bool fsd_output_can_rewind(const struct fsd_output *out);
 
-/* Syncs the finished output, and gives it its name. 0, or -errno after a line on stderr. */
+/* Syncs the finished output, and gives it its name. 0, or -errno after an error message. */
 int fsd_output_commit(struct fsd_output *out);
 
 /* Closes the output, and discards a regular file that was not committed. */

@@ -17,7 +17,8 @@ struct fsd_restored {
 	uint64_t restore_began_s; /* the moment lies within a restore that began then; or 0 */
 };
 
-/* Restores into `dir`, which is empty or missing. Returns 0, or -errno after a line; then nothing is left in `dir`. */
+/* Restores into `dir`, which is empty or missing. Returns 0, or -errno after an error message; then nothing is left in
+ * `dir`. */
 int fsd_restore_moment(const struct fsd_restore_request *request, const char *dir,
 		       struct fsd_restored *out);
 
@@ -25,13 +26,14 @@ int fsd_restore_moment(const struct fsd_restore_request *request, const char *di
 int fsd_restore_moment_in(const struct fsd_restore_request *request,
 			  const struct fsd_staging *staging, struct fsd_restored *out);
 
-/* Records that the cluster of the data directory `data` has got all restored files. Returns 0, or -errno after a line. */
+/* Records that the cluster of the data directory `data` has got all restored files. Returns 0, or -errno after an error
+ * message. */
 int fsd_restored_record(const struct fsd_restored *restored, const char *data);
 
 /* Is `path` the path `only`, or a directory above it? */
 bool fsd_leads_to(const char *path, const char *only);
 
-/* Gets the root of a restored tree. Returns 0, or something else after a line. */
+/* Gets the root of a restored tree. Returns 0, or something else after an error message. */
 typedef int fsd_inspect_fn(void *ctx, int root_fd, const struct fsd_restored *restored);
 
 /* Restores the request's moment into a temporary tree, and inspects that. FSD_MOMENT_LAST stands for the whole archive here,
@@ -41,7 +43,7 @@ int fsd_archive_check(const struct fsd_restore_request *request, fsd_inspect_fn 
 		      void *ctx);
 
 /* Prints a table of the spans of time that the archive can restore, and the origins of its lines.
- * Returns 0, or -errno after a line. */
+ * Returns 0, or -errno after an error message. */
 int fsd_archive_print_spans(const struct fsd_restore_request *request);
 
 #endif

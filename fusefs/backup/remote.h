@@ -67,7 +67,7 @@ struct fsd_remote {
 };
 
 /* Makes the temporary directory for downloads by the command `fetch`, which must outlive the struct. This and the other
- * functions with a result return 0, or -errno after a line on stderr. */
+ * functions with a result return 0, or -errno after an error message. */
 int fsd_remote_open(struct fsd_remote *r, const char *fetch);
 void fsd_remote_close(struct fsd_remote *r);
 

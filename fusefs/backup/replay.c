@@ -188,8 +188,8 @@ static bool is_hidden(const struct node *n, const char *path)
 	       wrep_list(n->wrep, "", is_name, (void *)path) == 0;
 }
 
-/* Checks that every replayed database matches the Raft log, and counts the databases and files. 0, -EUCLEAN after a line, or
- * -errno. */
+/* Checks that every replayed database matches the Raft log, and counts the databases and files. 0, -EUCLEAN after an error
+ * message, or -errno. */
 static int check(struct node *n)
 {
 	struct wrep_files_status files;

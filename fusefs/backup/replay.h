@@ -24,7 +24,7 @@ struct fsd_replay {
 #define FSD_REPLAY_ADDRESS "127.0.0.1:1" /* nobody is told */
 
 /* Applies the Raft log of the data directory `r->dir` to its files, and makes its links real ones. Each file then has the
- * checksum that its last entry names. 0, or -errno after a line. */
+ * checksum that its last entry names. 0, or -errno after an error message. */
 int fsd_replay(struct fsd_replay *r);
 
 #endif

@@ -113,7 +113,7 @@ struct restore {
 
 /* ---- the source ---------------------------------------------------------------------------------- */
 
-/* Copies a pipe into a temporary file. Returns a descriptor, or -1 after a line. */
+/* Copies a pipe into a temporary file. Returns a descriptor, or -1 after an error message. */
 static int spool(int from_fd, const char *shown)
 {
 	const char *temp = fsd_temporary_directory();
@@ -132,7 +132,7 @@ static int spool(int from_fd, const char *shown)
 	return rv ? -1 : TAKE_FD(fd);
 }
 
-/* Returns a descriptor that can be read twice, or -1 after a line. */
+/* Returns a descriptor that can be read twice, or -1 after an error message. */
 static int open_backup(const char *file, const char *shown)
 {
 	AUTO_CLOSE int fd = -1;
@@ -148,7 +148,7 @@ static int open_backup(const char *file, const char *shown)
 	return S_ISREG(st.st_mode) || S_ISBLK(st.st_mode) ? TAKE_FD(fd) : spool(fd, shown);
 }
 
-/* Visits each entry of the source once. Returns 0, or something else after a line. */
+/* Visits each entry of the source once. Returns 0, or something else after an error message. */
 static int read_source(struct restore *r, const char *doing, fsd_visit_fn *visit)
 {
 	if (r->tar)
@@ -628,7 +628,7 @@ static void check_room(struct restore *r)
 		     r->mount.source);
 }
 
-/* Sorts the members, and drops those that --only excludes. 0, or -ENOENT after a line. */
+/* Sorts the members, and drops those that --only excludes. 0, or -ENOENT after an error message. */
 static int select_members(struct restore *r)
 {
 	const struct member *wanted;
@@ -745,7 +745,7 @@ static bool is_at_top(const struct restore *r)
 	return !fstat(r->mount_fd, &st) && st.st_ino == TOP_INODE;
 }
 
-/* Refuses --exact for a source that may not have everything. True after a line. */
+/* Refuses --exact for a source that may not have everything. True after an error message. */
 static bool refuses_exact(const struct restore *r)
 {
 	const json_t *list = r->tar ? fsd_tar_list(r->tar) : NULL;
@@ -810,7 +810,7 @@ static int judge_finally(struct restore *r)
 }
 
 /* Removes what the source lacks, after the members are stored. Keeps it if the source has a damaged database, and so may be
- * worth less. 0, or -errno after a line. */
+ * worth less. 0, or -errno after an error message. */
 static int remove_extraneous(struct restore *r)
 {
 	if (!r->is_exact || !r->unsound)
@@ -991,7 +991,7 @@ static int link_via_draft(const struct restore *r, const struct member *m,
 
 /* Asks the daemon, whose counts leave out directories and local files. Empty files are no data either: the marker of a restore
  * that fails its checks is one, and can be gone at the next look. `is_locked`: this process has locked the marker.
- * Returns 1 if the cluster has data, 0, or -errno after a line. */
+ * Returns 1 if the cluster has data, 0, or -errno after an error message. */
 static int has_data(const struct restore *r, bool is_locked)
 {
 	json_auto_t *status =
@@ -1015,7 +1015,7 @@ static int has_data(const struct restore *r, bool is_locked)
 }
 
 /* Creates and locks the marker file of a restore, and sets r->marker_fd. Returns 0, -EAGAIN if another process has or had
- * the marker, or -errno after a line. */
+ * the marker, or -errno after an error message. */
 static int lock_marker(struct restore *r)
 {
 	const int flags = O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC;
@@ -1038,8 +1038,8 @@ static int lock_marker(struct restore *r)
 }
 
 /* Decides which of several processes restores into an empty cluster, by locking the marker. Returns 0 if this process is to
- * restore, 1 if the cluster has data, or -errno after a line. On a node that may not write, the first call sets r->defers
- * and returns 0, and the second call waits. */
+ * restore, 1 if the cluster has data, or -errno after an error message. On a node that may not write, the first call sets
+ * r->defers and returns 0, and the second call waits. */
 static int claim(struct restore *r)
 {
 	const bool is_first = !r->defers;
@@ -1084,7 +1084,7 @@ static void resume_line(const struct restore *r, struct fsd_moment *moment)
 }
 
 /* Writes the source's moment into the marker, before the first entry is stored. Refuses to continue an interrupted restore
- * of another moment. 0, or -errno after a line. */
+ * of another moment. 0, or -errno after an error message. */
 static int begin_marked(struct restore *r)
 {
 	char line[MARKER_SIZE], begun[MARKER_SIZE] = "";
@@ -1163,7 +1163,7 @@ static int release(struct restore *r, int code)
 /* ---- the second pass ----------------------------------------------------------------------------- */
 
 /* Makes a restored file replicated, if its name, such as deploy.lock, has made it local. A rename to another name replicates
- * it, and it stays so when it gets its name back. Returns 0, after a line if the file stays local; or -errno. */
+ * it, and it stays so when it gets its name back. Returns 0, after a warning if the file stays local; or -errno. */
 static int replicate(struct restore *r, const struct fsd_sink *to, const char *path)
 {
 	bool stays_local = false;
@@ -1323,7 +1323,7 @@ static int store_member(void *restore, struct fsd_entry *e)
 	return is_linked(r, m) ? store_hard_link(r, m) : store_entry(r, m, e);
 }
 
-/* The second pass: stores all members. Returns 0, or something else after a line. */
+/* The second pass: stores all members. Returns 0, or something else after an error message. */
 static int store_members(struct restore *r)
 {
 	int rv;
@@ -1343,7 +1343,7 @@ static bool has_time(const struct fsd_sink *place, struct timespec mtime)
 }
 
 /* Restores the times of directories, which each new entry has changed, and of databases, which each node has given the time
- * of the commit. With --only, a directory is not as it was, and keeps its time. 0, or -errno after a line. */
+ * of the commit. With --only, a directory is not as it was, and keeps its time. 0, or -errno after an error message. */
 static int set_times(const struct restore *r)
 {
 	for (size_t i = r->count; i-- > 0;) {
@@ -1368,7 +1368,7 @@ static int set_times(const struct restore *r)
 
 /* ---- --check ------------------------------------------------------------------------------------- */
 
-/* Copies the entry to `name` in a temporary directory, for SQLite's check. 0, or FSD_WALK_STOP after a line. */
+/* Copies the entry to `name` in a temporary directory, for SQLite's check. 0, or FSD_WALK_STOP after an error message. */
 static int copy_for_check(int dir_fd, const char *name, struct fsd_entry *e)
 {
 	int rv = fsd_entry_open(e);
@@ -1441,7 +1441,7 @@ static int check_member(void *restore, struct fsd_entry *e)
 	return 0;
 }
 
-/* Has SQLite check each database of the source. 0, or something else after a line. */
+/* Has SQLite check each database of the source. 0, or something else after an error message. */
 static int check_members(struct restore *r)
 {
 	struct fsd_staging pairs;
@@ -1482,7 +1482,8 @@ static bool source_has_data(const struct restore *r)
 	return false;
 }
 
-/* Records in the data directory from which moment of an archive the cluster continues. Returns 0, or -errno after a line. */
+/* Records in the data directory from which moment of an archive the cluster continues. Returns 0, or -errno after an error
+ * message. */
 static int record_origin(const struct restore *r)
 {
 	return r->restored && !r->only ? fsd_restored_record(r->restored, r->mount.source) : 0;
@@ -1533,8 +1534,8 @@ static struct fsd_saved_top source_top(const struct restore *r)
 	return top;
 }
 
-/* Refuses --exact for what looks like another application's backup, which would remove all data. True after a line. Call
- * judge() first. */
+/* Refuses --exact for what looks like another application's backup, which would remove all data. True after an error
+ * message. Call judge() first. */
 static bool refuses_foreign(const struct restore *r)
 {
 	const struct fsd_saved_top top = source_top(r);
@@ -1542,7 +1543,7 @@ static bool refuses_foreign(const struct restore *r)
 	return r->is_exact && looks_foreign(r, &top) && warn_of_other_database(r);
 }
 
-/* Gives the mount point the source's owner and mode. Returns 0, or -errno after a line. */
+/* Gives the mount point the source's owner and mode. Returns 0, or -errno after an error message. */
 static int set_top(const struct restore *r)
 {
 	const struct fsd_saved_top top = source_top(r);
@@ -1580,7 +1581,7 @@ static bool warn_of_flaws(const struct restore *r)
 }
 
 /* Refuses a backup with flaws unless the operator has chosen it, because an application must not start on half a restore.
- * True after a line. */
+ * True after an error message. */
 static bool refuses_flaws(const struct restore *r)
 {
 	if (!warn_of_flaws(r) || r->force || r->only ||
@@ -1835,7 +1836,7 @@ static int unpack_member(void *restore, struct fsd_entry *e)
 	return 0;
 }
 
-/* Fills r->directory with all members of a backup, or leaves it empty. Returns 0, or something else after a line. */
+/* Fills r->directory with all members of a backup, or leaves it empty. Returns 0, or something else after an error message. */
 static int unpack_backup(struct restore *r)
 {
 	struct fsd_staging staging;
@@ -1857,7 +1858,7 @@ static int unpack_backup(struct restore *r)
 	return 0;
 }
 
-/* Fills r->directory with a moment of an archive, or leaves it empty. Returns 0, or something else after a line. */
+/* Fills r->directory with a moment of an archive, or leaves it empty. Returns 0, or something else after an error message. */
 static int unpack_archive(struct restore *r, const struct fsd_restore_request *request)
 {
 	struct fsd_restored restored;
@@ -1921,7 +1922,7 @@ static bool is_mount(const char *dir)
 		fsd_client_names_tiebreaker(path, &mount));
 }
 
-/* Returns 0 if the source exists and suits the options, or else the exit code after a line. */
+/* Returns 0 if the source exists and suits the options, or else the exit code after an error message. */
 static int refuse_source(const struct fsd_restore_options *a)
 {
 	const char *file = a->request.from.dir;
@@ -1965,7 +1966,7 @@ static int restore_if_empty(struct restore *r, struct fsd_restore_options *a)
 					   : use_backup(r, file, restore_source);
 }
 
-/* Asks the daemon how this node maps user and group IDs. False after a line. */
+/* Asks the daemon how this node maps user and group IDs. False after an error message. */
 static bool ask_owners(struct restore *r)
 {
 	json_auto_t *status = fsd_client_call(r->mount.source, fsd_client_brief_status());

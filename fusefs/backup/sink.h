@@ -52,8 +52,8 @@ void fsd_sink_xattrs(const struct fsd_sink *to, const struct fsd_entry *e);
 /* Prints that `path` has lost its extended attributes; only once for a file system that has none. `result` is -errno. */
 void fsd_sink_lost_xattrs(const char *path, int result);
 
-/* Runs SQLite's check on a stored database. False after a line, which says that `path` was `done` ("copied") unchanged;
- * `done` may be NULL. A part that only the application can check gets a line too, and is no failure. */
+/* Runs SQLite's check on a stored database. False after an error message, which says that `path` was `done` ("copied")
+ * unchanged; `done` may be NULL. A part that only the application can check gets a line too, and is no failure. */
 bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done);
 
 /* Makes the calls by which a mount recognizes a query, which a database needs after its copied side file was applied, before it can

@@ -1,7 +1,7 @@
 /* The files from which an archive is restored: those of a directory, those of a remote (remote.h), or both. The directory may be
  * that of a running archiver, which holds the files that are not uploaded yet. It is only read.
  *
- * Functions that return int give 0, or -errno after a line on stderr.
+ * Functions that return int give 0, or -errno after an error message.
  */
 #ifndef FUSEFS_BACKUP_SOURCE_H
 #define FUSEFS_BACKUP_SOURCE_H

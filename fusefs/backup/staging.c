@@ -172,7 +172,7 @@ static int claim(struct fsd_staging *s, const char *dir)
 }
 
 /* Refuses a directory in a mount, which would take the databases of the staged data directory for its own. 0, or -EINVAL
- * after a line. */
+ * after an error message. */
 static int refuse_mount(int fd, const char *dir, const char *remedy)
 {
 	if (!fsd_directory_is_in_a_mount(fd))

@@ -28,7 +28,7 @@ struct fsd_staging {
 };
 
 /* Makes the private directory for a restore into `dir`, which has to be empty or missing. Waits for another restore into it.
- * 0, or -errno after a line on stderr. */
+ * 0, or -errno after an error message. */
 int fsd_staging_begin(struct fsd_staging *s, const char *dir);
 
 /* Makes a private directory in that for temporary files, for a tree that is not to stay. 0, or -errno after a line on
@@ -36,7 +36,7 @@ int fsd_staging_begin(struct fsd_staging *s, const char *dir);
 int fsd_staging_begin_temporary(struct fsd_staging *s);
 
 /* Ends a staging whose begin has returned 0. With `keep`, only after fsd_staging_begin(), the tree is moved into `dir` and
- * made durable. Without it, or when that fails, everything is removed. 0, or -errno after a line on stderr. */
+ * made durable. Without it, or when that fails, everything is removed. 0, or -errno after an error message. */
 int fsd_staging_end(struct fsd_staging *s, bool keep);
 
 /* The directory for temporary files: $TMPDIR, or /var/tmp. */

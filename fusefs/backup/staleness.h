@@ -26,10 +26,10 @@ void fsd_staleness_warn(const struct fsd_staleness *s);
 void fsd_staleness_date(const struct fsd_staleness *s, time_t read_at, json_t *list);
 
 /* May a backup as of the Raft log index `index` replace the regular file `file`, which a stale node reads for that?
- * False after a line on stderr. */
+ * False after an error message. */
 bool fsd_staleness_may_replace(const struct fsd_staleness *s, uint64_t index, const char *file);
 
-/* May an export write into the directory `dir_fd`, whose name is `shown`? False after a line on stderr. */
+/* May an export write into the directory `dir_fd`, whose name is `shown`? False after an error message. */
 bool fsd_staleness_may_export(const struct fsd_staleness *s, int dir_fd, const char *shown);
 
 #endif

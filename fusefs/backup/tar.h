@@ -3,7 +3,7 @@
  * Any tar unpacks it. Its name selects the compression: .tar, .tar.gz, .tar.xz, .tar.lz4, and otherwise zstd. Its last member,
  * FSD_TAR_LIST, has the SHA-256 of all other files, and a sum of all metadata.
  * Names, link targets and names of extended attributes are bytes, and are read as they were written.
- * Unless stated otherwise, functions return 0, or -errno or NULL after a line on stderr.
+ * Unless stated otherwise, functions return 0, or -errno or NULL after an error message.
  */
 #ifndef FUSEFS_TAR_H
 #define FUSEFS_TAR_H

@@ -8,7 +8,7 @@
 #include "backup/catalog.h"
 
 struct fsd_part_reader {
-	/* Sets `*out` until the next call. Returns 0, or -errno after a line. */
+	/* Sets `*out` until the next call. Returns 0, or -errno after an error message. */
 	int (*read)(void *ctx, const struct fsd_archived *file, const struct fsd_log_part **out);
 	void *ctx;
 };

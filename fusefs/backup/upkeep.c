@@ -162,8 +162,8 @@ static bool find_reset(const struct look *l, const struct fsd_catalog *place,
 	return true;
 }
 
-/* Lists the directory first, so that a file which is uploaded meanwhile is in at least one listing. A directory that was
- * removed counts as empty. */
+/* Lists the archive's files: first the directory, then the remote store, so that a file which is uploaded meanwhile is in at
+ * least one listing. A removed directory counts as empty. 0 or -errno. */
 static int list(struct look *l)
 {
 	int rv = l->dir_fd == -ENOENT ? 0

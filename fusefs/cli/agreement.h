@@ -7,10 +7,10 @@
 #include <stdbool.h>
 
 /* Sends `request`, which is consumed, to the daemon that serves `data`. Then waits a few seconds at most until every
- * member has stored the policy or is known to ignore it. Returns the last answer, or NULL after a complaint. */
+ * member has stored the policy or is known to ignore it. Returns the last answer, or NULL after an error message. */
 json_t *fsd_agreement_reach(const char *data, json_t *request);
 
-/* Returns the answer that shows every member's version, after the same wait at most; NULL after a complaint. */
+/* Returns the answer that shows every member's version, after the same wait at most; NULL after an error message. */
 json_t *fsd_agreement_survey(const char *data);
 
 /* Has this member of an answer told its version since the daemon was started? */

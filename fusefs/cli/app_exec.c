@@ -139,7 +139,8 @@ static bool prove(struct exec *e, json_t **out)
 	return false;
 }
 
-/* Tells the cluster to count the proof's version of the application `as` "outdated" or "current". False after a line. */
+/* Tells the cluster to count the proof's version of the application `as` "outdated" or "current". False after an error
+ * message. */
 static bool count_version(struct exec *e, const json_t *proof, const char *as)
 {
 	json_auto_t *answer = NULL;
@@ -207,7 +208,8 @@ static bool makes_version_current(const struct exec *e)
 		!are_alike(e->before, e->after));
 }
 
-/* Tells the cluster which version the command has left. Without a proof, `run` supervises a plain command, which has none. */
+/* Waits for a new proof of `run`, and tells the cluster which version the command has replaced, and which it has left. A
+ * plain command has no version. False after an error message. */
 static bool record_version(struct exec *e)
 {
 	if (!prove(e, &e->after))
@@ -343,7 +345,8 @@ static bool has_directories(const struct exec *e)
 	return !rv;
 }
 
-/* May the command run here? Notes the version before it, and changes nothing but the fact "exec". False after a line. */
+/* May the command run here? Notes the version before it, and changes nothing but the fact "exec". False after an error
+ * message. */
 static bool may_begin(struct exec *e)
 {
 	json_auto_t *known = NULL;
@@ -385,7 +388,8 @@ static bool is_still_alone(struct exec *e)
 	return is_alone(e, status);
 }
 
-/* May the application start, now that the command has succeeded? False after a line. */
+/* May the application start, now that the command has succeeded? False after an error message if the node has not led
+ * throughout, something is missing, or the version may not fit the data. */
 static bool may_start(struct exec *e, bool has_led)
 {
 	char text[FSD_SHOWN_SIZE];

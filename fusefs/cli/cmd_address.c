@@ -95,7 +95,8 @@ static bool take_line(void *arg, int option, char *value)
 	return false;
 }
 
-/* Reads the addresses of the configuration file. The command line's device overrides the file's. False after a line. */
+/* Reads the addresses of the configuration file. The command line's device overrides the file's. False after an error
+ * message. */
 static bool take_file(struct given *g)
 {
 	const struct fsd_config file = {.command = fsd_command_find("address"),

@@ -8,12 +8,12 @@
 #include "client/cli.h"
 #include "supervise/address_report.h"
 
-/* Parses the `dqlitefs address` that `run` supervises, and sets the addresses and the file of `out`. After a line on stderr, it sets
- * no address. It restarts getopt. */
+/* Parses the `dqlitefs address` that `run` supervises, and sets the addresses and the file of `out`. After an error message,
+ * it sets no address. It restarts getopt. */
 void fsd_addresses_of_command(const struct fsd_run_options *options, struct fsd_run_address *out);
 
-/* Reads this machine's file for the mount point's dqlitefs-address@.service, and places its addresses as fsd_address_place() does.
- * `*count` is 0 without such a file. False after a line on stderr; `why` then gets the remedy, as a clause. */
+/* Reads this machine's file for the mount point's dqlitefs-address@.service, and places its addresses as fsd_address_place()
+ * does. `*count` is 0 without such a file. False after an error message; `why` then gets the remedy, as a clause. */
 bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_ADDRESSES_MAX],
 			    size_t *count, char why[FSD_SHOWN_SIZE]);
 

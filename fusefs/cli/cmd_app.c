@@ -34,7 +34,8 @@ static int refuse_unfinished_restore(const char *mountpoint)
 	return FSD_EXIT_FAILED;
 }
 
-/* Ends an unfinished restore. 0; -EOPNOTSUPP if the marker is gone and the level has no maintenance; or -errno after a line. */
+/* Ends an unfinished restore. 0; -EOPNOTSUPP if the marker is gone and the level has no maintenance; or -errno after an
+ * error message. */
 static int abandon_restore(const char *mountpoint)
 {
 	char path[PATH_MAX];
@@ -45,7 +46,7 @@ static int abandon_restore(const char *mountpoint)
 	return rv ? rv : fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_RESTORE, NULL);
 }
 
-/* Sends `request`, which is consumed, to the node at `mountpoint`. False after a line. */
+/* Sends `request`, which is consumed, to the node at `mountpoint`. False after an error message. */
 static bool tell_node(const char *mountpoint, json_t *request)
 {
 	json_auto_t *answer = NULL;

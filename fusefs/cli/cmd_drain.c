@@ -26,7 +26,7 @@ struct node {
 	char leader[FSD_SHOWN_SIZE];
 };
 
-/* ---- the steps; each returns false after a line on stderr --------------------------------------- */
+/* ---- the steps; each returns false after an error message --------------------------------------- */
 
 static bool find(struct node *n, const char *mountpoint)
 {

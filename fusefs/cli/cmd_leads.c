@@ -4,7 +4,7 @@
 #include "conditions/inquiry.h"
 #include "supervise/replaced.h"
 
-/* Is this machine's version of the application current, so that `run` would start it? False after a line. */
+/* Is this machine's version of the application current, so that `run` would start it? False after an error message. */
 static bool has_current_version(struct fsd_query *q, const char *outdated)
 {
 	json_auto_t *status = NULL;

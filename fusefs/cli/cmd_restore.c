@@ -6,7 +6,8 @@
 #include "cli/command.h"
 #include "client/cli.h"
 
-/* Takes the value of --only: one relative path, without "..", which a tree must not be asked for. False after a complaint. */
+/* Takes the value of --only: one relative path, without "..", which a tree must not be asked for. False after an error
+ * message. */
 static bool parse_only(struct fsd_restore_options *a, const char *path)
 {
 	char framed[PATH_MAX];

@@ -15,7 +15,7 @@
 
 #define RANDOM_BYTES 32
 
-/* Appends a new secret to a list that has room. Returns false after a complaint. */
+/* Appends a new secret to a list that has room. Returns false after an error message. */
 static bool generate(struct rlog_secret_list *list)
 {
 	unsigned char bytes[RANDOM_BYTES];
@@ -96,7 +96,7 @@ static int replace_file(const char *path, const struct stat *st,
 	return rlog_draft_finish(AT_FDCWD, aside, target, fd, rv);
 }
 
-/* Reads the secrets of a regular file, and its status into `st`. Returns false after a complaint. */
+/* Reads the secrets of a regular file, and its status into `st`. Returns false after an error message. */
 static bool read_file(const char *path, struct rlog_secret_list *list, struct stat *st)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];

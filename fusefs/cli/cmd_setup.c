@@ -20,7 +20,7 @@
 #define FAILOVER_AFTER_MAX 1000
 #define DURATION_MIN_MS 100 /* as in `run` and `mount` */
 
-/* Each of these returns the value in its usual form, or NULL after a complaint. */
+/* Each of these returns the value in its usual form, or NULL after an error message. */
 typedef const char *parser(const char *option, char *text);
 
 // NOLINTBEGIN(readability-non-const-parameter): some parsers change the text

@@ -66,7 +66,7 @@ static enum fsd_check scope_of(const char *text)
 	return scope;
 }
 
-/* Parses the value of --check. `text` is NULL for a bare --check. False after a complaint. */
+/* Parses the value of --check. `text` is NULL for a bare --check. False after an error message. */
 static bool parse_scope(const char *text, enum fsd_check *scope)
 {
 	*scope = text ? scope_of(text) : FSD_CHECK_NODE;

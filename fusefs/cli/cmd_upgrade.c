@@ -148,7 +148,7 @@ static bool is_old_daemon(const char *data)
 
 /* ---- hold ---------------------------------------------------------------------------------------- */
 
-/* The level that every member reads, or the present hold if that is lower. Returns 0 after a complaint. */
+/* The level that every member reads, or the present hold if that is lower. Returns 0 after an error message. */
 static unsigned default_level(const char *data)
 {
 	json_t *answer = fsd_agreement_survey(data);
@@ -172,7 +172,7 @@ static unsigned default_level(const char *data)
 	return level;
 }
 
-/* Does a hold at `level` take effect on this member? Returns false after a complaint. */
+/* Does a hold at `level` take effect on this member? Returns false after an error message. */
 static bool binds(json_t *member, unsigned level)
 {
 	char address[FSD_SHOWN_SIZE];
@@ -224,7 +224,7 @@ static int hold(const char *data, unsigned level)
 
 /* ---- finalize ------------------------------------------------------------------------------------ */
 
-/* Do all members run one version? Returns false after a complaint. */
+/* Do all members run one version? Returns false after an error message. */
 static bool is_upgraded(const char *data)
 {
 	json_t *answer = fsd_agreement_survey(data);

@@ -33,7 +33,7 @@ extern const char *const fsd_overview[];	/* lines, then NULL */
 const struct fsd_command *fsd_command_find(const char *name);
 
 /* The next option of the command argv[0]: its FSD_OPT_NAME or its letter, with the value in `optarg`. Returns -1 after
- * the last option, with the other arguments from `optind` on, and '?' after a complaint. */
+ * the last option, with the other arguments from `optind` on, and '?' after an error message. */
 int fsd_next_option(int argc, char **argv);
 
 /* As fsd_next_option(), with the options of `command`. */

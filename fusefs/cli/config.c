@@ -111,7 +111,7 @@ static const char *ambiguity_of(const char *value)
 	return NULL;
 }
 
-/* The value without quotes at `text`. NULL after a complaint.
+/* The value without quotes at `text`. NULL after an error message.
  *
  * Earlier versions read everything up to a # as the value, and may have created a data directory of
  * that name. A value that names an existing file therefore keeps its meaning. */
@@ -164,7 +164,7 @@ static bool take(const struct fsd_config *config, int option, char *value)
 	return config->take(config->arg, option, value);
 }
 
-/* Splits `rest` into the words of a command line, and takes their options. False after a complaint. */
+/* Splits `rest` into the words of a command line, and takes their options. False after an error message. */
 static bool take_words(const struct fsd_config *config, char *rest)
 {
 	static char command[] = "mount";
@@ -206,7 +206,8 @@ static bool take_words(const struct fsd_config *config, char *rest)
 	return good;
 }
 
-/* Takes a flag, whose `value` is NULL or a boolean. "no" takes the option no-NAME, if there is one. False after a complaint. */
+/* Takes a flag, whose `value` is NULL or a boolean. "no" takes the option no-NAME, if there is one. False after an error
+ * message. */
 static bool take_flag(const struct fsd_config *config, const struct option *option,
 		      const char *value)
 {

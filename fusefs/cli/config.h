@@ -18,7 +18,7 @@
 
 struct fsd_config {
 	const struct fsd_command *command; /* each of its options is a key, the short ones too */
-	/* Takes one option. `value` lasts as long as the process. Returns false after a complaint. */
+	/* Takes one option. `value` lasts as long as the process. Returns false after an error message. */
 	bool (*take)(void *arg, int option, char *value);
 	void *arg;
 	/* If not NULL, it gets the path of the file that is read, or NULL if an optional one is missing. */
@@ -26,7 +26,7 @@ struct fsd_config {
 };
 
 /* Passes the file's options to `config->take`, in their order. A minus before `path` means that the file may be missing. False
- * after a complaint, which names the line. */
+ * after an error message, which names the line. */
 bool fsd_config_read(const struct fsd_config *config, const char *path);
 
 #endif

@@ -113,7 +113,7 @@ static const char *node_option_name(const char *option)
 	return NULL;
 }
 
-/* Appends one argument: `prefix` followed by `text`. False after a complaint. */
+/* Appends one argument: `prefix` followed by `text`. False after an error message. */
 static bool fstab_add(struct fsd_fstab *line, const char *prefix, const char *text)
 {
 	if (line->argc == FSD_FSTAB_ARGUMENTS_MAX) {
@@ -520,7 +520,7 @@ bool fsd_is_mount_helper(const char *program)
 	return !strcmp(name, "mount.dqlitefs") || !strcmp(name, "mount.fuse.dqlitefs");
 }
 
-/* Parses mount(8)'s arguments. Flags may follow the two names, and -s the -o that it affects. False after a complaint. */
+/* Parses mount(8)'s arguments. Flags may follow the two names, and -s the -o that it affects. False after an error message. */
 static bool parse(int argc, char **argv, struct request *r)
 {
 	bool good = fsd_fstab_init(&r->line);
@@ -551,7 +551,7 @@ static bool parse(int argc, char **argv, struct request *r)
 	return good;
 }
 
-/* Enters the mount namespace `name`, which is a process ID or a namespace's file. False after a complaint. */
+/* Enters the mount namespace `name`, which is a process ID or a namespace's file. False after an error message. */
 static bool enter_namespace(const char *name)
 {
 	char path[PATH_MAX];

@@ -22,12 +22,12 @@ struct fsd_fstab {
 	const char *unknown;   /* the last option that is left for libfuse to judge, or NULL */
 };
 
-/* Starts a command line that has no options. False after a complaint. */
+/* Starts a command line that has no options. False after an error message. */
 bool fsd_fstab_init(struct fsd_fstab *line);
 
 /* Appends the options in `list`, which is overwritten. Commas separate them, except between double
  * quotes. With `sloppy` (mount -s) an unknown option is dropped with a warning; otherwise it is
- * left for libfuse to accept or refuse. False after a complaint. */
+ * left for libfuse to accept or refuse. False after an error message. */
 bool fsd_fstab_add_options(struct fsd_fstab *line, char *list, bool sloppy);
 
 /* ---- the program -------------------------------------------------------------------------------- */

@@ -89,7 +89,7 @@ static bool reads_a_descriptor(const char *word)
 	       fsd_path_names_descriptor(strchr(word, '=') + 1);
 }
 
-/* Returns the number of words, or -1 after a complaint. */
+/* Returns the number of words, or -1 after an error message. */
 static int make_command_line(const struct fsd_last_mount *last, const char *command, char ***out)
 {
 	static char name[] = "mount";

@@ -21,7 +21,7 @@ void fsd_repeat_record_config(struct fsd_options *options, const char *path);
 
 /* Sets `*argv` to the command line of the last mount at `options->mountpoint`, for the life of the process, and prints it.
  * Restores that mount's working directory and DQLITEFS_REVOKED, and makes the mount point absolute. Returns the number of
- * words, with "mount" as the first; 0 if there is nothing to repeat; -1 after a complaint. */
+ * words, with "mount" as the first; 0 if there is nothing to repeat; -1 after an error message. */
 int fsd_repeat_recall(struct fsd_options *options, char ***argv);
 
 #endif

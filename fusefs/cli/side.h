@@ -1,5 +1,5 @@
 /* The commands that choose a side after a split (node/split.h). Each stops the running `node`,
- * changes its data directory, and starts it again. They return an exit code, after a complaint unless that is 0. */
+ * changes its data directory, and starts it again. They return an exit code, after an error message unless that is 0. */
 #ifndef FUSEFS_CLI_SIDE_H
 #define FUSEFS_CLI_SIDE_H
 

@@ -8,7 +8,7 @@
 /* Prints a judged status for people. */
 void fsd_status_print(json_t *status);
 
-/* The node's judged status, which is partial if the node hangs. NULL after a line on stderr. */
+/* The node's judged status, which is partial if the node hangs. NULL after an error message. */
 json_t *fsd_status_ask(struct fsd_query *q, bool is_brief);
 
 /* As fsd_status_ask(), for a check: with the voters' present answers, and after a few seconds' wait for what may pass by itself. */

@@ -147,7 +147,8 @@ bool fsd_query_finds_node(struct fsd_query *q);
 /* Why the last request got no answer, as a constant text. */
 const char *fsd_query_why_silent(const struct fsd_query *q);
 
-/* Sends the request and consumes it. Returns the answer, or NULL after a line on stderr, also for an answer that is an error. */
+/* Sends the request and consumes it. Returns the answer, or NULL after an error message, also for an answer that is an
+ * error. */
 json_t *fsd_query_call(struct fsd_query *q, json_t *request);
 
 /* As fsd_query_call(), but prints nothing. NULL if there is no answer; a later call reaches a new daemon at that mount point. */

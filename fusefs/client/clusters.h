@@ -7,7 +7,7 @@
 #define FSD_NO_CLUSTER "this machine has no cluster: give a MOUNTPOINT, or run 'dqlitefs setup'"
 
 /* Fills the empty list `*out` with the mount points of this machine's nodes, sorted. Works for every user, and asks no daemon.
- * Returns 0, also without any; or -errno after a line on stderr, if the list could be incomplete. */
+ * Returns 0, also without any; or -errno after an error message, if the list could be incomplete. */
 int fsd_clusters_find(const char ***out);
 
 #endif

@@ -34,7 +34,7 @@ static const char *why_away(const json_t *status, const json_t *voter)
 	return fsd_flag_at(voter, "disk_full") ? "has a full disk" : NULL;
 }
 
-/* The status, judged as if this node and all drained ones were away. NULL after a line on stderr. */
+/* The status, judged as if this node and all drained ones were away. NULL after an error message. */
 static json_t *foresee(const struct fsd_mountinfo *node, bool *may_recover)
 {
 	json_t *status = fsd_client_call(node->source, json_pack("{s:s, s:b, s:b}", "command",

@@ -28,7 +28,7 @@ const char *fsd_members_label(const json_t *status, const json_t *entry, char ou
 	fsd_shown(FSD_MEMBER_LABEL(status, entry), (char[FSD_SHOWN_SIZE]){0})
 
 /* For a request to the daemon that serves `data`: the ID or address of the member that `text` names, as a new string. `*status`
- * gets that daemon's status or NULL, which the caller releases. Returns NULL after a line on stderr. */
+ * gets that daemon's status or NULL, which the caller releases. Returns NULL after an error message. */
 json_t *fsd_members_ask(const char *data, const char *text, json_t **status);
 
 #endif

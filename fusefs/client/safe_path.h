@@ -9,9 +9,9 @@
 
 #include <limits.h>
 
-/* Opens the directory `path` for reading. If `missing` is not NULL, the end of the path need not exist: the result is then the
- * nearest directory above, and `missing` gets the rest of the path, or "". Returns a descriptor, or -errno. A refused link gives
- * -EACCES, after a line on stderr that names it. */
+/* Opens the directory `path` for reading. If `missing` is not NULL, the end of the path need not exist: the result is then
+ * the nearest directory above, and `missing` gets the rest of the path, or "". Returns a descriptor, or -errno. A refused
+ * link gives -EACCES, after an error message that names it. */
 int fsd_safe_path_open(const char *path, char missing[PATH_MAX]);
 
 #endif

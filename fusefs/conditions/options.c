@@ -28,7 +28,7 @@ static bool has_current(const struct fsd_inquiry *q, const json_t *member)
 	return json_equal(fsd_at(options_of(q, member), "digest"), fsd_at(current(q), "digest"));
 }
 
-/* A connected member whose invitation has the current options, or NULL. */
+/* A connected member whose `setup` has finished with the current options, or NULL. */
 static const json_t *find_source(const struct fsd_inquiry *q)
 {
 	FSD_EACH(member, fsd_at(q->status, "members"))

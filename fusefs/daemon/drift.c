@@ -9,7 +9,7 @@ static uint64_t entries_of(const struct fsd_drift *d, const struct rlog_member *
 	return 0;
 }
 
-/* The member with a clear majority of the period's entries, or 0. */
+/* The ID of the member with a clear majority of the period's entries. 0 if there is none, or it is slow, or has too few. */
 static uint64_t find_busiest(const struct fsd_drift *d, const struct rlog_status *status)
 {
 	uint64_t id = 0, most = 0, all = 0;

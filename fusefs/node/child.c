@@ -47,7 +47,7 @@ static int execute(const struct fsd_child *c, int input_fd, pid_t parent)
 	return -errno;
 }
 
-/* Moves `fd` above the standard streams, whose numbers are free if the caller has closed them. Returns it, or -1. */
+/* Closes `fd`, and returns a duplicate above the standard streams, which the caller may have closed. -1 on failure. */
 static int above_streams(int fd)
 {
 	AUTO_CLOSE const int low = fd;

@@ -18,7 +18,7 @@ struct fsd_notify_options {
 void fsd_notify_watch(const struct fsd_notify_options *o);
 
 /* Sends a test message. Without a command, the machine's running notifier sends it, in its own environment. Returns
- * false after a line on stderr. */
+ * false after an error message. */
 bool fsd_notify_test(const struct fsd_notify_options *o);
 
 #endif

@@ -17,14 +17,16 @@
 /* bound_checks.c: refuses paths that cannot be moved, and decides whether their data comes from this machine. */
 fsd_step_fn fsd_bound_check;
 
-/* Refuses an existing folder for the source of `b` in which another user than root could replace that. False after a line. */
+/* Refuses an existing folder for the source of `b` in which another user than root could replace that. False after an error
+ * message. */
 bool fsd_bound_check_folder(const struct fsd_binding *b);
 
 /* bound.c, in this order. The first and the last do nothing in a machine's first setup. */
 fsd_step_fn fsd_bound_pause, fsd_bound_move_aside, fsd_bound_import, fsd_bound_finish_move,
 	fsd_bound_resume;
 
-/* Exports the folder `below` of the mount, which is relative or empty, into a new directory `draft`. False after a line. */
+/* Exports the folder `below` of the mount, which is relative or empty, into a new directory `draft`. False after an error
+ * message. */
 bool fsd_bound_export_part(const struct fsd_job *job, const char *below, const char *draft);
 
 /* bound_undo.c: takes back the pending paths of a machine that was set up without them. */

@@ -5,7 +5,8 @@
 
 #include "setup/job.h"
 
-/* Builds the plan from the record, invitation and options, except for its addresses. 0, or an exit code after a line. */
+/* Builds the plan from the record, invitation and options, except for its addresses. 0, or an exit code after an error
+ * message. */
 int fsd_choices_merge(struct fsd_job *job);
 
 /* Chooses those addresses, and the members to join. */

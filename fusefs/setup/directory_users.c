@@ -303,7 +303,7 @@ static const char *how_to_take_in(const struct survey *s, const struct bystander
 								  FSD_STRV(name)))));
 }
 
-/* Warns of a process that uses the directory, or returns false after a line if it is in setup's way. */
+/* Warns of a process that uses the directory, or returns false after an error message if it is in setup's way. */
 static bool judge(struct survey *s, const struct bystander *b)
 {
 	const bool refuses = is_in_the_way(s, b);

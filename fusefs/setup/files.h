@@ -12,12 +12,12 @@
 /* The content, which lasts as long as the process; NULL with errno set. */
 const char *fsd_setup_file_read(const char *path);
 
-/* Replace a file atomically, creating its missing directories; or remove it. Both return false after a line. */
+/* Replace a file atomically, creating its missing directories; or remove it. Both return false after an error message. */
 bool fsd_setup_file_write(const char *path, const char *text);
 bool fsd_setup_file_remove(const char *path);
 
-/* Opens the directory that has `path`, for the *at() calls. The application's user may own directories on the way, so the rule of
- * client/safe_path.h applies. Returns the descriptor, or -1 after a line. */
+/* Opens the directory that has `path`, for the *at() calls. The application's user may own directories on the way, so the
+ * rule of client/safe_path.h applies. Returns the descriptor, or -1 after an error message. */
 int fsd_setup_parent_open(const char *path);
 
 /* Creates the missing directories above `path`. This and the next two follow client/safe_path.h, and return false after a
@@ -51,7 +51,8 @@ enum fsd_setup_conf {
 
 enum fsd_setup_conf fsd_setup_conf_state(const char *path, const char *lines);
 
-/* Writes a configuration file: a first line with the checksum of `lines`, and then those. Returns false after a line. */
+/* Writes a configuration file: a first line with the checksum of `lines`, and then those. Returns false after an error
+ * message. */
 bool fsd_setup_conf_write(const char *path, const char *lines);
 
 #endif

@@ -96,7 +96,7 @@ static char *read_pasted(void)
 	return text;
 }
 
-/* Reads the invitation's text from a file, or from standard input for "-". Returns NULL after a line. */
+/* Reads the invitation's text from a file, or from standard input for "-". Returns NULL after an error message. */
 static char *read_text(const char *path)
 {
 	const bool is_stdin = !strcmp(path, "-");

@@ -23,7 +23,7 @@ struct fsd_invitation {
 const char *fsd_invitation_text(const struct fsd_invitation *invitation);
 
 /* Reads the file `path`, or standard input for "-". At a terminal it stops after the last line of the invitation. Returns false
- * after a line on stderr, which never shows the content. */
+ * after an error message, which never shows the content. */
 bool fsd_invitation_read(const char *path, struct fsd_invitation *out);
 
 #endif

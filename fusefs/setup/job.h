@@ -66,7 +66,7 @@ struct fsd_job {
 	bool is_rolling_back, is_rolled_back;
 };
 
-/* Looks whether its result is there, and otherwise announces and makes it. Returns false after a line on stderr. */
+/* Looks whether its result is there, and otherwise announces and makes it. Returns false after an error message. */
 typedef bool fsd_step_fn(struct fsd_job *job);
 
 /* Runs the steps up to NULL, or up to the first that fails, or up to an interrupt (interrupt.h). */
@@ -84,15 +84,16 @@ bool fsd_job_sets(const struct fsd_job *job, enum fsd_plan_key key);
 /* Has this run's command line changed an option that all machines share? */
 bool fsd_job_has_new_options(const struct fsd_job *job);
 
-/* Sets the mount point and the instance, and reads the record into `record` and `stage`. False after a line. */
+/* Sets the mount point and the instance, and reads the record into `record` and `stage`. False after an error message. */
 bool fsd_job_open(struct fsd_job *job, const char *directory);
 
-/* Writes a plan as JSON. False after a line. */
+/* Writes a plan as JSON. False after an error message. */
 bool fsd_job_write_plan(const char *path, const struct fsd_plan *plan);
 
-/* Writes the plan as this machine's record, except in a dry run. False after a line. */
+/* Writes the plan as this machine's record, except in a dry run. False after an error message. */
 bool fsd_job_save(struct fsd_job *job);
-/* Moves the job to `stage`, and saves it. After a failure it keeps the previous stage, and returns false after a line. */
+/* Moves the job to `stage`, and saves it. After a failure it keeps the previous stage, and returns false after an error
+ * message. */
 bool fsd_job_enter(struct fsd_job *job, enum fsd_stage stage);
 
 /* A file of this instance in /etc/dqlitefs/setup: "json" for the record, "secret", "invitation" or "undone". */

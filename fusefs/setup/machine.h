@@ -44,10 +44,10 @@ pid_t fsd_machine_unit_pid(const char *unit);
 
 /* Enables and starts the unit, or restarts it. Returns false after its last lines of the journal. */
 bool fsd_machine_unit_turn_on(const char *unit, bool restarts);
-/* Disables and stops it. Returns false after a line. */
+/* Disables and stops it. Returns false after an error message. */
 bool fsd_machine_unit_turn_off(const char *unit);
 
-/* Stops it, and clears its failed state. Returns false after a line. */
+/* Stops it, and clears its failed state. Returns false after an error message. */
 bool fsd_machine_unit_stop(const char *unit);
 
 /* Lets systemd see what has been enabled and disabled, if anything. */

@@ -13,7 +13,7 @@ fsd_step_fn fsd_members_release_dropped;
 /* The units or containers that the plan adds to the record, and that run now. The list lasts as long as the process. */
 const char *const *fsd_members_added_and_running(const struct fsd_job *job);
 
-/* Starts the units or containers `names`, which are not held. False after a line. */
+/* Starts the units or containers `names`, which are not held. False after an error message. */
 bool fsd_members_start(const struct fsd_job *job, const char *const *names);
 
 /* The list as " --service A --service B". */

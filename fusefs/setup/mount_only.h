@@ -10,7 +10,7 @@
 
 bool fsd_setup_is_mount_only(const struct fsd_job *job);
 
-/* Do the options fit a plan without an application? False after a line. */
+/* Do the options fit a plan without an application? False after an error message. */
 bool fsd_mount_only_fits(const struct fsd_job *job);
 
 /* A drop-in starts container engines and schedulers after the node, and stops them before it. These write and remove it. */

@@ -6,7 +6,7 @@
 
 /* The node's HOST:PORT. `given` is HOST, HOST:PORT, :PORT or NULL. Without a host, it is the one that routes to `members`
  * (HOST:PORT,...), or with NULL the machine's only one; of several, a terminal is asked for one. Without a port, it is the
- * members' port or 7000, or the next free one. Returns NULL after a line. */
+ * members' port or 7000, or the next free one. Returns NULL after an error message. */
 const char *fsd_network_listen(const char *given, const char *members);
 
 /* Makes fsd_network_listen() choose the address that leads to the IP address `peer`. The first peer with a route counts. */
@@ -22,7 +22,7 @@ const char *fsd_network_http(const char *listen, const char *like);
 const char *fsd_network_http_moved(const char *http, const char *before, const char *listen,
 				   bool is_there);
 
-/* Can the node listen at `address`, the value of --`option`? False after a line. */
+/* Can the node listen at `address`, the value of --`option`? False after an error message. */
 bool fsd_network_is_free(const char *option, const char *address, bool is_dialled);
 /* As fsd_network_is_free(), for --http. The node may still listen at `before`, unless that is NULL, and will give that up. */
 bool fsd_network_http_is_free(const char *http, const char *before);
@@ -30,7 +30,7 @@ bool fsd_network_http_is_free(const char *http, const char *before);
 /* `members` without `own`; "" if none is left. */
 const char *fsd_network_others(const char *members, const char *own);
 
-/* Does any of `members` accept a connection? False after a line. */
+/* Does any of `members` accept a connection? False after an error message. */
 bool fsd_network_reaches(const char *members);
 
 #endif

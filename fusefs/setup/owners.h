@@ -8,7 +8,7 @@
 
 #include "setup/job.h"
 
-/* Sets FSD_PLAN_OWNERS and FSD_PLAN_ID_MAP, once the application is found. False after a line. */
+/* Sets FSD_PLAN_OWNERS and FSD_PLAN_ID_MAP, once the application is found. False after an error message. */
 bool fsd_setup_owners_fill(struct fsd_job *job);
 
 /* After fsd_setup_owners_fill(): the ID that FSD_PLAN_USER has on this machine, or NULL. */

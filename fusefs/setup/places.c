@@ -66,7 +66,8 @@ const char *fsd_places_mountpoint(const struct fsd_setup_request *request)
 	return common;
 }
 
-/* The typed path, if the application may know its directory by that name instead of the resolved one. */
+/* The typed path, made absolute with its links unresolved, if that differs from the resolved one: the application may know
+ * its directory by that name. Else NULL. */
 static const char *link_of(const char *typed)
 {
 	AUTO_FREE char *here = getcwd(NULL, 0);

@@ -8,10 +8,10 @@
 
 #include <stdbool.h>
 
-/* Removes a tree, which may be missing. False after a line. */
+/* Removes a tree, which may be missing. False after an error message. */
 bool fsd_removal_of_tree(const char *path);
 
-/* Removes all that is in a directory. False after a line. */
+/* Removes all that is in a directory. False after an error message. */
 bool fsd_removal_of_content(const char *path);
 
 /* Removes the sockets that a stopped application has left. They hold nothing, and no copy can have them. Best effort. */

@@ -12,7 +12,8 @@
 /* Where the restored files of the replicated `directory` are now, or NULL if it has none. */
 const char *fsd_restored_find(const struct fsd_job *job, const char *directory);
 
-/* Opens a result of fsd_restored_find(), unless a user other than root could have chosen it. A descriptor, or -1 after a line. */
+/* Opens a result of fsd_restored_find(), unless a user other than root could have chosen it. A descriptor, or -1 after an
+ * error message. */
 int fsd_restored_open(const char *files);
 
 /* Refuses a plan that would leave restored files out of the application's sight, or prefer them to other files. */

@@ -8,7 +8,7 @@
 
 #include "setup/job.h"
 
-/* Writes the file. False after a line. */
+/* Writes the file. False after an error message. */
 bool fsd_retry_save(const struct fsd_job *job, const struct fsd_plan *plan);
 
 /* Completes a request that names neither an application nor a mode from the file of its directory, if there is one. Typed options

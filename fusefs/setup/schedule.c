@@ -13,7 +13,7 @@
 #define ITERATIONS "--iterations=1000"
 #define GRACE_MAX_S 3600 /* for the tour itself */
 
-/* The longest pause between the schedule's next times, in seconds. 0 after a line. */
+/* The longest pause between the schedule's next times, in seconds. 0 after an error message. */
 static time_t longest_pause_s(const char *schedule)
 {
 	const char *output;

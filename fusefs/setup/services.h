@@ -26,7 +26,7 @@ const char *fsd_service_lines(const struct fsd_job *job, enum fsd_service_id id)
  * of a directory does not reach other machines there. */
 const char *fsd_service_archive_directory(const struct fsd_job *job);
 
-/* The following return false after a line. */
+/* The following return false after an error message. */
 
 /* Is the unit installed, and may setup write its file? Changes nothing. */
 bool fsd_service_check(const struct fsd_job *job, enum fsd_service_id id);

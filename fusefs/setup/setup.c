@@ -186,7 +186,7 @@ static int undo(struct fsd_job *job, struct fsd_setup_request *request)
 	return fsd_remote_machines_undo(job) && fsd_undo(job) ? 0 : FSD_EXIT_FAILED;
 }
 
-/* Takes the lock that allows one setup per machine. Returns the descriptor that holds it, or -1 after a line. */
+/* Takes the lock that allows one setup per machine. Returns the descriptor that holds it, or -1 after an error message. */
 static int take_lock(void)
 {
 	AUTO_CLOSE int fd = open(LOCK, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);

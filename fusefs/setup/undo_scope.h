@@ -5,7 +5,7 @@
 #include "setup/job.h"
 
 /* Asks at a terminal, if the request names no machines. For the whole cluster, it adds the other members to `request`, which is
- * the job's. False after a line if the answer is neither. */
+ * the job's. False after an error message if the answer is neither. */
 bool fsd_undo_scope_ask(const struct fsd_job *job, struct fsd_setup_request *request);
 
 /* Is the whole cluster to end on a machine that has left it already? */

@@ -28,12 +28,12 @@ struct fsd_use {
 /* `use` and its path are valid during the call. */
 typedef void fsd_use_visitor(const struct fsd_use *use, void *arg);
 
-/* Visits the descriptors, mappings and working directories in the tree, which may be missing. A mount point is not read, because its
- * daemon may hang: its uses then have `directory` as their path. Returns false after a line. */
+/* Visits the descriptors, mappings and working directories in the tree, which may be missing. A mount point is not read,
+ * because its daemon may hang: its uses then have `directory` as their path. Returns false after an error message. */
 bool fsd_uses_of_files(const char *directory, fsd_use_visitor *visit, void *arg);
 
-/* Visits the binds, for each process that sees them. `stays`: the directory is not renamed or unmounted, but a mount will cover it.
- * Returns false after a line. */
+/* Visits the binds, for each process that sees them. `stays`: the directory is not renamed or unmounted, but a mount will
+ * cover it. Returns false after an error message. */
 bool fsd_uses_of_binds(const char *directory, bool stays, fsd_use_visitor *visit, void *arg);
 
 #endif

@@ -4,7 +4,7 @@
 
 #include "setup/job.h"
 
-/* The directory of a volume that is replicated, or is among the application's places `state`. NULL after a line. */
+/* The directory of a volume that is replicated, or is among the application's places `state`. NULL after an error message. */
 const char *fsd_setup_volume_path(const struct fsd_job *job, json_t *state, const char *name);
 
 /* With an invitation: refuses an engine that keeps a replicated volume at another path. */

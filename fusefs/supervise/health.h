@@ -26,7 +26,7 @@ struct fsd_run_health {
 	bool has_passed;   /* once; true without a check */
 };
 
-/* Returns the program and arguments of a --health command, as a new list (strv.h); NULL after a line on stderr. */
+/* Returns the program and arguments of a --health command, as a new list (strv.h); NULL after an error message. */
 const char **fsd_run_health_parse(const char *command);
 
 /* The initial state of the health checks, for a command that has just started. */

@@ -11,7 +11,7 @@
  * number is a key of `numbers`, to which this adds those in the unit's settings. 0, or -errno with a line in the `error`. */
 int fsd_listeners_of_workload(struct fsd_workload *w, json_t *numbers, json_t *ports);
 
-/* As fsd_listeners_of_workload(), for a process and its descendants. */
+/* Adds to `ports` those on which a process and its descendants listen. `numbers` is as in fsd_listeners_of_workload(). */
 void fsd_listeners_of_process(pid_t pid, const json_t *numbers, json_t *ports);
 
 /* Those of `ports` that a socket of this machine occupies, as a new array of at most `max` objects. Each has "protocol", "port",

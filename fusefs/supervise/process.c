@@ -65,7 +65,8 @@ static _Noreturn void execute(const struct fsd_run_processes *p, char *const *ar
 	_exit(EXIT_NOT_FOUND);
 }
 
-/* Forks a child with its own process group and all signals blocked. Returns as fork(2), after a line if that fails. */
+/* Forks a child with its own process group and all signals blocked. Returns as fork(2), after an error message if that
+ * fails. */
 static pid_t fork_child(struct fsd_run_child *child)
 {
 	const pid_t parent = getpid();

@@ -31,11 +31,11 @@ struct fsd_run_processes {
  * which may be NULL, so that only the children keep the mount busy. False: it cannot leave that directory. */
 bool fsd_run_prepare(struct fsd_run_processes *p, const char *mountpoint);
 
-/* Starts `child`, which is one of those in `p`. Returns false after a line on stderr. */
+/* Starts `child`, which is one of those in `p`. Returns false after an error message. */
 bool fsd_run_spawn(struct fsd_run_processes *p, struct fsd_run_child *child, char *const *argv);
 
 /* Makes `child` a copy of this process, without its descriptors and with all signals blocked. It gets SIGTERM when `run` is
- * killed. Returns 0 in the copy; -1 after a line on stderr. */
+ * killed. Returns 0 in the copy; -1 after an error message. */
 pid_t fsd_run_fork(struct fsd_run_child *child);
 
 /* Waits for a signal, at most `wait_ms` and FSD_RUN_LOOK_MS, and collects the children that have ended. */

@@ -29,7 +29,7 @@ struct fsd_proxy_board {
 /* A new board, which lasts as long as the process. NULL: out of memory. */
 struct fsd_proxy_board *fsd_proxy_board_new(void);
 
-/* Forks a proxy as `child`: one that starts the workload, or a sweep. False after a line on stderr. */
+/* Forks a proxy as `child`: one that starts the workload, or a sweep. False after an error message. */
 bool fsd_proxy_start(struct fsd_workload *w, struct fsd_proxy_board *board,
 		     struct fsd_run_child *child);
 bool fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board,
