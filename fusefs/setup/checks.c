@@ -34,8 +34,9 @@
 #include "setup/writable_commands.h"
 
 #define HEALTH_ATTEMPTS 3
-#define RIVALS_ADVICE \
-	"a restore may ask which history to take: better give --archive a new directory."
+#define RIVALS_ADVICE                                                                       \
+	"'status --check=strict' fails, and a restore may ask which history to take.\nRun " \
+	"setup again with a new directory for --archive."
 
 static bool is_new(const struct fsd_job *job)
 {

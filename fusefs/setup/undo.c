@@ -136,15 +136,17 @@ static void conclude(const struct fsd_job *job, const char *text)
 		      job->request->is_dry_run ? "Afterwards: " : "", text);
 }
 
-/* Says where the archive remains. Beside another cluster's files, it would make `restore` ask for a line of history. */
+/* Says where the archive remains, which would cause `archive-shared` in the next cluster. The text covers all machines, because a
+ * rollback does not show what the others print. */
 static void mention_archive(const struct fsd_job *job)
 {
 	const char *archive = fsd_service_archive_directory(job);
 
 	if (archive && fsd_setup_exists(archive))
-		fsd_setup_say("This cluster's archive is still in %s: move it away before this "
-			      "machine starts or joins another cluster.",
-			      archive);
+		fsd_setup_say(
+			"This cluster's archive is still in %s: move it away on every machine "
+			"that has left,\nbefore you run setup there again.",
+			archive);
 }
 
 static void warn_of_early_end(const struct fsd_job *job, const char *cause)

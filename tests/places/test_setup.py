@@ -639,8 +639,9 @@ def test_only_the_archive_of_another_cluster_is_warned_of(machines, app):
         second, said = joined(machines[1], app)
         assert "Warning" not in said
         assert "archive is still in" in second.must("--undo")
-    assert f"archive is still in /srv/{app.name}-archive: move it away" in app.must("--undo")
-    assert "had files before setup" in app.set_up(archive)
+    assert f"archive is still in /srv/{app.name}-archive: move it away on every machine" in app.must("--undo")
+    said = app.set_up(archive)
+    assert "had files before setup" in said and "'status --check=strict' fails" in said
     assert "archive of another cluster" in joined(machines[1], app)[1]
     app.must("--archive ''")
     assert "archive of another cluster" in app.must(archive)
