@@ -75,6 +75,17 @@ def test_each_change_logs_its_reason_and_a_cycle_of_restarts_takes_two_lines(alo
     ]
 
 
+def test_each_planned_start_logs_that_its_check_has_passed(alone, start, lines, tmp_path):
+    with open(tmp_path / "log", "wb") as log:
+        start("--health", "true", *SERVER, stderr=log)
+    until("it is healthy", lambda: report(alone)[0] == "running")
+    for action in "stop", "start":
+        result = run([PROGRAM, "app", action, alone.mnt])
+        assert result.code == 0, result
+    until("it is healthy again", lambda: len(lines("starts")) == 2 and report(alone)[0] == "running")
+    assert (tmp_path / "log").read_text().count("sh has passed its health check") == 2
+
+
 @provokes("application-down")
 def test_start_period_lasts_until_a_check_passes_and_every_view_shows_the_state(alone, start, lines, tmp_path):
     supervisor = start("--health", "echo . >>checks; [ -e ok ]", "--health-interval=0.1", "--health-retries=1", *SERVER)
