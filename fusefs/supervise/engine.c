@@ -28,13 +28,6 @@ static int number(const json_t *container, const char *path)
 	return (int)json_integer_value(fsd_at(container, path));
 }
 
-const char *fsd_engine_name(const json_t *container)
-{
-	const char *name = fsd_text_at(container, "Name");
-
-	return name + (name[0] == '/');
-}
-
 const char *fsd_engine_label(const json_t *container, const char *name)
 {
 	char key[64];

@@ -5,6 +5,7 @@
 #ifndef FUSEFS_SUPERVISE_ENGINE_H
 #define FUSEFS_SUPERVISE_ENGINE_H
 
+#include "node/json.h"
 #include "supervise/kind.h"
 
 #define FSD_COMPOSE_LABEL "com.docker.compose."
@@ -16,7 +17,14 @@ typedef int fsd_engine_lister(struct fsd_workload *w, json_t **containers);
 /* Lists the containers of these names or IDs that exist. */
 int fsd_engine_inspect(struct fsd_workload *w, const char *const *names, json_t **containers);
 
-const char *fsd_engine_name(const json_t *container);
+/* The container's name, without the slash that Docker puts first. */
+static inline const char *fsd_engine_name(const json_t *container)
+{
+	const char *name = fsd_text_at(container, "Name");
+
+	return name + (name[0] == '/');
+}
+
 /* The value of a container's Compose label, such as "service"; "" if it is missing. */
 const char *fsd_engine_label(const json_t *container, const char *name);
 
