@@ -1,7 +1,9 @@
 /* The predicates about archives. Each node judges its own, because the same path is another disk on another machine. */
+#include <string.h>
 #include "conditions/predicates.h"
 #include "node/archive.h"
 #include "node/escape.h"
+#include "node/frozen_texts.h"
 #include "node/values.h"
 #include "scope.h"
 
@@ -48,11 +50,19 @@ void fsd_find_archiver_stopped(struct fsd_inquiry *q)
 			add_stopped(q, archive, "has stopped");
 }
 
+bool fsd_archive_is_only_shared(const json_t *archive)
+{
+	const char *kind = fsd_string_at(archive, "problem_kind"); /* 0.6.0 lacks it */
+
+	return kind ? !strcmp(kind, "other-lines")
+		    : fsd_says_at(archive, "problem", FSD_TEXT_OTHER_LINES);
+}
+
 void fsd_find_archiver_failing(struct fsd_inquiry *q)
 {
 	FSD_EACH(archive, fsd_at(q->status, "archives"))
 		if (fsd_flag_at(archive, "running") && fsd_text_at(archive, "problem")[0] &&
-		    !fsd_flag_at(archive, "damaged"))
+		    !fsd_flag_at(archive, "damaged") && !fsd_archive_is_only_shared(archive))
 			fsd_found(q, NULL, "the archiver of %s is failing: %s",
 				  fsd_text_at(archive, "directory"),
 				  fsd_text_at(archive, "problem"));
@@ -90,8 +100,10 @@ void fsd_find_archive_shared(struct fsd_inquiry *q)
 {
 	FSD_EACH(archive, fsd_at(q->status, "archives"))
 		if (fsd_flag_at(archive, "running") && fsd_number_at(archive, "other_lines"))
-			fsd_found(q, NULL, "the archive %s also holds another cluster's history",
-				  fsd_text_at(archive, "directory"));
+			fsd_found(
+				q, NULL,
+				"the archive %s also holds another cluster's history, so a restore needs --line",
+				fsd_text_at(archive, "directory"));
 }
 
 void fsd_find_archive_unattended(struct fsd_inquiry *q)

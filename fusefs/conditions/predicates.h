@@ -108,4 +108,7 @@ void fsd_find_standby_port_taken(struct fsd_inquiry *q);
 void fsd_find_standby_lacks_path(struct fsd_inquiry *q);
 void fsd_find_configuration_differs(struct fsd_inquiry *q);
 
+/* Is the "problem" of this entry of "archives" only that it also holds another cluster's files? Its archiver works then. */
+bool fsd_archive_is_only_shared(const json_t *archive);
+
 #endif

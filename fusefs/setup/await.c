@@ -5,6 +5,7 @@
 #include "client/client.h"
 #include "client/health.h"
 #include "conditions/conditions.h"
+#include "conditions/predicates.h"
 #include "node/application.h"
 #include "node/frozen_texts.h"
 #include "raftlog.h"
@@ -200,15 +201,6 @@ bool fsd_await_application(struct fsd_job *job)
 	return fsd_setup_fail("%s does not run on the mount: %s", name, why);
 }
 
-/* Is the archive's problem only that it also holds the files of another cluster? It works then, and a warning follows. */
-static bool is_only_shared(const json_t *archive)
-{
-	const char *kind = fsd_string_at(archive, "problem_kind"); /* 0.6.0 lacks it */
-
-	return kind ? !strcmp(kind, "other-lines")
-		    : fsd_says_at(archive, "problem", FSD_TEXT_OTHER_LINES);
-}
-
 bool fsd_await_archive(struct fsd_job *job)
 {
 	const uint64_t until_ms = rlog_clock_ms() + ARCHIVE_MS;
@@ -224,7 +216,7 @@ bool fsd_await_archive(struct fsd_job *job)
 		json_t *own = entry_of(status, "archives", "directory", name);
 
 		runs = fsd_flag_at(own, "running");
-		if (runs && fsd_string_at(own, "problem") && !is_only_shared(own)) {
+		if (runs && fsd_string_at(own, "problem") && !fsd_archive_is_only_shared(own)) {
 			fsd_client_text(own, "problem", problem);
 			runs = false;
 		}

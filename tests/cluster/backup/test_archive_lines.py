@@ -110,9 +110,10 @@ def test_idle_production_and_its_trial_both_warn(workspace, store):
         with Archiving(trial, trial.dir / "spool", *upload):
             for node in (production, trial):
                 line = wait_archive(node, "it warns", lambda each: each["other_lines"])["line"]
-                assert metrics(node)["other_lines"] == 1 and "another cluster has archived" in node.text_status()
+                assert metrics(node)["other_lines"] == 1 and "so a restore needs --line" in node.text_status()
                 assert node.status()["archives"][0]["problem_kind"] == "other-lines"
                 seen_everywhere([node], "archive-shared")
+                assert "archiver-failing" not in {each["name"] for each in node.status()["conditions"]}
     assert offered(store) == {"order", "order,trial"} and rows(store, "--line", line) == "order,trial"
 
 
