@@ -114,6 +114,8 @@ enum fsd_key_trait {
 	/* When the timer got its schedule, and the longest time between two tours; in seconds. */ \
 	ROW(DRILL_SINCE, "drill-since", NULL, PROGRESS) \
 	ROW(DRILL_WITHIN, "drill-within", NULL, PROGRESS) \
+	/* The archive's directory, if it had no files before setup. */ \
+	ROW(BEGUN_ARCHIVE, "begun-archive", NULL, PROGRESS) \
 	/* What each unit was last started with: the archive, and the checksum of its configuration. */ \
 	ROW(ARCHIVED, "archived", NULL, PROGRESS) \
 	ROW(NODE_SUM, "node-checksum", NULL, PROGRESS) \

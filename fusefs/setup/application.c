@@ -13,6 +13,7 @@
 #include "scope.h"
 #include "setup/directory.h"
 #include "setup/files.h"
+#include "setup/interrupt.h"
 #include "setup/machine.h"
 #include "setup/owners.h"
 #include "setup/result.h"
@@ -337,7 +338,10 @@ bool fsd_setup_application_is_healthy(const struct fsd_job *job)
 	if (!timeout || fsd_duration_parse(timeout, FSD_SECOND_MS, &child.timeout_ms, &why) ||
 	    !child.timeout_ms)
 		child.timeout_ms = FSD_HEALTH_TIMEOUT_MS;
-	is_healthy = check && !fsd_child_run(&child);
+	is_healthy = check && !fsd_child_start(&child);
+	fsd_interrupt_tie(child.pid);
+	is_healthy = is_healthy && !fsd_child_wait(&child);
+	fsd_interrupt_tie(0);
 	if (check && !is_healthy)
 		fputs(child.output, stderr);
 	fsd_result_blame(is_healthy ? NULL : FSD_REASON_HEALTH);

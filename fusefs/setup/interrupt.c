@@ -5,7 +5,7 @@
 #include <signal.h>
 #include <stdio.h>
 
-static volatile sig_atomic_t caught, watched;
+static volatile sig_atomic_t caught, watched, tied;
 static bool is_ignoring;
 
 static void on_signal(int number)
@@ -45,6 +45,23 @@ void fsd_interrupt_watch(pid_t child)
 	watched = child;
 	if (child > 0 && fsd_interrupt_is_pending())
 		kill(child, SIGTERM);
+}
+
+static void end_with_group(int number)
+{
+	if (tied > 0)
+		kill(-tied, SIGKILL);
+	signal(number, SIG_DFL);
+	raise(number);
+}
+
+void fsd_interrupt_tie(pid_t group)
+{
+	struct sigaction current;
+
+	tied = group;
+	if (!sigaction(SIGINT, NULL, &current) && current.sa_handler == SIG_DFL)
+		handle_with(end_with_group);
 }
 
 void fsd_interrupt_in_child(void)

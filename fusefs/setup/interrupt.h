@@ -19,6 +19,9 @@ void fsd_interrupt_ignore(void);
 /* A caught signal also ends this child. Call it with 0 when the child has been reaped. */
 void fsd_interrupt_watch(pid_t child);
 
+/* Before fsd_interrupt_catch(), an interrupt ends setup at once. This makes it kill that process group too; 0 stands for none. */
+void fsd_interrupt_tie(pid_t group);
+
 /* In a child that executes no program: lets the signals end it, unless they are ignored. */
 void fsd_interrupt_in_child(void);
 

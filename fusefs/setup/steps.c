@@ -185,8 +185,12 @@ static bool start_archiver(struct fsd_job *job)
 {
 	const char *archive = fsd_service_archive_directory(job);
 
-	if (archive && !job->request->is_dry_run && !fsd_setup_make_parents(archive))
-		return false;
+	if (archive && !job->request->is_dry_run &&
+	    (!fsd_setup_exists(archive) || fsd_directory_is_empty(archive))) {
+		job->plan.of[FSD_PLAN_BEGUN_ARCHIVE] = archive;
+		if (!fsd_setup_make_parents(archive) || !fsd_job_save(job))
+			return false;
+	}
 	return fsd_service_apply(job, FSD_UNIT_ARCHIVE) && fsd_service_forget_archive(job, archive);
 }
 

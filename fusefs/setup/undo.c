@@ -92,6 +92,27 @@ static bool move_data_aside(struct fsd_job *job)
 	return true;
 }
 
+/* In a rollback, moves aside the archive that this setup has begun, because the next cluster would find another's history there.
+ * The other machines of a rollback leave with --restart, and only their warnings are shown. A failure stops no undo. */
+static bool move_archive_aside(struct fsd_job *job)
+{
+	const char *archive = job->plan.of[FSD_PLAN_BEGUN_ARCHIVE], *aside;
+	const bool is_wanted =
+		job->is_rolling_back || (job->request->restarts && job->stage == FSD_STAGE_LEFT);
+
+	job->plan.of[FSD_PLAN_BEGUN_ARCHIVE] = NULL; /* for a later setup, it is an old archive */
+	if (!is_wanted || !archive || !fsd_setup_exists(archive) || fsd_directory_is_empty(archive))
+		return true;
+	aside = fsd_setup_free_name(archive, ".before-undo");
+	if (!fsd_job_announce(job, "move the archive aside to %s", aside))
+		return true;
+	if (fsd_setup_rename(archive, aside))
+		fsd_job_warn(job, fsd_setup_text("the archive that setup began is now %s.", aside));
+	else
+		fsd_job_warn(job, fsd_setup_text("empty %s before you run setup again.", archive));
+	return true;
+}
+
 static bool free_mountpoint(struct fsd_job *job)
 {
 	return job->request->is_dry_run || !fsd_setup_exists(job->mountpoint) ||
@@ -308,10 +329,10 @@ static bool leave(struct fsd_job *job)
 {
 	static fsd_step_fn *const as_member[] = {fsd_schedule_stop,  hand_over,	    stop_services,
 						 forget_own_archive, remove_member, NULL};
-	static fsd_step_fn *const afterwards[] = {stop_services,    stop_node,
-						  move_data_aside,  free_mountpoint,
-						  return_own_files, fsd_bound_return,
-						  remove_files,	    NULL};
+	static fsd_step_fn *const afterwards[] =
+		{stop_services,	   stop_node,	    move_archive_aside,
+		 move_data_aside,  free_mountpoint, return_own_files,
+		 fsd_bound_return, remove_files,    NULL};
 	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
 	const char *others = fsd_remote_machines_names(job);
 
@@ -476,9 +497,16 @@ static bool start_application(struct fsd_job *job)
 static bool dissolve(struct fsd_job *job)
 {
 	static fsd_step_fn *const afterwards[] = {
-		move_data_aside,   free_mountpoint, put_export_in_place,
-		fsd_bound_return,  remove_files,    fsd_setup_application_release,
-		start_application, remove_record,   NULL,
+		move_archive_aside,
+		move_data_aside,
+		free_mountpoint,
+		put_export_in_place,
+		fsd_bound_return,
+		remove_files,
+		fsd_setup_application_release,
+		start_application,
+		remove_record,
+		NULL,
 	};
 	const char *early_end;
 

@@ -228,6 +228,42 @@ def test_archive_is_limited_while_the_application_is_down(app):
     assert "keep = 1" in app.file("archive/{}.conf").read_text()
 
 
+@pytest.mark.parametrize("has_old_files", [False, pytest.param(True, marks=soak)])
+def test_rollback_moves_aside_only_the_archives_that_it_began(apps, has_old_files):
+    first, second = apps[:2]
+    archive = f"/srv/{first.name}-archive"
+    if has_old_files:
+        second.machine.sh(f"mkdir {archive}; echo old >{archive}/old")
+    # The second machine joins and begins its archive, but its answer is lost.
+    ssh = """#!/bin/sh
+        case "$*" in *"--join - --json") /usr/bin/ssh "$@" >/dev/null; exit 255; esac
+        exec /usr/bin/ssh "$@"
+    """.replace("\n        ", "\n")
+    first.machine.sh("mkdir -p /root/lossy; cat >/root/lossy/ssh; chmod +x /root/lossy/ssh", ssh)
+    result = first.setup(f"--service {first.name} --machine m2 --archive {archive}", "PATH=/root/lossy:$PATH")
+    refused(result, "has failed at the step: pass the invitation to m2")
+    assert f"is now {archive}.before-undo" in result.out + result.err and "is still in" not in result.out
+    for app in [first] if has_old_files else [first, second]:
+        assert app.machine.sh(f"test ! -e {archive} && ls {archive}.before-undo")
+    if has_old_files:
+        assert second.machine.sh(f"test ! -e {archive}.before-undo && cat {archive}/old") == "old"
+    # A directory that stays also keeps what the failed cluster has added.
+    assert ("another cluster" in first.must()) == has_old_files
+    for app in [first] if has_old_files else [first, second]:
+        assert app.status()["archives"][0]["other_lines"] == 0
+
+
+def test_ctrl_c_during_the_checks_ends_a_hung_health_command(app):
+    m = app.machine
+    m.write("/root/hangs", "sleep 999 & echo $! >/run/hung; wait\n")
+    m.sh(f"""systemd-run --unit checks -p KillMode=process \\
+        dqlitefs setup {app.quoted} --service {app.name} --health 'sh /root/hangs' --health-timeout 600""")
+    wait("the command hangs", lambda: m.run("test -s /run/hung").code == 0)
+    m.sh("kill -INT $(systemctl show -P MainPID checks)")
+    wait("its child has ended", lambda: m.run("kill -0 $(cat /run/hung)").code)
+    app.assert_serves(False)
+
+
 def test_failed_join_starts_again_what_ran_on_that_machine(machines, app):
     app.set_up("--notify true")
     second = App(machines[1], like=app).start_with_data()
