@@ -474,6 +474,14 @@ static bool lacks_address(const json_t *candidates)
 			     "problem");
 }
 
+/* Has an election made a last resort the leader, although `next` is a better choice? After a transfer it keeps the application,
+ * because an operator has chosen it, or no other node could take over. */
+static bool is_elected_last_resort(const struct rlog_status *status, uint64_t next)
+{
+	return next && !status->view.is_by_transfer &&
+	       is_listed(last_resorts, status->view.leader_id) && fsd_application_may_move_to(next);
+}
+
 /* The task: sends this node's report, and hands leadership over if the application cannot stay here. */
 static int tell_and_decide(void *arg)
 {
@@ -483,6 +491,7 @@ static int tell_and_decide(void *arg)
 	const bool is_known = own_report(fs, &own);
 	struct rlog_status status;
 	json_auto_t *candidates = NULL;
+	uint64_t next;
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	/* A drained node or a tiebreaker hands over right after its election, so it keeps the lists as a follower too. */
@@ -499,19 +508,19 @@ static int tell_and_decide(void *arg)
 		own.failover = FSD_FAILOVER_DECLINES;
 	if (is_known)
 		tell_members(fs, &status, &own);
-	if (own.failover || !successor(&status, candidates, &own, false))
+	next = successor(&status, candidates, &own, false);
+	if (own.failover || !next)
 		absent_since_ms = 0;
 	else if (!absent_since_ms)
 		absent_since_ms = rlog_clock_ms();
 	if (leads_while_drained(fs, &status, own.failover))
-		hand_over(fs, successor(&status, candidates, &own, false),
-			  "handed over because this node is drained");
+		hand_over(fs, next, "handed over because this node is drained");
 	else if (own.failover == FSD_FAILOVER_YIELDS)
-		hand_over(fs, successor(&status, candidates, &own, false),
-			  "handed over because the application fails on this node");
+		hand_over(fs, next, "handed over because the application fails on this node");
 	else if (absent_since_ms && rlog_clock_ms() - absent_since_ms >= FSD_APP_ABSENT_MS)
-		hand_over(fs, successor(&status, candidates, &own, false),
-			  "handed over because this node has no 'run --failover-after'");
+		hand_over(fs, next, "handed over because this node has no 'run --failover-after'");
+	else if (is_elected_last_resort(&status, next))
+		hand_over(fs, next, "handed over because this node has failed its visit of a tour");
 	else if (lacks_address(candidates))
 		hand_over(fs, successor(&status, candidates, &own, true),
 			  "handed over because this node cannot hold the floating address");

@@ -3,7 +3,8 @@
  * `dqlitefs run` with --health or --failover-after reports to its daemon, and each daemon tells all members. Reports expire, and
  * the cluster remembers only that an application is expected. A leader hands over if its `run` yields, or if it has no `run --failover-after`. It hands over only to a
  * node whose `run` accepts, so a cluster without that option is not affected. `run` decides on back-off: supervise/backoff.h.
- * A leader that cannot hold its floating address hands over too. conditions/takeover.h decides which members can take over.
+ * A leader that cannot hold its floating address hands over too, and so does an elected one that has failed its visit of a tour.
+ * conditions/takeover.h decides which members can take over.
  *
  * No function waits for a peer or a disk. Any thread may call, unless a comment names one.
  */

@@ -89,6 +89,7 @@ struct rlog_view {
 	uint64_t previous_term; /* leader only: of the entry before its first one; 0: not known */
 	/* The last leader of an earlier view has answered this node's request for a vote, within an election timeout. */
 	bool former_leader_answers;
+	bool is_by_transfer; /* leader only: the previous leader has told this node to take over */
 };
 
 /* A few bytes from the owner of one member to that of another: rlog_tell(), rlog_post(). */

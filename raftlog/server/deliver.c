@@ -92,6 +92,7 @@ static void tell_view(struct rlog_server *s)
 	if (s->lead.barrier_index > 1)
 		view.previous_term = rlog_server_term_of(s, s->lead.barrier_index - 1);
 	view.former_leader_answers = has_just_voted(s, s->delivery.last_leader);
+	view.is_by_transfer = view.role == RLOG_LEADER && view.term == s->transfer.offered_term;
 	if (view.leader_id != 0)
 		s->delivery.last_leader = view.leader_id;
 	s->delivery.view = view;

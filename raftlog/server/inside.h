@@ -168,6 +168,7 @@ struct rlog_server {
 		int result;		/* of the last transfer that ended */
 		/* In this term, the target of a failed attempt may still take over until then. */
 		uint64_t doubted_term, doubted_until_ms;
+		uint64_t offered_term; /* the term that a leader has last told this node to win */
 	} transfer;
 	struct {
 		uint64_t at_ms; /* when to ask for votes; NEVER: at the election timeout */

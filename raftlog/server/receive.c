@@ -351,6 +351,8 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 		receive_append(s, from, address, m);
 	else if (m->type == RLOG_MSG_NEEDS_STATE)
 		rlog_server_needs_state(s, from, address, m);
+	else if (m->type == RLOG_MSG_TIMEOUT_NOW)
+		s->transfer.offered_term = m->timeout_now.term + 1;
 	if (!from_wire(m, &message))
 		goto out;
 	if (m->type == RLOG_MSG_APPEND_RESULT)

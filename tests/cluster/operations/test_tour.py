@@ -185,6 +185,23 @@ def test_handover_prefers_the_standby_that_has_passed(trio, cause):
     assert trio.starts() == [trio.second]
 
 
+def test_elected_standby_that_has_failed_its_visit_hands_the_application_on(trio):
+    (trio.first.dir / "host").write_text("127.0.0.1")
+    assert tour(trio.home)["result"] == "failed"
+    until("the cluster remembers it", lambda: trio.failed_visits() == {trio.first.address})
+    trio.wait_ready()
+    trio.second.kill9()
+    trio.home.path("only the first standby can win now").write_text("x")
+    trio.home.kill9()
+    try:
+        trio.second.start()
+        until("it runs on the good standby", lambda: states(trio.second).get(trio.second.address) == "running")
+    finally:
+        trio.home.start()
+    trio.wait_runs_on(trio.second)
+    assert "handed over because this node has failed its visit" in trio.first.log_text()
+
+
 def test_standby_that_has_failed_its_visit_gets_the_application_if_no_other_can(trio):
     for node in trio.first, trio.second:
         (node.dir / "host").write_text("127.0.0.1")
