@@ -75,8 +75,10 @@ def test_way_to_a_left_folder_gives_the_user_nothing(app):
     m, (path, _) = app.machine, roots_directory(app)
     assert not as_user(app, "mkdir -p tmp/cache; touch tmp/cache/own").code
     app.set_up(f"--leave {app.quoted}/tmp/cache")
-    m.sh(f"cd {app.quoted}; umount tmp/cache; rmdir tmp/cache; mkdir -m 700 tmp/private; touch tmp/private/key")
+    m.sh(f"cd {app.quoted}; mkdir -m 700 tmp/private; touch tmp/private/key")
     assert not as_user(app, "mv tmp/private tmp/.setup-draft").code
+    lock = f"/run/dqlitefs-bindings/{app.instance}"  # without it, a proof of `run` can bind the folder again
+    m.sh(f"cd {app.quoted}; test -e {lock}; flock {lock} sh -ec 'umount tmp/cache; rmdir tmp/cache'")
     refused(app.setup("--bind"), "has files")
     assert m.sh(f"stat -c %u {app.quoted}/tmp/.setup-draft") == "0"
 
