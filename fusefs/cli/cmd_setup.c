@@ -1,4 +1,5 @@
 /* dqlitefs setup: reads the options, and refuses the wrong ones before anything changes. */
+#include <assert.h>
 #include <libgen.h>
 #include <string.h>
 #include <strings.h>
@@ -197,6 +198,7 @@ static bool take_setting(struct fsd_plan *given, int option, const char *typed)
 
 	if (key == FSD_PLAN_KEYS)
 		return false;
+	assert(parsers[key]); /* the row of every option has one */
 	text = fsd_text_trim(fsd_setup_text("%s", typed));
 	if (!text[0] && !fsd_plan_is(key, FSD_KEY_OR_EMPTY)) {
 		fsd_complain("--%s is empty: see 'dqlitefs help setup'", name);
