@@ -38,6 +38,7 @@ class Run:
         self.total = Result()
         self.broken: list[tuple[str, list[str]]] = []
         self.interrupted = False
+        self.signals: list[int] = []  # those that the running suites have not got yet
         self.times = read_times()
 
     def tell(self, suite: Suite, result: Result, problem: str, partly: str = "") -> None:
@@ -101,22 +102,24 @@ class Run:
             if not result.failed:
                 self.times[suite.name] = round(suite.took(), 1)
 
-    def interrupt(self, *_: object) -> None:
-        """After Ctrl-C all suites get the time to clean up. After a second one they do not."""
-        if not self.interrupted:
-            print("test: interrupted; ending what runs", file=sys.stderr)
+    def interrupt(self, number: int, _: object) -> None:
+        """Only notes the signal, which may come while a suite is starting. wait() passes it on."""
         self.interrupted = True
-        for suite in self.running:
-            suite.interrupt()
+        self.signals.append(number)
 
     def wait(self) -> None:
-        """Until one ends, or its time is over."""
+        """Until one ends, or its time is over. After Ctrl-C all get the time to clean up, after a second one not."""
+        while self.signals:
+            self.signals.pop()
+            print("test: interrupted; ending what runs", file=sys.stderr)
+            for suite in self.running:
+                suite.interrupt()
         poll = select.poll()
         for suite in self.running:
             poll.register(suite.fd, select.POLLIN)
         now = time.monotonic()
         left = min(suite.next_signal for suite in self.running) - now
-        # not longer: a signal's handler may have changed when that is
+        # not longer: a signal does not end the poll
         ready = {fd for fd, _ in poll.poll(min(max(0, left), 1) * 1000 + 1)}
         for suite in list(self.running):
             if suite.fd in ready:

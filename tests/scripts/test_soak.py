@@ -64,7 +64,11 @@ def test_kinds_share_the_budget_and_rotate_also_a_suite_longer_than_its_share(tr
 
 
 def test_interrupted_program_stays_first_in_the_continued_soak(tree):
-    write(tree, "scripts/sweep", "#!/bin/sh\nkill -INT $PPID\nexec sleep 900\n")
+    """The signal comes while the runner is still starting the program."""
+    write(tree, "scripts/sweep", "#!/bin/sh\nexec sleep 900\n")
+    with open(tree / "scripts/runner/__init__.py", "a") as source:
+        source.write("from signal import SIGINT\n")
+        source.write("os.pidfd_open = lambda pid, real=os.pidfd_open: os.kill(os.getpid(), SIGINT) or real(pid)\n")
     status, _, output = soak(tree, "--sweep", "--tools")
     assert (status, suites("cut", output)) == (130, ["sweep-1"])
     assert suites("plan", soak(tree, "--sweep", "--tools", "--plan")[2])[:2] == ["sweep-1", "tools-1"]
