@@ -212,8 +212,8 @@ bool fsd_drill_find_targets(struct fsd_drill *d)
 
 /* ---- after the move ----------------------------------------------------------------------------- */
 
-/* The first target that the moved application does not listen on, or that is harder to reach than before; or NULL. Of the
- * `unreached` ports one is enough, because a helper's may be open only at times. */
+/* The first target that the moved application does not listen on, or that is harder to reach than before; or NULL.
+ * It need listen on only one of the `unreached` ports, because a helper's port may be open only at times. */
 static const json_t *first_missed(const struct fsd_drill *d)
 {
 	FSD_EACH(target, d->targets)

@@ -247,7 +247,7 @@ static enum fsd_drill_result conclude(struct tour *t)
 	return FSD_DRILL_FAILED;
 }
 
-/* Stores the tour's result in the cluster, with each machine's last visit. Of a tour that an operator has ended, only the
+/* Stores the tour's result in the cluster, with each machine's last visit. If an operator has ended the tour, only its
  * visits count. */
 static void record(struct tour *t, enum fsd_drill_result result)
 {
