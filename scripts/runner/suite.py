@@ -70,6 +70,7 @@ class Suite:
         if shutil.which("setpriv"):
             command = ["setpriv", "--pdeathsig=INT", *command]
         logs = {"DQLITEFS_LOGS": str(self.log.parent)}
+        self.begun = time.monotonic()  # before the spawn: the suite may be far along when that returns
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
                 command,
@@ -82,7 +83,6 @@ class Suite:
             )
         self.fd = os.pidfd_open(self.process.pid)
         self.late = self.is_overdue = False
-        self.begun = time.monotonic()
         self.next_signal = self.begun + self.seconds
 
     def interrupt(self) -> None:
