@@ -16,7 +16,7 @@ from supervised import states
 from tiebreakers import Trio as TwoAndTiebreaker
 
 # Files in the node's directory steer it: "broken" ends it, "sick" fails its check, and "host" names where it listens.
-# "slow" has the seconds before it listens, and "brief" ends it soon afterwards.
+# "slow" has the seconds before it listens, and "brief" ends it soon after its last client.
 SERVER = """import os, signal, socket, sys, time
 if os.path.exists("broken"):
     sys.exit(3)
@@ -27,9 +27,9 @@ server = socket.create_server((open("host").read() if os.path.exists("host") els
 with open(sys.argv[1], "a") as starts:
     print(os.getcwd(), file=starts)
 open("up", "w").close()
-signal.setitimer(signal.ITIMER_REAL, 1.7 * os.path.exists("brief"))
 while True:
     with server.accept()[0] as client:
+        signal.setitimer(signal.ITIMER_REAL, 0.5 * os.path.exists("brief"))
         client.recv(1)
 """
 OPTIONS = ["--on-leader", "--settle=0", "--failover-after=3", "--health-interval=0.2"]
@@ -55,8 +55,13 @@ class Trio:
 
     def wait_ready(self):
         self.wait_runs_on(self.home)
-        until("its port is known", lambda: "8080" in json.dumps(self.home.status()["facts"]))
+        until("its port is known", lambda: self.ports() == [8080])
         self.log.write_text("")
+
+    def ports(self):
+        """Those that `run` on `home` has reported."""
+        status = self.home.status()
+        return [port for fact in status["facts"][status["node"]].values() for _, _, port in fact.get("ports", [])]
 
     def supervise(self, node):
         command = [PROGRAM, "run", node.mnt, *OPTIONS, HEALTH, "--", "/usr/bin/python3", "-Sc", SERVER, self.log]
@@ -214,7 +219,8 @@ def test_standby_that_has_failed_its_visit_gets_the_application_if_no_other_can(
     other = trio.second if there is trio.first else trio.first
     assert run([PROGRAM, "drain", trio.home.mnt]).code == 0
     try:
-        assert run([PROGRAM, "drill", there.mnt], 60).code == 0 and trio.starts() == [there, other]
+        assert run([PROGRAM, "drill", there.mnt], 60).code == 0
+        until("it has noted its start", lambda: trio.starts() == [there, other])  # "up" is left from the tour
     finally:
         assert run([PROGRAM, "drain", trio.home.mnt, "--undo"]).code == 0
 
@@ -235,7 +241,7 @@ def test_handover_avoids_the_standby_whose_port_is_taken(trio):
     known = len(trio.home.log_text())
     trio.break_home()
     until("it starts on the other standby", lambda: trio.starts() == [trio.second])
-    assert f"to={trio.second.status()['node']}" in trio.home.log_text()[known:]
+    until("the handover is logged", lambda: f"to={trio.second.status()['node']}" in trio.home.log_text()[known:])
 
 
 def test_instance_that_ends_just_after_it_has_opened_its_port_fails_the_visit(trio):
@@ -248,7 +254,7 @@ def test_tour_waits_for_the_port_of_an_application_that_has_just_started(trio):
     (trio.home.dir / "slow").write_text("5")
     (trio.second.dir / "host").write_text("127.0.0.1")
     trio.restart()
-    until("it has no port", lambda: "8080" not in json.dumps(trio.home.status()["facts"]))
+    until("it has no port", lambda: not trio.ports())
     answer = tour(trio.home)
     assert (answer["result"], [visit["reached"] for visit in answer["visits"]]) == ("failed", [True, False, True])
 
@@ -265,7 +271,7 @@ def test_application_on_loopback_must_listen_on_each_standby(trio):
 
 def test_tour_whose_service_is_stopped_takes_the_application_home(trio):
     with trio.start_tour() as process:
-        for pid in process.pid, worker_of(process):
+        for pid in worker_of(process), process.pid:  # the other way, the worker may be gone before its turn
             os.kill(pid, signal.SIGTERM)
         assert "it was interrupted" in process.communicate(timeout=100)[1]
     assert trio.starts() == [trio.first, trio.home]

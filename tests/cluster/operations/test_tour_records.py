@@ -59,6 +59,8 @@ def test_last_run_and_failed_visit_outlast_a_restart_of_all_nodes(cluster, three
     leader, one, two = three
     assert line_about(leader, one).endswith("; never ran there")
     before = int(time.time())
+    # A node dates a run by its own last look, so each must look once more before the move.
+    until("all have seen it run", lambda: all((entry(node, leader)["last_ran"] or 0) >= before for node in three))
     assert run([PROGRAM, "drill", leader.mnt, "--to", one.address]).code == 0
     until("all know of the first run", lambda: all(entry(node, leader)["last_ran"] for node in three))
     assert re.search(r"; last ran there \d+ s ago$", line_about(two, leader))
@@ -90,7 +92,14 @@ def test_lone_member_writes_nothing_and_knows_that_the_next_is_new(workspace):
     assert first.status()["commit_index"] == index
     first.stop()
     first.start().wait_settled()
-    time.sleep(1)  # one round
+
+    def has_checked_itself():
+        """The round that reports its conditions has begun the history before."""
+        status = first.status()
+        told = status["facts"][status["node"]].get("conditions")
+        return told is not None and not {"no-leader", "catching-up"} & set(told)
+
+    until("it has made a round as the leader", has_checked_itself)
     second = Node(workspace, "second", options=["--mode=single"]).start(join=first.address)
     until("it is a member", lambda: len(second.status()["members"]) == 2)
     until("the new member knows", lambda: entry(second, second)["never_ran"])
