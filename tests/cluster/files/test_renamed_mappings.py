@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness import Cluster, run
+from harness import Cluster, run, until
 from interpreters import Program
 
 FILL = """
@@ -38,6 +38,7 @@ def test_rename_fails_if_the_mapped_content_is_refused(workspace):
     writer.do(FILL.format("index.new") + "    mapping.flush(); mapping[:3] = b'end'")
     cluster.have_lead(cluster.followers()[0])
     writer.do("posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED)")  # starts the write-back, which a follower refuses
+    until("it is refused", lambda: "a page of a shared mapping is lost" in node.log_text())
     cluster.have_lead(node)
     assert writer.value("rename('index.new', 'index')") == "EIO"
     assert node.path("index").read_text() == "old"

@@ -79,7 +79,7 @@ def test_application_needs_a_standby(three):
     seen_everywhere(three, "no-standby", "run-missing")
     assert [node.status()["failover_ready"] for node in three] == [False] * 3
     named = r"CRITICAL: \[no-standby\] [^:]+; \[run-missing\] no 'dqlitefs run' .*; and 1 more\n"
-    assert re.fullmatch(named, strict(one.mnt)[1])
+    until("it has heard from both followers", lambda: re.fullmatch(named, strict(one.mnt)[1]))
     for scope, code in (("node", 0), ("cluster", 0), ("application", 11)):
         assert run([PROGRAM, "status", one.mnt, f"--check={scope}"]).code == code
 

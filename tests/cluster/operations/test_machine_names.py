@@ -27,6 +27,7 @@ def start(workspace, *host_names):
         assert machine.run("/usr/bin/python3", "-c", RENAME, host_names[i]).code == 0
         machine.address = f"{ip}:7000"
         options = ["--data", machine.data, "--secret", workspace.base / "key", "--no-protect", "--mode=single"]
+        options += ["--election-timeout=3000"]  # as a Node has, so that a busy machine causes no election
         machine.mount(*options, "--listen", machine.address, *(["--join", machines[0].address] if i else []))
         machines.append(machine)
 
@@ -42,6 +43,10 @@ def names(machine):
     return [member["machine"] for member in machine.status()["members"]]
 
 
+def leader_of(machine):
+    return (machine.status()["leader"] or {}).get("address")
+
+
 def test_each_form_of_a_name_finds_its_member_also_after_its_end(workspace):
     one, two, three = start(workspace, "one", "two.example.org", "three")
     assert names(two) == ["one", "two.example.org", "three"]
@@ -53,7 +58,7 @@ def test_each_form_of_a_name_finds_its_member_also_after_its_end(workspace):
         ("one:7000", one, "one"),
     ):
         assert f" at {machine.address} ({shown})\n" in one.dqlitefs("transfer", "--to", name).out
-        until("it leads", lambda: machine.status()["leads"] and one.status()["leader"]["address"] == machine.address)
+        until("it leads", lambda: machine.status()["leads"] and leader_of(one) == leader_of(two) == machine.address)
 
     choices = f"give one of {one.address} (one), {two.address} (two.example.org), {three.address} (three)"
     for name in "tw", "four", "one:7001", "10.213.7", "10.213.1795", "10.213.7.03", "", "@", "[", "x" * 5000:
