@@ -2,6 +2,7 @@
 
 import os
 import time
+from contextlib import contextmanager
 
 import pytest
 
@@ -34,6 +35,14 @@ def wait_damaged(node, is_damaged=True):
     return wait_archive(node, f"damaged is {is_damaged}", lambda each: each["damaged"] == is_damaged)
 
 
+@contextmanager
+def without_repair(archiver):
+    """No base can be written. A repair could otherwise begin and end between two reports of the archiver."""
+    (archiver.folder / "base.tar.zst.part").mkdir()
+    yield
+    (archiver.folder / "base.tar.zst.part").rmdir()
+
+
 def shorten(path):
     """The file keeps its time."""
     before = path.stat()
@@ -54,11 +63,10 @@ def test_lost_base_is_reported_and_replaced(workspace, node, harm):
     commit(node, 1, archiver.folder)
     ((_, _, base),) = files(archiver.folder, "base")
     wait_checked(base)
-    (archiver.folder / "base.tar.zst.part").mkdir()  # no new base can be written
-    harm(base)
-    seen_everywhere([node], "archive-damaged")
-    assert ": DAMAGED" in node.text_status() and "complete until" not in node.text_status()
-    (archiver.folder / "base.tar.zst.part").rmdir()
+    with without_repair(archiver):
+        harm(base)
+        seen_everywhere([node], "archive-damaged")
+        assert ": DAMAGED" in node.text_status() and "complete until" not in node.text_status()
     assert wait_damaged(node, False)["lost_history"]
     commit(node, 2, archiver.folder)
     assert archiver.end() == 0 and restored(workspace, archiver.folder) == "1,2"
@@ -146,8 +154,9 @@ def test_file_that_the_store_has_lost_is_repaired(workspace, node):
     archiver = start(workspace, node, "--command", remote.upload, "--list", remote.list)
     part = commit(node, 1, remote.path)
     commit(node, 2, remote.path)
-    part.unlink()
-    wait_damaged(node)
+    with without_repair(archiver):
+        part.unlink()
+        wait_damaged(node)
     wait_damaged(node, False)
     assert remote.restore(out).code == 0 and rows(out) == "1,2" and archiver.end() == 0
 
@@ -158,9 +167,10 @@ def test_file_that_is_damaged_before_its_upload_does_not_reach_the_store(workspa
     archiver = start(workspace, node, "--command", f"test ! -e {offline} && {remote.upload}")
     offline.touch()
     parts = [commit(node, value, archiver.folder) for value in (1, 2, 3)]
-    shorten(parts[1])
-    offline.unlink()
-    wait_damaged(node)
+    with without_repair(archiver):
+        shorten(parts[1])
+        offline.unlink()
+        wait_damaged(node)
     wait_damaged(node, False)
     assert parts[1].name not in remote.names() and archiver.end() == 0
     assert remote.restore(out).code == 0 and rows(out) == "1,2,3"

@@ -121,7 +121,7 @@ def test_file_that_grows_has_all_that_preceded_the_capture(workspace, node, stop
     assert len(printed.splitlines()) == 1, printed
 
 
-def test_stream_succeeds_beside_a_socket_and_growing_logs(workspace, node, monkeypatch):
+def test_stream_succeeds_beside_a_socket_and_growing_logs(workspace, node, monkeypatch, stops):
     monkeypatch.setenv("TMPDIR", str(workspace.base / "missing"))
     sql(node, "a.db", "CREATE TABLE t(x)")
     node.path("large").write_bytes(os.urandom(2 << 20))
@@ -130,11 +130,20 @@ def test_stream_succeeds_beside_a_socket_and_growing_logs(workspace, node, monke
     with node.path("open.log").open("ab", buffering=0) as log:
         log.write(b"before\n")
         command = [PROGRAM, "backup", node.mnt, "-", "--rate", "4M"]
-        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        env = {**os.environ, "LD_PRELOAD": str(stops)}
+        process = subprocess.Popen(command, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
         workspace.children.append(process)
-        while not select.select([process.stdout], [], [], 0.01)[0]:
+
+        def grow():
             log.write(b"meanwhile\n")
             append(node.path("reopened.log"), "meanwhile\n")
+
+        for _ in range(2):  # before and after the capture, however late this process runs
+            assert os.WIFSTOPPED(os.waitpid(process.pid, os.WUNTRACED)[1])
+            grow()
+            process.send_signal(signal.SIGCONT)
+        while not select.select([process.stdout], [], [], 0.01)[0]:
+            grow()
         stream, errors = process.communicate(timeout=60)
     assert process.returncode == 0 and len(errors.splitlines()) == 1, errors
     (workspace.base / "stream").write_bytes(stream)
