@@ -51,7 +51,9 @@ def test_restart_of_the_node_renews_only_services_of_a_replaced_program(machines
     assert pids_after_restart() == before
     app.machine.sh("cd /usr/sbin; cp dqlitefs new; mv new dqlitefs")
     for pid in pids_after_restart():
-        assert pid not in before and app.machine.sh(f"readlink /proc/{pid}/exe") == "/usr/sbin/dqlitefs"
+        assert pid not in before
+        # The job of a simple service ends with the fork, before the exec.
+        wait("it runs the new program", lambda: app.machine.sh(f"readlink /proc/{pid}/exe") == "/usr/sbin/dqlitefs")
     wait("the application runs", app.pid)
 
 

@@ -76,7 +76,7 @@ def test_timer_fires_at_its_time_but_not_after_a_change_or_a_boot(app):
     time.sleep(2)
     app.must(f"--drill {daily_at(time.time() - 1)}")  # a time since the timer's start
     moment = time.time() + 10
-    app.must(f"--drill {daily_at(moment)}")
+    app.must(f"--drill '*:*:{time.gmtime(moment).tm_sec:02} UTC'")  # each minute, because a slow setup misses the first
     assert not has_fired(app) or time.time() >= moment - 1
     wait("the timer fires", lambda: has_fired(app))
 

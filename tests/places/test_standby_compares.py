@@ -151,9 +151,12 @@ def test_configuration_differs(cluster):
 
 def test_reverted_unit_is_held_again(cluster):
     cluster.set_up()
+    supervisor = cluster.standbys[0].unit("dqlitefs-run")
+    cluster.second.sh(f"systemctl kill --signal=STOP {supervisor}")  # or a proof may hold the unit before it has run
     cluster.second.sh(f"rm /etc/systemd/system/{cluster.name}.service.d/zz-*; systemctl daemon-reload")
     cluster.second.sh(f"echo 'sleep 9999' >/srv/{cluster.name}.sh; systemctl restart {cluster.name}")
     assert cluster.standbys[0].pid()
+    cluster.second.sh(f"systemctl kill --signal=CONT {supervisor}")
     cluster.renew()
     wait("the second instance has ended", lambda: not cluster.standbys[0].pid())
     cluster.second.sh(f"systemctl restart {cluster.name}")
