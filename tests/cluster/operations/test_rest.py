@@ -56,10 +56,8 @@ def test_sleepers_leave_room_for_other_commands(node):
         node.stop()
 
 
-@pytest.mark.parametrize("timeout_ms", [10000, pytest.param(2500, marks=pytest.mark.soak)])
-def test_sleeping_run_ignores_a_pause_of_two_seconds_and_follows_a_move_and_a_crash(workspace, timeout_ms):
-    """Setup's timeout leaves a quarter of a second to spare, which a busy machine can add to the pause."""
-    cluster = Cluster(workspace, options=["--mode=single", f"--election-timeout={timeout_ms}"]).start()
+def test_sleeping_run_ignores_a_pause_of_two_seconds_and_follows_a_move_and_a_crash(workspace):
+    cluster = Cluster(workspace, options=AS_AFTER_SETUP).start()
     first, starts = cluster.wait_follows(), workspace.base / "starts"
     starts.touch()
     for node in cluster.nodes:
