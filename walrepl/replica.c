@@ -288,6 +288,7 @@ static void release(struct wrep *w)
 	wrep_report_free(w);
 	pthread_mutex_destroy(&w->lock);
 	pthread_rwlock_destroy(&w->paths);
+	free((char *)w->config.log.dir);
 	free(w);
 }
 
@@ -375,6 +376,7 @@ static struct wrep *make(const struct wrep_config *config)
 		return NULL;
 	w->up = &up;
 	w->config = *config;
+	w->config.log.dir = strdup(config->log.dir); /* the caller's lasts only for wrep_open() */
 	if (!w->config.max_transaction_bytes)
 		w->config.max_transaction_bytes = WREP_TRANSACTION_BYTES_DEFAULT;
 	if (!w->config.max_file_bytes)
@@ -466,7 +468,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 
 	if (!w)
 		return -ENOMEM;
-	rc = w->state && w->queue ? wrep_conn_init() : -ENOMEM;
+	rc = w->state && w->queue && w->config.log.dir ? wrep_conn_init() : -ENOMEM;
 	if (!rc && getrandom(&w->origin, sizeof w->origin, 0) != sizeof w->origin)
 		rc = -EIO;
 	for (size_t i = 0; i < sizeof parts / sizeof *parts && !rc; i++)
