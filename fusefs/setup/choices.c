@@ -96,7 +96,7 @@ static bool takes_several_values(const char *option)
 /* Is it a mount option that the replicated files need? Setup may have added those itself. */
 static bool is_needed_by_files(const char *option)
 {
-	return sets_mount_option(FSD_STRV("max-file", "xattrs"), option);
+	return sets_mount_option(FSD_STRV("max-file", "max-transaction", "xattrs"), option);
 }
 
 static const char *as_mount_options(const char *const *options)

@@ -66,6 +66,9 @@ def test_later_mount_option_drops_no_earlier_one_in_silence(app):
     assert "nothing needed a change" in again
     assert "replace --mount-option" in typed(app.machine, f"{app.quoted} --mount-option xattrs", ("[Y/n]", "no\n"))
     assert options() == {"xattrs"}
+    app.must("--mount-option max-transaction=8G")
+    app.must("--mount-option log-size=48M")
+    assert options() == {"log-size=48M", "max-transaction=8G", "xattrs"}
 
 
 def test_local_option_that_names_a_folder_gets_a_warning(app):
