@@ -205,7 +205,7 @@ static int want_voters(const char *data, const char *text)
 		return FSD_EXIT_FAILED;
 	json_decref(answer);
 	if (wanted)
-		printf("this cluster is set to %d voters; further nodes are standbys\n", wanted);
+		printf("this cluster is set to %d voters; further nodes have no vote\n", wanted);
 	else
 		printf("all nodes vote in this cluster\n");
 	return 0;

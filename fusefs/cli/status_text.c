@@ -387,7 +387,7 @@ static void print_node(json_t *status)
 	       fsd_number_at(status, "commit_index"), fsd_number_at(status, "applied_index"),
 	       fsd_number_at(log, "first_index"), fsd_number_at(log, "bytes") >> 20);
 	if (fsd_number_at(status, "voters_wanted"))
-		printf("voters   %" PRIu64 " are configured; further nodes are standbys\n",
+		printf("voters   %" PRIu64 " are configured; further nodes have no vote\n",
 		       fsd_number_at(status, "voters_wanted"));
 	if (fsd_flag_at(status, "tiebreaker"))
 		print_tiebreaker(status);
