@@ -48,7 +48,12 @@ sh <&3 >&3 3>&-
 
 MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 # For arm64, a processor that has pages of 16 KiB and no pointer authentication, which is slow to emulate.
-EMULATED = {"x86_64": ["-cpu", "Nehalem"], "aarch64": ["-cpu", "neoverse-n1"]}
+# For x86, one thread for both processors: with two, one may still run the breakpoint that Linux puts into its own code
+# while it switches a tracepoint on, as the daemon makes it do. The kernel then panics with "Oops: int3".
+EMULATED = {
+    "x86_64": ["-accel", "tcg,thread=single", "-cpu", "Nehalem"],
+    "aarch64": ["-accel", "tcg", "-cpu", "neoverse-n1"],
+}
 BOARDS = {"x86_64": ("pc", "ttyS0"), "aarch64": ("virt,gic-version=max", "ttyAMA0")}
 
 
@@ -57,7 +62,7 @@ def processor(machine):
     can_nest = machine == "aarch64" or re.search(r"\b(vmx|svm)\b", Path("/proc/cpuinfo").read_text())
     if machine == platform.machine() and can_nest and os.access("/dev/kvm", os.W_OK):
         return ["-accel", "kvm", "-cpu", "host"]
-    return ["-accel", "tcg", *EMULATED[machine]]
+    return EMULATED[machine]
 
 
 def write_program(path, text):
