@@ -385,9 +385,12 @@ static bool end_committing(struct step *s, unsigned inode)
 	return succeeds(s, inode);
 }
 
-/* For a call that commits its own change. One with an unknown outcome need not take a second step, so it commits in its first. */
+/* For a call that commits its own change. One with an unknown outcome need not take a second step. So its first step either
+ * commits, or leaves an uncommitted change. */
 static bool begin_committing(struct step *s, unsigned inode)
 {
+	if (s->role->is_unknown && s->role->is_doubtful && may(s, DIFFERENCE(LOST_WRITES)))
+		return succeeds(s, inode);
 	if (s->role->is_unknown || !may(s, DIFFERENCE(CHANGE_UNDER_WAY)))
 		return end_committing(s, inode);
 	*s->progress = (struct posix_progress){.phase = PHASE_COMMITTING, .at[0] = inode};
@@ -1636,7 +1639,9 @@ static bool is_doubtful(const struct posix_history *h, unsigned index)
 	const unsigned file = c->verb == CALL_OPEN ? index : c->file;
 	const bool locks = c->verb == CALL_FLOCK && !(c->flags & LOCK_UN);
 
-	if (!locks && (!changes_content(c) || c->verb == CALL_TRUNCATE))
+	if (c->verb == CALL_TRUNCATE)
+		return posix_call_met_fault(c);
+	if (!locks && !changes_content(c))
 		return false;
 	for (const struct posix_call *later = c + 1; later < h->calls + h->count; later++) {
 		if (!posix_call_has_file(later) || later->file != file)

@@ -585,6 +585,22 @@ static void crash_loses_only_what_was_not_synced(void **state)
 	assert_last_is_wrong();
 }
 
+static void commit_that_meets_a_fault_can_show_and_then_be_lost(void **state)
+{
+	make("a", CALL_WRITE, 'x');
+	ON(0, CALL_WRITE, .file = opened(0, "a", O_WRONLY | O_DSYNC), .tag = 'y', .error = ENOTCONN);
+	beside(ON(0, CALL_CAT, .path = "a", TEXT("y")));
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_needs(LOST_WRITES);
+
+	reset(NULL);
+	make("a", CALL_WRITE, 'x');
+	ON(0, CALL_TRUNCATE, .path = "a", .error = ENOTCONN);
+	beside(ON(0, CALL_CAT, .path = "a", TEXT("")));
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_needs(LOST_WRITES);
+}
+
 /* Node 0 writes through descriptor 0, and makes the call `between`. Its rename then publishes the file without the write. */
 static void rename_without_write(struct posix_call between, int error)
 {
@@ -1063,6 +1079,7 @@ int main(void)
 		TEST(stale_node_may_read_old_names_but_not_change_them),
 		TEST(unknown_call_takes_effect_later_or_never_but_once),
 		TEST(crash_loses_only_what_was_not_synced),
+		TEST(commit_that_meets_a_fault_can_show_and_then_be_lost),
 		TEST(rename_succeeds_without_lost_writes_only_after_their_report),
 		TEST(report_excuses_no_later_write_and_no_earlier_rename),
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
