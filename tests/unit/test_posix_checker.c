@@ -588,7 +588,8 @@ static void crash_loses_only_what_was_not_synced(void **state)
 static void commit_that_meets_a_fault_can_show_and_then_be_lost(void **state)
 {
 	make("a", CALL_WRITE, 'x');
-	ON(0, CALL_WRITE, .file = opened(0, "a", O_WRONLY | O_DSYNC), .tag = 'y', .error = ENOTCONN);
+	ON(0, CALL_WRITE, .file = opened(0, "a", O_WRONLY | O_DSYNC), .tag = 'y',
+	   .error = ENOTCONN);
 	beside(ON(0, CALL_CAT, .path = "a", TEXT("y")));
 	ON(1, CALL_CAT, .path = "a", TEXT("x"));
 	assert_needs(LOST_WRITES);
