@@ -400,14 +400,23 @@ def restore_into_empty_cluster(release):
 
 
 @pytest.mark.parametrize("mode", ["all", "single"])
-def test_application_loses_nothing_through_faults_an_upgrade_and_a_restore(cluster, mode):
-    values = ["dqlitefs.image.tag=before", *ARCHIVE, f"archive.destination=store:bucket/{mode}"]
+def test_application_loses_nothing_through_an_upgrade_and_faults(cluster, mode):
+    values = ["dqlitefs.image.tag=before", *ARCHIVE, f"archive.destination=store:bucket/upgraded-{mode}"]
     with installed(cluster, mode, *values) as release:
         if mode == "all":
             write_on_every_pod(release)
         with release.client():
-            for step in (upgrade, delete_pod, kill_sidecar, end_sidecar, kill_pod, lose_volume):
+            for step in (upgrade, delete_pod, kill_sidecar, end_sidecar):
                 step(release)
+        release.check_pages()
+
+
+@pytest.mark.parametrize("mode", ["all", "single"])
+def test_application_loses_nothing_through_faults_and_a_restore(cluster, mode):
+    with installed(cluster, mode, *ARCHIVE, f"archive.destination=store:bucket/{mode}") as release:
+        with release.client():
+            kill_pod(release)
+            lose_volume(release)
         release.check_pages()
         restore_into_empty_cluster(release)
 
