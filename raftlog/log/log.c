@@ -1760,6 +1760,8 @@ static int match_snapshot(struct rlog_log *l, const struct rlog_scan_end *end,
 	    (rlog_index_get(&l->index, index, &e) && e.term == l->snapshot.term))
 		return 0;
 	err = rlog_log_replace(l);
+	if (err == -ENOSPC) /* the next write makes the segment */
+		return 0;
 	if (err < 0)
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot replace the raft log: %s",
 			 strerror(-err));
@@ -1866,7 +1868,7 @@ static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
 	remove_spares(l);
 	if (l->snapshot.image && l->snapshot.taken_term > l->meta.term) {
 		err = rlog_log_set_meta(l, l->snapshot.taken_term, 0);
-		if (err < 0) {
+		if (err < 0 && err != -ENOSPC) { /* else the next write stores it */
 			snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot store the snapshot's term: %s",
 				 strerror(-err));
 			return err;

@@ -561,6 +561,39 @@ static void error_at_each_call_of_replacing_is_told_and_opening_goes_on(void **s
 	}
 }
 
+/* A crash has come between storing a snapshot of a later term and replacing the log. */
+static void opening_on_a_full_disk_postpones_the_replacement(void **state)
+{
+	unsigned stalled_count = 0;
+
+	(void)state;
+	for (unsigned call = 1; call <= 40; call++) {
+		struct memdisk *m = disk_with(call, 100);
+		struct rlog_log *l = open_log(m);
+		char errmsg[RLOG_ERRMSG_SIZE];
+		uint64_t term, vote;
+
+		assert_int_equal(take_snapshot(m, l, 150, 10), 0);
+		memdisk_crash(m);
+		rlog_log_close(l);
+		memdisk_fail_at(m, call, -ENOSPC);
+		if (try_open(m, &l, errmsg) == 0) {
+			stalled_count += rlog_log_is_stalled(l);
+			memdisk_fail_at(m, 0, 0);
+			append_many(m, l, 10, 20);
+			l = crash(m, l);
+			assert_entries(l, 151, 170, 10);
+			rlog_log_meta(l, &term, &vote);
+			assert_int_equal(term, 10);
+			rlog_log_close(l);
+		}
+		assert_null(strstr(errmsg, "snapshot's term: No space"));
+		assert_null(strstr(errmsg, "replace the raft log: No space"));
+		memdisk_free(m);
+	}
+	assert_true(stalled_count > 1);
+}
+
 static void segments_left_in_front_of_a_replaced_log_are_removed(void **state)
 {
 	(void)state;
@@ -809,6 +842,7 @@ int main(void)
 		cmocka_unit_test(replaced_log_forgets_what_is_staged),
 		cmocka_unit_test(replacing_cut_short_at_each_call_opens_as_the_old_or_the_new),
 		cmocka_unit_test(error_at_each_call_of_replacing_is_told_and_opening_goes_on),
+		cmocka_unit_test(opening_on_a_full_disk_postpones_the_replacement),
 		cmocka_unit_test(segments_left_in_front_of_a_replaced_log_are_removed),
 		cmocka_unit_test(segment_that_cannot_be_removed_stays_and_so_do_those_behind_it),
 		cmocka_unit_test(surplus_segments_are_left_to_the_maker_of_spares),
