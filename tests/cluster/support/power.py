@@ -251,6 +251,8 @@ def each_cut(disk, check, save, test, soak, few=(3, 1), others=300, first=1, las
     for operation, seed in paced(cuts[::-1] if last_first else cuts, 180 if soak else None):
         try:
             check(operation, seed)
+        except KeyboardInterrupt:  # no failure; an error of save() would make it one
+            raise
         except BaseException:
             print(f"power failed in operation {operation}: {operations[operation - 1]}")
             print(
