@@ -1734,7 +1734,8 @@ static void remove_spares(struct rlog_log *l)
  *   term, or begins right behind it      |
  *   ends before that entry, or has one   | rlog_install() was cut short between storing the snapshot
  *   of another term there                | and replacing the log: that is done now, as is taking over
- *                                        | the term in which the snapshot was taken
+ *                                        | the term in which the snapshot was taken; on a full disk,
+ *                                        | both wait for the next write
  *   begins later                         | damage: entries between the two are missing
  *
  * Files in front of where the log begins are what was not removed in time. */

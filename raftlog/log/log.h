@@ -45,7 +45,7 @@ int rlog_log_create_at(struct rlog_disk *d, const struct rlog_log_options *opt,
 
 /* Open and check everything. A torn tail is dropped (and made durable as dropped) only when it
  * belongs to the last write batch; damage anywhere else is -EBADMSG with the file and the offset in
- * `errmsg`. */
+ * `errmsg`. On a full disk, the log may open stalled: see rlog_log_is_stalled(). */
 int rlog_log_open(struct rlog_log **out, struct rlog_disk *d, const struct rlog_log_options *opt,
 		  char errmsg[RLOG_ERRMSG_SIZE]);
 void rlog_log_close(struct rlog_log *l);
