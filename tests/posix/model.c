@@ -667,6 +667,13 @@ static void sync_file(struct step *s, struct posix_file *f)
 	n->is_overwritten &= has_dirty_page;
 }
 
+static bool is_synchronous_write(const struct step *s)
+{
+	const struct posix_call *c = s->call;
+
+	return c->verb == CALL_WRITE && (c->flags || (s->history->calls[c->file].flags & O_DSYNC));
+}
+
 static bool write_file(struct step *s, struct posix_file *f, int open_flags)
 {
 	const struct posix_call *c = s->call;
@@ -694,7 +701,7 @@ static bool write_file(struct step *s, struct posix_file *f, int open_flags)
 		v->content = (struct posix_content){POSIX_DATABASE_BYTES, {c->tag}};
 	}
 	f->written = n->newest;
-	if (c->verb == CALL_WRITE && ((open_flags & O_DSYNC) || c->flags))
+	if (is_synchronous_write(s))
 		return begin_committing(s, f->inode);
 	return succeeds(s, f->inode);
 }
@@ -850,6 +857,16 @@ static bool publish(struct step *s, unsigned inode)
 	return true;
 }
 
+/* Has the file a change after the call's, whose descriptor is later synced or closed without an error? */
+static bool has_later_final_change(const struct step *s, unsigned inode)
+{
+	for (const struct posix_version *v = version_at(s, inode_at(s, inode)->newest);
+	     v->age > version_at(s, s->role->version)->age; v = version_at(s, v->previous))
+		if (!s->script->roles[v->call].is_doubtful)
+			return true;
+	return false;
+}
+
 /* The call's write is undone, with all that followed it. */
 static bool lose_write(struct step *s, unsigned inode)
 {
@@ -858,6 +875,9 @@ static bool lose_write(struct step *s, unsigned inode)
 	struct posix_version *v;
 
 	if (lost->age <= committed_age(s, inode))
+		return false;
+	if ((s->call->verb == CALL_TRUNCATE || is_synchronous_write(s)) &&
+	    has_later_final_change(s, inode))
 		return false;
 	if (!(inode_at(s, inode)->has_held_database && excuse(s, DIFFERENCE(WHOLE_DATABASES))) &&
 	    !excuse(s, DIFFERENCE(LOST_WRITES)))

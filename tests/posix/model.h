@@ -19,7 +19,7 @@
 struct posix_role {
 	bool is_left_out; /* it has no effect, and its result proves nothing */
 	bool is_unknown;  /* it may succeed at any time after its beginning, or never */
-	bool is_doubtful; /* its descriptor failed before its write was synced, or its lock released */
+	bool is_doubtful; /* it or its descriptor failed before its change was synced, or its lock released */
 	uint8_t inode, version, undo, redo, file; /* the entries of the state that it may fill */
 };
 

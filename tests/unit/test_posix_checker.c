@@ -602,6 +602,20 @@ static void commit_that_meets_a_fault_can_show_and_then_be_lost(void **state)
 	assert_needs(LOST_WRITES);
 }
 
+static void failed_commit_takes_no_synced_write_with_it(void **state)
+{
+	unsigned file;
+
+	make("a", CALL_WRITE, 'x');
+	ON(0, CALL_TRUNCATE, .path = "a", .error = EIO);
+	file = opened(0, "a", O_WRONLY);
+	ON(0, CALL_WRITE, .file = file, .tag = 'y');
+	ON(0, CALL_FSYNC, .file = file);
+	ON(0, CALL_CLOSE, .file = file);
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_last_is_wrong();
+}
+
 /* Node 0 writes through descriptor 0, and makes the call `between`. Its rename then publishes the file without the write. */
 static void rename_without_write(struct posix_call between, int error)
 {
@@ -1081,6 +1095,7 @@ int main(void)
 		TEST(unknown_call_takes_effect_later_or_never_but_once),
 		TEST(crash_loses_only_what_was_not_synced),
 		TEST(commit_that_meets_a_fault_can_show_and_then_be_lost),
+		TEST(failed_commit_takes_no_synced_write_with_it),
 		TEST(rename_succeeds_without_lost_writes_only_after_their_report),
 		TEST(report_excuses_no_later_write_and_no_earlier_rename),
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
