@@ -91,6 +91,11 @@ def test_pause_for_a_backup_is_no_wait_for_a_sick_node():
     assert status == 0, output
 
 
+def test_commits_of_other_healthy_nodes_are_no_wait_for_a_sick_node():
+    status, output = simulate("--seed", 861025644)
+    assert status == 0, output
+
+
 def test_first_rename_may_report_a_write_that_a_restart_has_lost():
     status, output = simulate("--seed", 1218886087)
     assert status == 0, output

@@ -33,6 +33,7 @@ struct use {
 static struct use transaction, lock;
 static const char *journal_mode;
 static int64_t acknowledged;
+static uint64_t written_ns; /* the total time of the commits of healthy nodes */
 
 static uint64_t ms_since(uint64_t at)
 {
@@ -93,18 +94,24 @@ static int insert(sqlite3 *db)
 {
 	const uint64_t began_at = sim_now();
 	const int64_t before = acknowledged;
+	const uint64_t written_before_ns = written_ns;
 	int rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
-	const uint64_t turns = (uint64_t)(acknowledged - before);
+	const uint64_t turns = (uint64_t)(acknowledged - before), locked_at = sim_now();
+	/* The bound leaves out the time in which other healthy nodes write. */
+	const uint64_t others_ns =
+		MIN(turns, sim_node_count) * TURN_NS + written_ns - written_before_ns;
 
 	note_use(&transaction, !rc);
 	if (!rc)
 		rc = sqlite3_exec(db, "INSERT INTO t VALUES(1); COMMIT", NULL, NULL, NULL);
 	acknowledged += !rc;
+	if (!rc && process_node() != sim_sickness()->node)
+		written_ns += sim_now() - locked_at;
 	note_use(&transaction, false);
 	sim_trace(DATABASE ": an insert ends with %d after %" PRIu64 " ms", rc, ms_since(began_at));
 	if (rc == SQLITE_IOERR)
 		expect_no_error(DATABASE, sqlite3_errmsg(db));
-	check_wait("a writer", began_at, MIN(turns, sim_node_count) * TURN_NS, &transaction);
+	check_wait("a writer", began_at, others_ns, &transaction);
 	return rc;
 }
 
