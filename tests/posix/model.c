@@ -1652,16 +1652,16 @@ static bool has_failed(const struct posix_call *c)
 	return !c->ended || (c->error && c->error != EWOULDBLOCK && c->error != EFAULT);
 }
 
-/* Does the descriptor fail, or its program end, before a call on it has made the effect of call `index` final? */
+/* Does call `index` or its descriptor fail, or its program end, before a call has made its effect final? */
 static bool is_doubtful(const struct posix_history *h, unsigned index)
 {
 	const struct posix_call *c = &h->calls[index];
 	const unsigned file = c->verb == CALL_OPEN ? index : c->file;
 	const bool locks = c->verb == CALL_FLOCK && !(c->flags & LOCK_UN);
 
-	if (c->verb == CALL_TRUNCATE)
-		return posix_call_met_fault(c);
-	if (!locks && !changes_content(c))
+	if (changes_content(c) && posix_call_met_fault(c))
+		return true;
+	if (!locks && (!changes_content(c) || c->verb == CALL_TRUNCATE))
 		return false;
 	for (const struct posix_call *later = c + 1; later < h->calls + h->count; later++) {
 		if (!posix_call_has_file(later) || later->file != file)

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/uio.h>
 
 #include <cmocka.h>
 
@@ -616,6 +617,29 @@ static void failed_commit_takes_no_synced_write_with_it(void **state)
 	assert_last_is_wrong();
 }
 
+static void close_need_not_repeat_the_error_of_a_lost_write(void **state)
+{
+	unsigned file;
+
+	make("a", CALL_WRITE, 'x');
+	file = opened(0, "a", O_WRONLY | O_APPEND);
+	ON(0, CALL_WRITE, .file = file, .tag = 'y');
+	ON(0, CALL_WRITE, .file = file, .tag = 'z', .flags = RWF_DSYNC, .error = EIO);
+	beside(ON(0, CALL_CAT, .path = "a", TEXT("xyz")));
+	ON(0, CALL_CLOSE, .file = file);
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_needs(LOST_WRITES);
+
+	reset(NULL);
+	make("a", CALL_WRITE, 'x');
+	file = opened(0, "a", O_WRONLY | O_DSYNC);
+	ON(0, CALL_WRITE, .file = file, .tag = 'y', .error = EIO);
+	beside(ON(0, CALL_CAT, .path = "a", TEXT("y")));
+	ON(0, CALL_CLOSE, .file = file);
+	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_needs(LOST_WRITES);
+}
+
 /* Node 0 writes through descriptor 0, and makes the call `between`. Its rename then publishes the file without the write. */
 static void rename_without_write(struct posix_call between, int error)
 {
@@ -1096,6 +1120,7 @@ int main(void)
 		TEST(crash_loses_only_what_was_not_synced),
 		TEST(commit_that_meets_a_fault_can_show_and_then_be_lost),
 		TEST(failed_commit_takes_no_synced_write_with_it),
+		TEST(close_need_not_repeat_the_error_of_a_lost_write),
 		TEST(rename_succeeds_without_lost_writes_only_after_their_report),
 		TEST(report_excuses_no_later_write_and_no_earlier_rename),
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
