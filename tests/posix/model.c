@@ -857,12 +857,17 @@ static bool publish(struct step *s, unsigned inode)
 	return true;
 }
 
-/* Has the file a change after the call's, whose descriptor is later synced or closed without an error? */
+/* Has the file a change after the call's, whose descriptor is later synced or closed without an error? A store does not count if
+ * the loss leaves the file empty: Linux drops its page without an error, as after a truncation. */
 static bool has_later_final_change(const struct step *s, unsigned inode)
 {
+	const struct posix_version *lost = version_at(s, s->role->version);
+	const bool empties = !version_at(s, lost->previous)->content.size;
+
 	for (const struct posix_version *v = version_at(s, inode_at(s, inode)->newest);
-	     v->age > version_at(s, s->role->version)->age; v = version_at(s, v->previous))
-		if (!s->script->roles[v->call].is_doubtful)
+	     v->age > lost->age; v = version_at(s, v->previous))
+		if (!s->script->roles[v->call].is_doubtful &&
+		    !(empties && s->history->calls[v->call].verb == CALL_STORE))
 			return true;
 	return false;
 }
@@ -876,7 +881,9 @@ static bool lose_write(struct step *s, unsigned inode)
 
 	if (lost->age <= committed_age(s, inode))
 		return false;
-	if ((s->call->verb == CALL_TRUNCATE || is_synchronous_write(s)) &&
+	/* When a copy over a database is discarded, only its last writer is sure to get an error. */
+	if ((!inode_at(s, inode)->has_held_database || s->call->verb == CALL_TRUNCATE ||
+	     is_synchronous_write(s)) &&
 	    has_later_final_change(s, inode))
 		return false;
 	if (!(inode_at(s, inode)->has_held_database && excuse(s, DIFFERENCE(WHOLE_DATABASES))) &&

@@ -617,6 +617,33 @@ static void failed_commit_takes_no_synced_write_with_it(void **state)
 	assert_last_is_wrong();
 }
 
+/* Node 0 appends through two descriptors, and ends the second with `sync`. The first fails. */
+static void append_twice(struct posix_call sync)
+{
+	unsigned first;
+
+	reset(NULL);
+	make("a", CALL_WRITE, 'x');
+	first = opened(0, "a", O_WRONLY | O_APPEND);
+	sync.file = opened(0, "a", O_WRONLY | O_APPEND);
+	ON(0, CALL_WRITE, .file = first, .tag = 'y');
+	ON(0, CALL_WRITE, .file = sync.file, .tag = 'z');
+	ON(0, CALL_CAT, .path = "a", TEXT("xyz"));
+	add(sync);
+	ON(0, CALL_CLOSE, .file = first, .error = EIO);
+	ON(0, CALL_CAT, .path = "a", TEXT("x"));
+}
+
+static void lost_write_takes_no_synced_write_with_it(void **state)
+{
+	for (enum posix_verb verb = CALL_FSYNC; verb <= CALL_CLOSE; verb++) {
+		append_twice((struct posix_call){.verb = verb, .error = EIO});
+		assert_needs(LOST_WRITES);
+		append_twice((struct posix_call){.verb = verb});
+		assert_last_is_wrong();
+	}
+}
+
 static void close_need_not_repeat_the_error_of_a_lost_write(void **state)
 {
 	unsigned file;
@@ -637,6 +664,19 @@ static void close_need_not_repeat_the_error_of_a_lost_write(void **state)
 	beside(ON(0, CALL_CAT, .path = "a", TEXT("y")));
 	ON(0, CALL_CLOSE, .file = file);
 	ON(1, CALL_CAT, .path = "a", TEXT("x"));
+	assert_needs(LOST_WRITES);
+}
+
+static void loss_that_empties_a_file_drops_its_mapped_page(void **state)
+{
+	const unsigned writer = opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
+	const unsigned mapper = opened(0, "a", O_RDWR);
+
+	ON(0, CALL_WRITE, .file = writer, .tag = 'x');
+	ON(0, CALL_STORE, .file = mapper, .tag = 'y');
+	ON(0, CALL_CLOSE, .file = writer, .error = EIO);
+	ON(0, CALL_CLOSE, .file = mapper);
+	ON(1, CALL_CAT, .path = "a", TEXT(""));
 	assert_needs(LOST_WRITES);
 }
 
@@ -1120,7 +1160,9 @@ int main(void)
 		TEST(crash_loses_only_what_was_not_synced),
 		TEST(commit_that_meets_a_fault_can_show_and_then_be_lost),
 		TEST(failed_commit_takes_no_synced_write_with_it),
+		TEST(lost_write_takes_no_synced_write_with_it),
 		TEST(close_need_not_repeat_the_error_of_a_lost_write),
+		TEST(loss_that_empties_a_file_drops_its_mapped_page),
 		TEST(rename_succeeds_without_lost_writes_only_after_their_report),
 		TEST(report_excuses_no_later_write_and_no_earlier_rename),
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
