@@ -300,6 +300,15 @@ static void commit(struct step *s, unsigned inode)
 	commit_up_to(inode_at(s, inode), inode_at(s, inode)->newest);
 }
 
+/* Commits what the caller's node has written to a regular file, through any descriptor. */
+static void commit_own_node(struct step *s, unsigned inode)
+{
+	const struct posix_inode *n = inode_at(s, inode);
+
+	if (version_at(s, n->newest)->node == s->call->node && !n->may_be_database)
+		commit(s, inode);
+}
+
 static unsigned committed_age(const struct step *s, unsigned inode)
 {
 	return version_at(s, inode_at(s, inode)->committed)->age;
@@ -828,6 +837,7 @@ static bool use_file(struct step *s)
 	if ((f->written || f->was_refused || follows_store(s, f->inode)) &&
 	    is_refused_change(s, f->inode))
 		return returns(s, c->error);
+	commit_own_node(s, f->inode);
 	sync_file(s, f);
 	return returns(s, 0);
 }
@@ -1451,8 +1461,7 @@ static bool commit_before_name(struct step *s, unsigned inode, const char *path)
 
 	if (n->only_on || (has_lost_writes(s, inode) && !has_reported_loss(s, inode, path)))
 		return false;
-	if (version_at(s, n->newest)->node == s->call->node && !n->may_be_database)
-		commit(s, inode);
+	commit_own_node(s, inode);
 	return true;
 }
 

@@ -680,6 +680,22 @@ static void loss_that_empties_a_file_drops_its_mapped_page(void **state)
 	assert_needs(LOST_WRITES);
 }
 
+static void fsync_commits_the_writes_of_all_descriptors_on_its_node(void **state)
+{
+	for (unsigned node = 0; node < 2; node++) {
+		unsigned file;
+
+		reset(NULL);
+		file = opened(0, "a", O_WRONLY | O_CREAT | O_EXCL);
+		ON(0, CALL_WRITE, .file = file, .tag = 'x');
+		ON(node, CALL_FSYNC, .file = opened(node, "a", O_RDONLY));
+		ON(0, CALL_CAT, .path = "a", TEXT("x"));
+		ON(0, CALL_CLOSE, .file = file, .error = ENOTCONN);
+		ON(1, CALL_CAT, .path = "a", TEXT(""));
+		assert_int_equal(is_explained(DIFFERENCES_ALL), node != 0);
+	}
+}
+
 /* Node 0 writes through descriptor 0, and makes the call `between`. Its rename then publishes the file without the write. */
 static void rename_without_write(struct posix_call between, int error)
 {
@@ -1163,6 +1179,7 @@ int main(void)
 		TEST(lost_write_takes_no_synced_write_with_it),
 		TEST(close_need_not_repeat_the_error_of_a_lost_write),
 		TEST(loss_that_empties_a_file_drops_its_mapped_page),
+		TEST(fsync_commits_the_writes_of_all_descriptors_on_its_node),
 		TEST(rename_succeeds_without_lost_writes_only_after_their_report),
 		TEST(report_excuses_no_later_write_and_no_earlier_rename),
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
