@@ -40,6 +40,11 @@ def test_steps_are_in_the_journal_and_json_has_the_result(app):
     assert json.loads(app.must("--undo --json"))["state"] == "plain"
 
 
+def test_dry_run_repeats_its_warnings_after_the_steps(app):
+    said = app.machine.sh(f"cd {app.quoted}; dqlitefs setup . --service {app.name} --dry-run 2>&1; true")
+    assert said.rindex("\n- ") < said.rindex("Warning: your shell") < said.index("This was a dry run")
+
+
 def test_sentences_that_release_0_6_0_matches_stay(machines, app):
     """Its `setup --machine` runs these commands on the other machines, and searches their output."""
     app.set_up()
