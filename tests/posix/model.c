@@ -748,6 +748,29 @@ static bool is_locked_against(struct step *s, const struct posix_file *f, unsign
 				 excuse(s, DIFFERENCE(DATABASE_FLOCK)));
 }
 
+static bool has_made_call(const struct posix_history *h, unsigned file, enum posix_verb verb)
+{
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if (c->verb == verb && c->file == file && !c->error)
+			return true;
+	return false;
+}
+
+/* If the write-back of a mapping fails, Linux ends the close without a FLUSH. The daemon then learns only from the later RELEASE
+ * that the descriptor's lock has ended. */
+static bool follows_unseen_close(struct step *s, unsigned inode)
+{
+	const struct posix_history *h = s->history;
+	const struct posix_inode *n = inode_at(s, inode);
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if (c->verb == CALL_CLOSE && c->error == EIO && c->began <= s->call->ended &&
+		    n->has_held_database && (n->stored_on >> c->node & 1) &&
+		    has_made_call(h, c->file, CALL_FLOCK))
+			return excuse(s, DIFFERENCE(WHOLE_DATABASES));
+	return false;
+}
+
 static bool lock_file(struct step *s, struct posix_file *f)
 {
 	const unsigned lock = s->call->flags & (LOCK_SH | LOCK_EX);
@@ -767,6 +790,8 @@ static bool lock_file(struct step *s, struct posix_file *f)
 	}
 	if (is_locked_against(s, f, lock))
 		return (s->call->flags & LOCK_NB) && returns(s, EWOULDBLOCK);
+	if ((s->call->flags & LOCK_NB) && got(s, EWOULDBLOCK) && follows_unseen_close(s, f->inode))
+		return returns(s, EWOULDBLOCK);
 	f->lock = lock;
 	if (!is_node_wide)
 		f->oldest_age = due_age(s, f->inode);
@@ -1316,7 +1341,9 @@ static bool is_overtaken(struct step *s)
 		else if (c->verb == CALL_SYMLINK && opens_or_creates)
 			changes += !strcmp(s->call->path, c->path);
 	}
-	if (changes == 1 && (is_renamed_database(s) || overwrites_own_database(s)))
+	/* A link spends the kernel's retry on its new name, if the kernel has cached that as missing (fusefs/core/name_cache.c). */
+	if (changes == 1 && (is_renamed_database(s) || overwrites_own_database(s) ||
+			     (verb == CALL_LINK && has_named_database(s))))
 		changes++;
 	return changes >= 2 && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
 }

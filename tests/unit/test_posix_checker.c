@@ -257,6 +257,37 @@ static void open_of_a_database_may_fail_beside_two_removals_but_not_one(void **s
 	shown_differences |= DIFFERENCE(OVERTAKEN_OPEN);
 }
 
+static void link_of_a_database_may_fail_beside_one_removal(void **state)
+{
+	static const enum posix_verb verbs[] = {CALL_WRITE, CALL_COPY};
+
+	for (unsigned i = 0; i < 2; i++) {
+		reset(NULL);
+		make("a", verbs[i], 'x');
+		ON(1, CALL_UNLINK, .path = "a");
+		beside(ON(0, CALL_LINK, .path = "a", .target = "b", .error = ESTALE));
+		assert_int_equal(is_explained(DIFFERENCES_WITHOUT_FAULTS), verbs[i] == CALL_COPY);
+	}
+}
+
+static void lock_may_outlast_only_a_close_that_a_store_has_failed(void **state)
+{
+	for (int has_store = 0; has_store < 2; has_store++) {
+		unsigned file;
+
+		reset(NULL);
+		make("a", CALL_COPY, 'x');
+		file = opened(0, "a", O_RDWR);
+		ON(0, CALL_FLOCK, .file = file, .flags = LOCK_SH);
+		ON(0, has_store ? CALL_STORE : CALL_WRITE, .file = file, .tag = 'y');
+		ON(0, CALL_CLOSE, .file = file, .error = EIO);
+		assert_true(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+		file = opened(1, "a", O_RDONLY);
+		ON(1, CALL_FLOCK, .file = file, .flags = LOCK_EX | LOCK_NB, .error = EWOULDBLOCK);
+		assert_int_equal(is_explained(DIFFERENCES_WITHOUT_FAULTS), has_store);
+	}
+}
+
 static void replaced_name_is_never_missing(void **state)
 {
 	make("a", CALL_WRITE, 'x');
@@ -1154,6 +1185,8 @@ int main(void)
 		TEST(synchronous_write_may_show_on_its_own_node_first_until_it_returns),
 		TEST(call_that_commits_is_not_lost_with_an_earlier_write),
 		TEST(open_of_a_database_may_fail_beside_two_removals_but_not_one),
+		TEST(link_of_a_database_may_fail_beside_one_removal),
+		TEST(lock_may_outlast_only_a_close_that_a_store_has_failed),
 		TEST(replaced_name_is_never_missing),
 		TEST(other_node_may_lag_until_the_close_and_its_next_open),
 		TEST(read_may_end_early_beside_a_write_of_its_node),
