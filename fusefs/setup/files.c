@@ -83,12 +83,15 @@ bool fsd_setup_make_directory(const char *path, mode_t mode)
 
 bool fsd_setup_file_write(const char *path, const char *text)
 {
+	const bool had_parent = fsd_setup_exists(parent_of(path));
 	int rv;
 
 	if (!fsd_setup_make_parents(path))
 		return false;
 	rv = rlog_replace_file(AT_FDCWD, fsd_setup_text("%s.setup-draft", path), path, text,
 			       strlen(text));
+	if (rv && !had_parent) /* no undo looks for the directory of a file that is missing */
+		rmdir(parent_of(path));
 	return !rv || fsd_setup_fail("cannot write %s: %s", path, strerror(-rv));
 }
 
