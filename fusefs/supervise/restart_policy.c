@@ -155,7 +155,8 @@ int fsd_policy_release(struct fsd_workload *w, const json_t *containers)
 
 	for (size_t i = 0; i < json_array_size(containers) && !rv; i++)
 		rv = release(w, json_array_get(containers, i));
-	if (rv || !access(NOTES "/podman", F_OK) || access(BOOT_DROP_IN, F_OK))
+	if (rv || !access(NOTES "/podman", F_OK) ||
+	    (access(BOOT_DROP_IN, F_OK) && access(SCOPE_DROP_IN, F_OK)))
 		return rv;
 	rv = fsd_step_remove(w, SCOPE_DROP_IN);
 	if (!rv)

@@ -168,6 +168,8 @@ int fsd_step_write(struct fsd_workload *w, const char *path, const char *text)
 		rv = rlog_draft_finish(AT_FDCWD, draft, path, fd,
 				       fchmod(fd, 0644) || dprintf(fd, "%s", text) < 0 ? -errno
 										       : 0);
+	if (rv) /* no undo looks for the directory of a file that is missing */
+		rmdir(dirname(draft));
 	return rv ? fsd_step_fail(w, rv, "cannot write %s: %s", path, strerror(-rv)) : 0;
 }
 
