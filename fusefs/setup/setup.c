@@ -242,8 +242,9 @@ static int run(struct fsd_setup_request *request)
 	fsd_remote_machines_close();
 	fsd_machine_reload();
 	if (job.has_changed || !code) /* the steps have scrolled them away */
-		fsd_warnings_print((request->is_verbose || request->is_dry_run) &&
-				   !job.is_rolled_back);
+		fsd_warnings_print(request->is_dry_run
+					   ? job.has_changed
+					   : request->is_verbose && !job.is_rolled_back);
 	if (request->is_json)
 		fsd_report_state(&job);
 	if (code && fsd_report_ways_out(&job))
