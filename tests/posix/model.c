@@ -748,27 +748,16 @@ static bool is_locked_against(struct step *s, const struct posix_file *f, unsign
 				 excuse(s, DIFFERENCE(DATABASE_FLOCK)));
 }
 
-static bool has_made_call(const struct posix_history *h, unsigned file, enum posix_verb verb)
-{
-	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
-		if (c->verb == verb && c->file == file && !c->error)
-			return true;
-	return false;
-}
-
 /* If the write-back of a mapping fails, Linux ends the close without a FLUSH. The daemon then learns only from the later RELEASE
  * that the descriptor's lock has ended. */
-static bool follows_unseen_close(struct step *s, unsigned inode)
+static bool follows_unseen_close(struct step *s, unsigned inode, unsigned lock)
 {
-	const struct posix_history *h = s->history;
+	static const uint64_t release_within_ns = 2000000000;
 	const struct posix_inode *n = inode_at(s, inode);
 
-	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
-		if (c->verb == CALL_CLOSE && c->error == EIO && c->began <= s->call->ended &&
-		    n->has_held_database && (n->stored_on >> c->node & 1) &&
-		    has_made_call(h, c->file, CALL_FLOCK))
-			return excuse(s, DIFFERENCE(WHOLE_DATABASES));
-	return false;
+	return n->unseen_lock && ((n->unseen_lock | lock) & LOCK_EX) &&
+	       s->call->began < s->history->calls[n->unseen_close].ended + release_within_ns &&
+	       excuse(s, DIFFERENCE(WHOLE_DATABASES));
 }
 
 static bool lock_file(struct step *s, struct posix_file *f)
@@ -790,7 +779,8 @@ static bool lock_file(struct step *s, struct posix_file *f)
 	}
 	if (is_locked_against(s, f, lock))
 		return (s->call->flags & LOCK_NB) && returns(s, EWOULDBLOCK);
-	if ((s->call->flags & LOCK_NB) && got(s, EWOULDBLOCK) && follows_unseen_close(s, f->inode))
+	if ((s->call->flags & LOCK_NB) && got(s, EWOULDBLOCK) &&
+	    follows_unseen_close(s, f->inode, lock))
 		return returns(s, EWOULDBLOCK);
 	f->lock = lock;
 	if (!is_node_wide)
@@ -813,6 +803,10 @@ static bool close_file(struct step *s, struct posix_file *f)
 		      is_refused_change(s, f->inode)) &&
 		    !is_revoked(s, f->may_be_revoked))
 			return false;
+	}
+	if (f->lock && follows_store(s, f->inode)) {
+		inode_at(s, f->inode)->unseen_lock |= f->lock;
+		inode_at(s, f->inode)->unseen_close = (uint8_t)(s->call - s->history->calls);
 	}
 	if (f->written)
 		revoke_below(s, f->inode);

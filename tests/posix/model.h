@@ -53,9 +53,11 @@ struct posix_inode {
 	bool is_overwritten; /* a mapping may still write an old page over it */
 	uint8_t changed_on;  /* a bit for each node that has written it */
 	uint8_t stored_on;   /* the same for stores into a mapping */
-	uint16_t read_by;    /* a bit for each actor that has opened it read-only */
-	uint16_t missed_by;  /* for each of these that may lack a change by another node */
-	uint16_t names;	     /* every name that it has had */
+	/* The locks of descriptors whose close has failed after a store, and the last such call. */
+	uint8_t unseen_lock, unseen_close;
+	uint16_t read_by;   /* a bit for each actor that has opened it read-only */
+	uint16_t missed_by; /* for each of these that may lack a change by another node */
+	uint16_t names;	    /* every name that it has had */
 };
 
 /* The content of a file after one change. */

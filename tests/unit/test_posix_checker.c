@@ -273,7 +273,7 @@ static void link_of_a_database_may_fail_beside_one_removal(void **state)
 static void lock_may_outlast_only_a_close_that_a_store_has_failed(void **state)
 {
 	for (int has_store = 0; has_store < 2; has_store++) {
-		unsigned file;
+		unsigned file, late;
 
 		reset(NULL);
 		make("a", CALL_COPY, 'x');
@@ -285,6 +285,13 @@ static void lock_may_outlast_only_a_close_that_a_store_has_failed(void **state)
 		file = opened(1, "a", O_RDONLY);
 		ON(1, CALL_FLOCK, .file = file, .flags = LOCK_EX | LOCK_NB, .error = EWOULDBLOCK);
 		assert_int_equal(is_explained(DIFFERENCES_WITHOUT_FAULTS), has_store);
+		forget_last();
+		ON(1, CALL_FLOCK, .file = file, .flags = LOCK_SH | LOCK_NB, .error = EWOULDBLOCK);
+		assert_calmly_wrong();
+		late = ON(1, CALL_FLOCK, .file = file, .flags = LOCK_EX | LOCK_NB,
+			  .error = EWOULDBLOCK);
+		history.calls[late].ended = history.calls[late].began = 3000000000;
+		assert_calmly_wrong();
 	}
 }
 

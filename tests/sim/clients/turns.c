@@ -30,10 +30,14 @@ struct use {
 	uint64_t wrote_at; /* a lock outlasts each call that is shorter than its limit */
 };
 
+/* The last insert of each node's writer, and for how long other healthy nodes have written since it began. */
+static struct wait {
+	uint64_t began_at, others_ns;
+} waits[SIM_NODES_MAX];
+
 static struct use transaction, lock;
 static const char *journal_mode;
 static int64_t acknowledged;
-static uint64_t written_ns; /* the total time of the commits of healthy nodes */
 
 static uint64_t ms_since(uint64_t at)
 {
@@ -90,23 +94,34 @@ static sqlite3 *connect_to_database(void)
 	return NULL;
 }
 
+/* The bound leaves out the time in which other healthy nodes write. Call it after a commit whose transaction began at `locked_at`. */
+static void credit_waiting_writers(uint64_t locked_at)
+{
+	const struct sim_sickness *s = sim_sickness();
+
+	for (unsigned i = 0; i < sim_node_count && s->node && s->node != process_node(); i++)
+		waits[i].others_ns += sim_now() - MAX(locked_at, MAX(waits[i].began_at, s->since));
+}
+
 static int insert(sqlite3 *db)
 {
+	struct wait *wait = &waits[process_node()->index];
 	const uint64_t began_at = sim_now();
 	const int64_t before = acknowledged;
-	const uint64_t written_before_ns = written_ns;
-	int rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
-	const uint64_t turns = (uint64_t)(acknowledged - before), locked_at = sim_now();
-	/* The bound leaves out the time in which other healthy nodes write. */
-	const uint64_t others_ns =
-		MIN(turns, sim_node_count) * TURN_NS + written_ns - written_before_ns;
+	uint64_t turns, locked_at, others_ns;
+	int rc;
 
+	*wait = (struct wait){began_at, 0};
+	rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
+	turns = (uint64_t)(acknowledged - before);
+	locked_at = sim_now();
+	others_ns = MIN(turns, sim_node_count) * TURN_NS + wait->others_ns;
 	note_use(&transaction, !rc);
 	if (!rc)
 		rc = sqlite3_exec(db, "INSERT INTO t VALUES(1); COMMIT", NULL, NULL, NULL);
 	acknowledged += !rc;
-	if (!rc && process_node() != sim_sickness()->node)
-		written_ns += sim_now() - locked_at;
+	if (!rc)
+		credit_waiting_writers(locked_at);
 	note_use(&transaction, false);
 	sim_trace(DATABASE ": an insert ends with %d after %" PRIu64 " ms", rc, ms_since(began_at));
 	if (rc == SQLITE_IOERR)
