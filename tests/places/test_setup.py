@@ -9,7 +9,7 @@ import pytest
 from booted import install
 from harness import PROGRAM, TOP, run
 from lan import booted_machines
-from small_app import USER, App, joined, killed_at, machines_for_setup, refused, stop_all, wait, was_killed
+from small_app import UNTRIED, USER, App, joined, killed_at, machines_for_setup, refused, stop_all, wait, was_killed
 from systems import Stock
 from typist import TYPIST
 
@@ -555,7 +555,7 @@ def test_undo_refuses_while_the_application_or_the_majority_would_be_lost(machin
     tiebreaker, _ = joined(machines[2], app, "--role=tiebreaker")
     refused(app.setup("--undo"), "run --undo on the others first")
     second, said = joined(machines[1], app)
-    assert "Any one machine may fail" in said
+    assert UNTRIED in said
     assert "NOT READY" not in app.machine.sh(f"dqlitefs status {app.quoted}")
     app.sql("INSERT INTO t VALUES('new')")
     wait("the second machine has it", lambda: second.sql("SELECT x FROM t") == ["old", "new"])
@@ -598,7 +598,7 @@ def test_changed_options_reach_the_others_and_a_machine_can_join_again(machines,
     third.must("--undo")
     third.machine.sh(f"systemctl start {app.name}")
     assert not third.pid(), "an attempt to join again leaves the application held"
-    assert "Any one machine may fail" in third.join(app).out
+    assert UNTRIED in third.join(app).out
     app.must("--address ''")
     assert not app.file("address/{}.conf").exists()
     assert "10.0.0.100" not in app.machine.sh("ip address")
