@@ -108,7 +108,7 @@ class App:
 
     def assert_nothing_is_left(self):
         assert not [path for path in self.file("").rglob("*") if path.name.startswith(f"{self.instance}.")]
-        ours = f"-path '*dqlitefs*{self.name}.*' -o -path '*/{self.name}.*.d*'"
+        ours = f"-path '*dqlitefs*{self.name}.*' -o -path '*/{self.name}.*.d/*'"
         assert not (left := self.machine.sh(f"find /etc/systemd/system {ours}")), left
 
 

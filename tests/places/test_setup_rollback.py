@@ -100,6 +100,7 @@ def test_each_step_of_a_first_setup_is_taken_back(app, fault):
         if answer["changed"]:
             app.must("--undo")
         app.assert_nothing_is_left()
+        assert not app.machine.sh(f"find /etc/systemd/system -name '{app.name}.*.d'")
     app.assert_serves(True)
 
 
