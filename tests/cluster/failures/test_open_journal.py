@@ -4,6 +4,7 @@ import pytest
 
 from harness import Cluster, Node, until
 from interpreters import Program
+from majority import wait_unwatched
 from small_disks import disks  # noqa: F401
 
 # append() writes the next record through each descriptor, and notes those that were accepted.
@@ -51,6 +52,7 @@ def test_journal_outlasts_a_lost_majority(workspace, mode, waits):
     """The paused nodes have the failed commit in their sockets, so it takes effect late."""
     cluster = Cluster(workspace, options=[f"--mode={mode}", "--commit-timeout=1", "--election-timeout=60000"])
     node = cluster.start().wait_follows()
+    wait_unwatched(node)
     writer = start_journals(node)
     followers = cluster.followers()
     for follower in followers:
@@ -116,6 +118,7 @@ def test_failed_close_of_the_last_writer_rolls_back(workspace):
     """A child's close of an inherited descriptor is not the writer's last word."""
     cluster = Cluster(workspace, options=["--mode=single", "--commit-timeout=1", "--election-timeout=60000"])
     node = cluster.start().wait_follows()
+    wait_unwatched(node)
     node.path("file").write_text("old")
     writer = Program(node)
     writer.do("fd = open('file', O_WRONLY | O_APPEND)")

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from harness import LEADER_ONLY, Cluster, Connection, Hang, Network, SqlError, Writer, run, sql, until
-from majority import wait_locked
+from majority import wait_locked, wait_unwatched
 
 BUSY = "locked"
 
@@ -80,6 +80,7 @@ def test_first_commit_that_takes_effect_late_never_looks_like_damage(workspace, 
     """SQLite would find the change counter that it wrote, and keep its cache of the empty file."""
     cluster = Cluster(workspace, 2, options=["--commit-timeout", "1", "--election-timeout", "10000"]).start()
     leader = cluster.leader()
+    wait_unwatched(leader)
     with Connection(leader, db, busy_ms=20000) as connection:
         connection.execute("BEGIN IMMEDIATE")
         connection.execute("CREATE TABLE t(a)")

@@ -20,6 +20,22 @@ def wait_locked(connection):
     until("the writer is told that the database is locked", is_locked, 30)
 
 
+def wait_unwatched(node):
+    """Until this node's changes to the top directory reach the Raft log without the answer of another node.
+
+    A change first recalls the directory from each node that may watch it (walrepl/fresh/watches.h). That includes a
+    node that has just started, until its greeting arrives. If such a node is paused, the change gets no entry.
+    """
+
+    def needs_no_recall():
+        waits = node.status()["reads"]["waits"]
+        node.path("unwatched").write_text("probe")
+        node.path("unwatched").unlink()
+        return node.status()["reads"]["waits"] == waits
+
+    until(f"{node} recalls no watch", needs_no_recall)
+
+
 def lease(connection, journal, locking):
     connection.execute(f"PRAGMA locking_mode={locking}")
     assert connection.value(f"PRAGMA journal_mode={journal}") == journal.lower()
