@@ -64,6 +64,11 @@ def host(workspace):
     return Host(workspace)
 
 
+def test_host_sees_no_mount_of_another_test(workspace):
+    Node(workspace, "it's a node").start()
+    assert "fuse.dqlitefs" not in Machine(workspace, "db-1").run("cat", "/proc/self/mountinfo").out
+
+
 def test_machine_without_a_cluster_passes_nothing(host):
     for words in "status", "status --json", "status --check", "wait", "drain", "drain --undo":
         assert "has no cluster" in host.must(*words.split(), code=2).err

@@ -7,7 +7,7 @@ from harness import PROGRAM, run
 
 # Copies of the mounts of other tests would keep their daemons alive.
 SETUP = """
-grep ' - fuse' /proc/self/mountinfo | cut -d' ' -f5 | xargs -r umount -nlci 2>/dev/null
+umount -anlci -t "fuse,$(grep -o ' - fuse[^ ]*' /proc/self/mountinfo | cut -c4- | paste -sd,)" 2>/dev/null
 mount -n --bind "$0/lib" /var/lib && mount -n --bind "$0/hosts" /etc/hosts && hostname "$1" && echo ready && exec cat
 """
 
