@@ -536,6 +536,7 @@ static json_t *transfer(struct fsd *fs, const json_t *request, const char *to, c
 			"start another server first");
 	} else if (status.view.role == RLOG_LEADER && status.member_count > 1 &&
 		   !fsd_flag_at(request, "force")) {
+		fsd_move_await_standby(fs, &status);
 		refusal = fsd_move_refusal(fs, &status, NULL, 0);
 	}
 	if (refusal)

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <unistd.h>
 #include "daemon/application.h"
 #include "daemon/handover.h"
 #include "daemon/maintenance.h"
@@ -15,6 +16,7 @@
 #include "rest.h"
 
 #define LEASE_MS 2000
+#define STANDBY_WAIT_MS 1000 /* several heartbeats, also of a node that rests */
 
 static _Atomic uint64_t chosen; /* the target of the current move, if its caller has named none */
 
@@ -30,6 +32,20 @@ static json_t *refusal(const struct fsd *fs, const struct rlog_member *m, const 
 		 m ? m->address : "", m ? " cannot take over: " : "", why,
 		 FSD_SHELL_WORD(fs->mountpoint));
 	return fsd_bytes_json(text);
+}
+
+void fsd_move_await_standby(const struct fsd *fs, struct rlog_status *status)
+{
+	const uint64_t until_ms = rlog_clock_ms() + STANDBY_WAIT_MS;
+
+	while (rlog_clock_ms() < until_ms) {
+		json_auto_t *candidates = fsd_application_candidates(fs, status);
+
+		if (!fsd_application_would_be_stranded(fs, status, candidates))
+			return;
+		usleep(FSD_MOVE_LOOK_MS * 1000);
+		rlog_status(wrep_log(fs->wrep), status);
+	}
 }
 
 json_t *fsd_move_refusal(const struct fsd *fs, const struct rlog_status *status,

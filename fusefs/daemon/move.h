@@ -23,6 +23,10 @@ struct fsd;
 struct rlog_member;
 struct rlog_status;
 
+/* Waits up to a second while the application would have no standby to go to, and updates `status`. The leader learns only from
+ * its heartbeats that a member can serve again, as after that member's start or 'drain --undo'. [any thread that may wait] */
+void fsd_move_await_standby(const struct fsd *fs, struct rlog_status *status);
+
 /* Why an operator's move to `to`, or to any voter if that is NULL, would leave the application down: a new string, or NULL.
  * A node without `run` will do if the operator pins leadership there for a long `keep_ms`. [any thread] */
 json_t *fsd_move_refusal(const struct fsd *fs, const struct rlog_status *status,

@@ -31,6 +31,20 @@ def test_drain_picks_the_node_with_the_application_and_a_killed_run_leaves_no_in
     until("the worker is gone", lambda: has_ended(str(pids(last, "worker")[0])))
 
 
+def test_leader_can_be_drained_right_after_the_drain_of_its_only_standby_is_undone(single):
+    leader, (standby, without) = single.wait_leader(), single.followers()
+    supervise(leader)
+    supervise(standby)
+    wait_states(leader, {standby: "standby", without: "stopped"})
+    for _ in range(3):
+        result = run([PROGRAM, "drain", leader.mnt])
+        assert result.code == 0, result
+        leader, standby = standby, leader
+        wait_states(leader, {standby: "standby", without: "stopped"})
+        until("the leader knows of the drain", lambda: 0 in [m["files_index"] for m in leader.status()["members"]])
+        assert run([PROGRAM, "drain", standby.mnt, "--undo"]).code == 0
+
+
 @pytest.mark.soak
 @provokes("application-failed")
 def test_node_that_has_just_failed_hands_leadership_on_without_a_turn(single):
