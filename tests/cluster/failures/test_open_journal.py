@@ -52,7 +52,7 @@ def test_journal_outlasts_a_lost_majority(workspace, mode, waits):
     """The paused nodes have the failed commit in their sockets, so it takes effect late."""
     cluster = Cluster(workspace, options=[f"--mode={mode}", "--commit-timeout=1", "--election-timeout=60000"])
     node = cluster.start().wait_follows()
-    wait_unwatched(node)
+    wait_unwatched(cluster)
     writer = start_journals(node)
     followers = cluster.followers()
     for follower in followers:
@@ -118,7 +118,7 @@ def test_failed_close_of_the_last_writer_rolls_back(workspace):
     """A child's close of an inherited descriptor is not the writer's last word."""
     cluster = Cluster(workspace, options=["--mode=single", "--commit-timeout=1", "--election-timeout=60000"])
     node = cluster.start().wait_follows()
-    wait_unwatched(node)
+    wait_unwatched(cluster)
     node.path("file").write_text("old")
     writer = Program(node)
     writer.do("fd = open('file', O_WRONLY | O_APPEND)")

@@ -80,7 +80,7 @@ def test_first_commit_that_takes_effect_late_never_looks_like_damage(workspace, 
     """SQLite would find the change counter that it wrote, and keep its cache of the empty file."""
     cluster = Cluster(workspace, 2, options=["--commit-timeout", "1", "--election-timeout", "10000"]).start()
     leader = cluster.leader()
-    wait_unwatched(leader)
+    wait_unwatched(cluster)
     with Connection(leader, db, busy_ms=20000) as connection:
         connection.execute("BEGIN IMMEDIATE")
         connection.execute("CREATE TABLE t(a)")

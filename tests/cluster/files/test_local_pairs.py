@@ -267,7 +267,7 @@ def test_wal_may_grow_while_the_close_of_a_child_commits_it(workspace):
     # The close syncs the -wal before it commits. However slow that is, the leader must outlast its paused follower.
     cluster = Cluster(workspace, 2, [LEADER_ONLY, "--election-timeout=60000"]).start(hold=7)
     here, there, files = cluster.leader(), cluster.followers()[0], versions(workspace.base / "source.db")
-    wait_unwatched(here)
+    wait_unwatched(cluster)
     here.path("x.db").write_bytes(files["1"])
     with here.path("x.db-wal").open("wb", 0) as file, ThreadPoolExecutor() as pool:
         before = here.status()["log"]["last_index"]

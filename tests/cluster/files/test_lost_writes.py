@@ -100,7 +100,7 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, locks):
     cluster = Cluster(workspace, options=["--commit-timeout=1", "--election-timeout=3000", f"--locks={locks}"]).start()
     wait_delegating(cluster)
     node = cluster.wait_follows()
-    wait_unwatched(node)
+    wait_unwatched(cluster)
     files = {"a.mutex": "a", "b.mutex": "b", "c": "c"}
     writers, others = [Program(node) for _ in files], [Program(node) for _ in range(2)]
     for writer, names in zip(writers, files.items()):

@@ -65,8 +65,9 @@ def host(workspace):
 
 
 def test_host_sees_no_mount_of_another_test(workspace):
-    Node(workspace, "it's a node").start()
-    assert "fuse.dqlitefs" not in Machine(workspace, "db-1").run("cat", "/proc/self/mountinfo").out
+    Node(workspace, "it's 1 %s node").start()
+    mounts = Machine(workspace, "db-1").run("cat", "/proc/self/mountinfo")
+    assert mounts.code == 0 and "fuse.dqlitefs" not in mounts.out, mounts
 
 
 def test_machine_without_a_cluster_passes_nothing(host):

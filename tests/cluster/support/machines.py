@@ -5,9 +5,10 @@ import subprocess
 
 from harness import PROGRAM, run
 
-# Copies of the mounts of other tests would keep their daemons alive.
-SETUP = """
-umount -anlci -t "fuse,$(grep -o ' - fuse[^ ]*' /proc/self/mountinfo | cut -c4- | paste -sd,)" 2>/dev/null
+# Copies of the mounts of other tests would keep their daemons alive. mountinfo escapes some bytes in octal.
+SETUP = r"""
+grep ' - fuse' /proc/self/mountinfo | cut -d' ' -f5 | sed 's/\\/\\0/g' |
+    while read -r path; do printf '%b\0' "$path"; done | xargs -0r umount -nlci 2>/dev/null
 mount -n --bind "$0/lib" /var/lib && mount -n --bind "$0/hosts" /etc/hosts && hostname "$1" && echo ready && exec cat
 """
 

@@ -20,14 +20,16 @@ def wait_locked(connection):
     until("the writer is told that the database is locked", is_locked, 30)
 
 
-def wait_unwatched(node):
-    """Until this node's changes to the top directory reach the Raft log without the answer of another node.
+def wait_unwatched(cluster):
+    """Until the leader's changes to the top directory reach the Raft log without the answer of another node.
 
     A change first recalls the directory from each node that may watch it (walrepl/fresh/watches.h). That includes a
     node that has just started, until its greeting arrives. If such a node is paused, the change gets no entry.
     """
+    node = cluster.wait_follows()
 
     def needs_no_recall():
+        assert all(each.status()["reads"]["fresh"] for each in cluster.nodes), "no recall waits for a stale node"
         waits = node.status()["reads"]["waits"]
         node.path("unwatched").write_text("probe")
         node.path("unwatched").unlink()
