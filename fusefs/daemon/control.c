@@ -534,10 +534,11 @@ static json_t *transfer(struct fsd *fs, const json_t *request, const char *to, c
 		return error_answer(
 			"only a tiebreaker could take over, and it runs no application: "
 			"start another server first");
-	} else if (status.view.role == RLOG_LEADER && status.member_count > 1 &&
-		   !fsd_flag_at(request, "force")) {
-		fsd_move_await_standby(fs, &status);
-		refusal = fsd_move_refusal(fs, &status, NULL, 0);
+	} else if (status.view.role == RLOG_LEADER && status.member_count > 1) {
+		if (!json_object_get(request, "stopping"))
+			fsd_move_await_standby(fs, &status);
+		if (status.view.role == RLOG_LEADER && !fsd_flag_at(request, "force"))
+			refusal = fsd_move_refusal(fs, &status, NULL, 0);
 	}
 	if (refusal)
 		return json_pack("{s:o}", "error", refusal);

@@ -38,7 +38,7 @@ void fsd_move_await_standby(const struct fsd *fs, struct rlog_status *status)
 {
 	const uint64_t until_ms = rlog_clock_ms() + STANDBY_WAIT_MS;
 
-	while (rlog_clock_ms() < until_ms) {
+	while (status->view.role == RLOG_LEADER && rlog_clock_ms() < until_ms) {
 		json_auto_t *candidates = fsd_application_candidates(fs, status);
 
 		if (!fsd_application_would_be_stranded(fs, status, candidates))
@@ -68,7 +68,8 @@ json_t *fsd_move_refusal(const struct fsd *fs, const struct rlog_status *status,
 	}
 	if (!to)
 		return refusal(fs, NULL,
-			       "that needs a server that has its 'dqlitefs run' and is not drained",
+			       "that needs a server that has its 'dqlitefs run' and is not drained "
+			       "('dqlitefs drain --undo' there ends a drain)",
 			       true);
 	if (keep_ms <= FSD_APP_ABSENT_MS && fsd_application_needs_run_on(fs, status, to))
 		return refusal(fs, to, "it has no 'dqlitefs run': start that service there", false);

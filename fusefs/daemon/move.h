@@ -23,7 +23,7 @@ struct fsd;
 struct rlog_member;
 struct rlog_status;
 
-/* Waits up to a second while the application would have no standby to go to, and updates `status`. The leader learns only from
+/* Waits up to a second while this node leads and its application has no standby, and updates `status`. A leader learns only from
  * its heartbeats that a member can serve again, as after that member's start or 'drain --undo'. [any thread that may wait] */
 void fsd_move_await_standby(const struct fsd *fs, struct rlog_status *status);
 

@@ -212,6 +212,7 @@ def test_move_without_a_target_stops_nothing(site):
     for verb in "drain", "transfer":
         refused = run([PROGRAM, verb, site.old.mnt])
         assert refused.code == 1 and "no other node could start the application" in refused.err, refused
+        assert "drain --undo" in refused.err, refused
     assert (site.old.dir / "up").exists()
     (site.old.dir / "slow").unlink()
     assert run([PROGRAM, "drain", site.old.mnt, "--force"]).code == 0

@@ -36,9 +36,9 @@ def test_leader_can_be_drained_right_after_the_drain_of_its_only_standby_is_undo
     supervise(leader)
     supervise(standby)
     wait_states(leader, {standby: "standby", without: "stopped"})
-    for _ in range(3):
-        result = run([PROGRAM, "drain", leader.mnt])
-        assert result.code == 0, result
+    for options in [], [], ["--force"]:
+        result = run([PROGRAM, "drain", leader.mnt, *options])
+        assert result.code == 0 and result.out.startswith(f"{standby.address} is the leader"), result
         leader, standby = standby, leader
         wait_states(leader, {standby: "standby", without: "stopped"})
         until("the leader knows of the drain", lambda: 0 in [m["files_index"] for m in leader.status()["members"]])
