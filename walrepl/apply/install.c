@@ -185,6 +185,8 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 
 /* ---- the work ---------------------------------------------------------------------------------------- */
 
+#define PAUSE_MIN_US 50 /* the kernel's timer slack would more than double a shorter one */
+
 /* A rollback-journal transaction, or one in WAL mode whose last write found the disk full. */
 struct install_work {
 	struct wrep_work work; /* first */
@@ -212,15 +214,27 @@ static void remove_side_files(struct wrep_db *db)
 	wrep_txn_unlock(db);
 }
 
+/* A mutex is not fair: the next slice would take the file's lock before a thread that waits for it has woken. So a slow slice
+ * is followed by a pause of 1% of its time. Fast ones leave enough chances. */
+static void pause_after_slice(uint64_t began_ns)
+{
+	const uint64_t pause_us = (rlog_clock_ns() - began_ns) / 1000 / 100;
+
+	if (pause_us >= PAUSE_MIN_US)
+		usleep((useconds_t)pause_us);
+}
+
 static void run_install(struct wrep *w, struct wrep_work *work)
 {
 	struct install_work *i = (struct install_work *)work;
 	const bool revokes =
 		i->commit->mode == WREP_COMMIT_REPLACE && overwrites_reader(i->commit->db);
+	const uint64_t began_ns = rlog_clock_ns();
 	enum installed installed = install_commit(w, i->commit->db, i->commit, i->spool);
 	bool there = installed != RETIRED;
 
 	if (installed == UNFINISHED) {
+		pause_after_slice(began_ns);
 		work->is_visible = true; /* through the overlay */
 		wrep_work_yield(work);
 		return;

@@ -56,6 +56,16 @@ def test_holder_with_an_earlier_descriptor_reads_all(slow):
     assert copier.wait(60) == 0
 
 
+def test_stat_on_the_writing_node_is_answered_between_two_slices(slow):
+    cluster, flag = slow
+    writer, content = cluster.leader(), os.urandom(MIB) * 48
+    copier = begin_copy(cluster, writer, content)
+    assert [writer.path("large").stat().st_size for _ in range(4)] == [len(content)] * 4
+    assert is_moving(writer, content)
+    flag.unlink()
+    assert copier.wait(60) == 0
+
+
 def start_slow(workspace, tmp_path_factory, *options):
     """The nodes write "large" slowly for good, and serve HTTP."""
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={workspace.base}"]
