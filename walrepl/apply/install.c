@@ -185,7 +185,8 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 
 /* ---- the work ---------------------------------------------------------------------------------------- */
 
-#define PAUSE_MIN_US 50 /* the kernel's timer slack would more than double a shorter one */
+#define PAUSE_MIN_US 50	   /* the kernel's timer slack would more than double a shorter one */
+#define PAUSE_MAX_US 10000 /* a slice's time may include a stall of the disk or the machine */
 
 /* A rollback-journal transaction, or one in WAL mode whose last write found the disk full. */
 struct install_work {
@@ -221,7 +222,7 @@ static void pause_after_slice(uint64_t began_ns)
 	const uint64_t pause_us = (rlog_clock_ns() - began_ns) / 1000 / 100;
 
 	if (pause_us >= PAUSE_MIN_US)
-		usleep((useconds_t)pause_us);
+		usleep(pause_us < PAUSE_MAX_US ? (useconds_t)pause_us : PAUSE_MAX_US);
 }
 
 static void run_install(struct wrep *w, struct wrep_work *work)
