@@ -535,9 +535,11 @@ static json_t *transfer(struct fsd *fs, const json_t *request, const char *to, c
 			"only a tiebreaker could take over, and it runs no application: "
 			"start another server first");
 	} else if (status.view.role == RLOG_LEADER && status.member_count > 1) {
-		if (!json_object_get(request, "stopping"))
+		const bool is_forced = fsd_flag_at(request, "force");
+
+		if (!is_forced || !json_object_get(request, "stopping"))
 			fsd_move_await_standby(fs, &status);
-		if (status.view.role == RLOG_LEADER && !fsd_flag_at(request, "force"))
+		if (!is_forced && status.view.role == RLOG_LEADER)
 			refusal = fsd_move_refusal(fs, &status, NULL, 0);
 	}
 	if (refusal)
