@@ -29,7 +29,8 @@ def wait_unwatched(cluster):
     node = cluster.wait_follows()
 
     def needs_no_recall():
-        assert all(each.status()["reads"]["fresh"] for each in cluster.nodes), "no recall waits for a stale node"
+        for each in cluster.nodes:  # no recall waits for a stale node
+            assert each.status()["reads"]["fresh"], f"{each} is stale"
         waits = node.status()["reads"]["waits"]
         node.path("unwatched").write_text("probe")
         node.path("unwatched").unlink()
