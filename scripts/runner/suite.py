@@ -1,10 +1,11 @@
 """One suite: a process in a session of its own, which ends with the runner.
 
 Its temporary files are in a directory of its own. So whatever it leaves after a crash can be found: processes, mounts
-and files below that directory, and network namespaces that have its process ID in their names.
+and files below that directory, and network namespaces that are named after it.
 """
 
 import os
+import re
 import resource
 import shutil
 import signal
@@ -154,7 +155,8 @@ class Suite:
             if f"{point}/".startswith(f"{self.tmp}/") or after.split()[1].startswith(f"{self.tmp}/"):
                 subprocess.run(["umount", "-l", point], stderr=subprocess.DEVNULL)
                 left.append(f"mount {point}")
-        for path in Path("/run/netns").glob(f"dqfs{self.process.pid}[hn]*"):
+        prefix = "dqfs" + re.sub(r"\W", "_", f"{self.tmp}/")  # as harness.namespace_prefix() makes it
+        for path in Path("/run/netns").glob(f"{prefix}*"):
             subprocess.run(["ip", "netns", "del", path.name], stderr=subprocess.DEVNULL)
             left.append(f"namespace {path.name}")
         shutil.rmtree(self.tmp, ignore_errors=True)

@@ -1,16 +1,15 @@
 """A network whose delay can be set: a namespace for each node, and switch.c between them."""
 
-import os
 import subprocess
 import sys
 
-from harness import Network, run
+from harness import Network, namespace_prefix, run
 from places import SOURCES, build
 
 
 class DelayingNetwork:
     def __init__(self, workspace, count):
-        tag = f"dqfs{os.getpid()}"
+        tag = namespace_prefix(workspace.base)
         self.hosts = [f"10.213.8.{i + 1}" for i in range(count)]
         self.names = [f"{tag}nb{i}" for i in range(count)]
         workspace.networks.append(self)  # which closes it

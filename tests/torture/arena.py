@@ -38,12 +38,6 @@ def run(*command):
     return harness.run(command, PATIENCE_SECONDS)
 
 
-def remove_namespaces(pid):
-    for pattern in (f"dqfs{pid}hub", f"dqfs{pid}n[0-9]*"):  # as harness.Network names them
-        for path in Path("/run/netns").glob(pattern):
-            run("ip", "netns", "del", path.name)
-
-
 def close(workspace):
     """No process can end while it waits for a frozen disk."""
     for point in workspace.base.glob(f"n*/{DISK}"):
@@ -56,7 +50,7 @@ def close(workspace):
 @contextmanager
 def guarded_workspace():
     """A Workspace. If this process is killed, a child that waits for that closes the workspace instead."""
-    workspace, owner = harness.Workspace(), os.getpid()
+    workspace = harness.Workspace()
     reading, writing = os.pipe()
     sys.stdout.flush()
     janitor = os.fork()
@@ -67,7 +61,8 @@ def guarded_workspace():
             os.read(reading, 1)
             if workspace.base.exists():
                 close(workspace)
-                remove_namespaces(owner)
+                for name in harness.namespaces_under(workspace.base):
+                    run("ip", "netns", "del", name)
         finally:
             os._exit(0)
     os.close(reading)

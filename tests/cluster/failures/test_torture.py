@@ -8,11 +8,10 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
-from harness import PROGRAM, TOP, mounts_under, run, until
+from harness import PROGRAM, TOP, mounts_under, namespaces_under, run, until
 from sampling import seed_for
 
 TORTURE = TOP / "scripts" / "torture"
@@ -54,15 +53,15 @@ def test_interrupted_run_leaves_nothing(workspace, number, soak):
         text=True,
     )
     workspace.children.append(process)
-
-    def namespaces():
-        return list(Path("/run/netns").glob(f"dqfs{process.pid}[hn]*"))
-
     assert any(" stop: " in line for line in process.stdout), "no node was stopped"
-    assert len(namespaces()) == 3 and len(mounts_under(workspace.base)) == 2
+    assert len(namespaces_under(workspace.base)) == 3 and len(mounts_under(workspace.base)) == 2
     process.send_signal(number)
     assert process.wait(120) in (-number, 128 + number)
-    until("nothing is left", lambda: not [*namespaces(), *workspace.strays(), *workspace.base.iterdir()], 120)
+
+    def left():
+        return [*namespaces_under(workspace.base), *workspace.strays(), *workspace.base.iterdir()]
+
+    until("nothing is left", lambda: not left(), 120)
     assert not mounts_under(workspace.base)
 
 

@@ -1008,12 +1008,24 @@ def check_acknowledged(text, writers):
     return acknowledged
 
 
+def namespace_prefix(directory):
+    """How the names of the network namespaces of a directory, and of those below it, begin.
+
+    A process ID would not do: a namespace outlives a killed process, and another process gets that ID."""
+    return "dqfs" + re.sub(r"\W", "_", f"{directory}/")
+
+
+def namespaces_under(directory):
+    """The names of the network namespaces of the workspaces in or below a directory."""
+    return [path.name for path in Path("/run/netns").glob(f"{namespace_prefix(directory)}*")]
+
+
 class Network:
     """One network namespace per node, on a bridge in another; any can be cut off."""
 
     def __init__(self, workspace, count):
         self.workspace = workspace
-        self.tag = f"dqfs{os.getpid()}"
+        self.tag = namespace_prefix(workspace.base)
         self.hub = f"{self.tag}hub"
         self.hosts = [f"10.213.7.{i + 1}" for i in range(count)]
         self.names = [f"{self.tag}n{i + 1}" for i in range(count)]
