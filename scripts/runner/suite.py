@@ -1,7 +1,7 @@
 """One suite: a process in a session of its own, which ends with the runner.
 
 Its temporary files are in a directory of its own. So whatever it leaves after a crash can be found: processes, mounts
-and files below that directory, and network namespaces that are named after it.
+and files below that directory, and network namespaces that are named after that directory.
 """
 
 import os

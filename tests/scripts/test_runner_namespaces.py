@@ -11,7 +11,9 @@ pytestmark = needs_root
 NETWORK = """
 import os, sys, harness
 workspace = harness.Workspace()
-harness.Network(workspace, 1)
+network = harness.Network(workspace, 1)
+with open("made", "a") as made:
+    print(network.hub, *network.names, file=made)
 print(os.getpid(), flush=True)
 os._exit(0) if sys.argv[1] == "crashes" else workspace.close()
 """
@@ -26,26 +28,28 @@ result, problem = suite.end()
 print(suite.process.pid, result.failed, problem)
 """
 PYTHON_WORDS = " ".join(PYTHON)
-WITH_NEW_PIDS = "unshare --pid --fork --mount-proc"
+WITH_NEW_PIDS = "unshare --pid --fork"
 
 
-def run_alone(tree, script):
-    """Returns the lines of the script's output, and the namespaces that remain. The script has a /run of its own."""
+def run_script(tree, script):
+    """Returns the lines of the script's output, and the namespaces that it left. It removes those."""
     write(tree, "network.py", NETWORK)
     write(tree, "suite.py", RUNNER)
-    (tree / "12").mkdir()
-    script = f"mount -t tmpfs none /run; mkdir /run/netns; {script}; echo remain: $(ls /run/netns)"
-    path = f"{tree}/scripts:{TOP}/tests/cluster/support"
-    env = os.environ | {"PYTHONPATH": path, "DQLITEFS_TMP": str(tree / "12")}
-    output = subprocess.check_output(["unshare", "--mount", "sh", "-ec", script], cwd=tree, env=env, text=True)
-    *lines, last = output.splitlines()
-    return lines, last.split()[1:]
+    other = tree / "12"  # its path begins like that of the suite's directory, 1
+    other.mkdir()
+    env = os.environ | {"PYTHONPATH": f"{tree}/scripts:{TOP}/tests/cluster/support", "DQLITEFS_TMP": str(other)}
+    output = subprocess.check_output(["sh", "-ec", script], cwd=tree, env=env, text=True)
+    remain = [name for name in (tree / "made").read_text().split() if os.path.exists(f"/run/netns/{name}")]
+    for name in remain:
+        subprocess.run(["ip", "netns", "del", name], check=True)
+    return output.splitlines(), remain
 
 
 @pytest.mark.parametrize("command", ["true", f"{PYTHON_WORDS} network.py closes"], ids=["no network", "a network"])
 def test_namespaces_of_an_earlier_process_with_the_same_id_do_not_fail_a_suite(tree, command):
+    """Each is the first child of a process 1, and so gets the same ID. `true` keeps the shell from exec."""
     earlier = f"{WITH_NEW_PIDS} sh -c '{PYTHON_WORDS} network.py crashes; true'"
-    (pid, ended), remain = run_alone(tree, f"{earlier}; {WITH_NEW_PIDS} {PYTHON_WORDS} suite.py 1 {command}")
+    (pid, ended), remain = run_script(tree, f"{earlier}; {WITH_NEW_PIDS} {PYTHON_WORDS} suite.py 1 {command}")
     assert ended.split() == [pid, "0"]
     assert len(remain) == 2
 
@@ -53,6 +57,6 @@ def test_namespaces_of_an_earlier_process_with_the_same_id_do_not_fail_a_suite(t
 @pytest.mark.parametrize("shell", ["exec {}", "{}; true"], ids=["the suite", "its child"])
 def test_namespaces_that_a_suite_leaves_fail_it_and_are_removed(tree, shell):
     command = shell.format(f"{PYTHON_WORDS} network.py crashes")
-    (ended,), remain = run_alone(tree, f"{PYTHON_WORDS} suite.py 1 sh -c '{command}'")
+    (ended,), remain = run_script(tree, f"{PYTHON_WORDS} suite.py 1 sh -c '{command}'")
     assert ended.split()[1:4] == ["1", "left", "behind:"] and ended.count("namespace dqfs") == 2
     assert not remain

@@ -1009,7 +1009,7 @@ def check_acknowledged(text, writers):
 
 
 def namespace_prefix(directory):
-    """How the names of the network namespaces of a directory, and of those below it, begin.
+    """The prefix of the network namespaces of all workspaces in or below a directory.
 
     A process ID would not do: a namespace outlives a killed process, and another process gets that ID."""
     return "dqfs" + re.sub(r"\W", "_", f"{directory}/")
