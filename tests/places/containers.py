@@ -132,7 +132,7 @@ class Containers:
 
     def identifier(self, name):
         """runc names the container's control groups after it."""
-        return f"dqlitefs-{os.getpid()}-{name}"
+        return f"dqlitefs-{self.directory.name}-{name}"
 
     def launch(self, name, config):
         bundle = self.directory / name

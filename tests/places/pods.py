@@ -39,7 +39,7 @@ class Host:
 
     def __init__(self, directory):
         self.directory, self.volumes = directory, directory / "volumes"
-        self.group = f"dqlitefs-pods-{os.getpid()}"
+        self.group = f"dqlitefs-pods-{directory.name}"
         for name in ("volumes", "networks"):
             (directory / name).mkdir()
         (directory / "names").touch()
