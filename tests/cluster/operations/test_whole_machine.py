@@ -70,6 +70,16 @@ def test_host_sees_no_mount_of_another_test(workspace):
     assert mounts.code == 0 and "fuse.dqlitefs" not in mounts.out, mounts
 
 
+def test_no_command_of_a_host_names_the_directory_of_another_test(workspace):
+    """That test's cleanup would kill the command."""
+    log = workspace.base / "commands"
+    with Workspace() as other:
+        Node(other, "n1").start()
+        Machine(workspace, "db-1", prefix=["strace", "-f", "-s4096", "--trace=execve", f"--output={log}"])
+    commands = until("the last command is logged", lambda: '["cat"]' in (text := log.read_text()) and text)
+    assert str(other.base) not in commands
+
+
 def test_machine_without_a_cluster_passes_nothing(host):
     for words in "status", "status --json", "status --check", "wait", "drain", "drain --undo":
         assert "has no cluster" in host.must(*words.split(), code=2).err

@@ -3,12 +3,11 @@
 import json
 import subprocess
 
-from harness import PROGRAM, run
+from harness import PROGRAM, PYTHON, WORKERS, run
 
-# Copies of the mounts of other tests would keep their daemons alive. mountinfo escapes some bytes in octal.
-SETUP = r"""
-grep ' - fuse' /proc/self/mountinfo | cut -d' ' -f5 | sed 's/\\/\\0/g' |
-    while read -r path; do printf '%b\0' "$path"; done | xargs -0r umount -nlci 2>/dev/null
+# Copies of the mounts of other tests would keep their daemons alive.
+SETUP = """
+"$2" -IS "$3" &&
 mount -n --bind "$0/lib" /var/lib && mount -n --bind "$0/hosts" /etc/hosts && hostname "$1" && echo ready && exec cat
 """
 
@@ -22,8 +21,9 @@ class Machine:
         self.mnt.mkdir(parents=True)
         self.lib.mkdir()
         (self.dir / "hosts").write_text(f"127.0.0.1 localhost\n{hosts}")
+        words = [self.dir, name, PYTHON, WORKERS / "detach_fuse.py"]
         holder = subprocess.Popen(
-            [*prefix, "unshare", "--mount", "--uts", "sh", "-c", SETUP, self.dir, name],
+            [*prefix, "unshare", "--mount", "--uts", "sh", "-c", SETUP, *words],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         )
