@@ -112,15 +112,18 @@ static bool shares_network(const json_t *status, const json_t *uses)
 	return false;
 }
 
-/* Notes which of the leader's ports are taken on this machine. While the application runs nowhere, its last ports count. */
+/* Notes which of the leader's ports are taken on this machine. The last known ports count until an instance listens or runs, because
+ * one that keeps failing has none when the handover comes. */
 static void compare_ports(const struct fsd_observation *o, const json_t *status, json_t *uses)
 {
 	const json_t *leader = fsd_at(status, "leader");
-	json_auto_t *taken = NULL;
+	const json_t *of_leader = fsd_entry_about(fsd_at(status, "application"), leader);
+	json_auto_t *ports = fsd_uses_ports(status, leader), *taken = NULL;
 
 	if (fsd_is_same_node(leader, status) || shares_network(status, uses))
 		return;
-	json_object_set_new(o->memory, "wanted", fsd_uses_ports(status, leader));
+	if (json_array_size(ports) || (ports && fsd_says_at(of_leader, "state", "running")))
+		json_object_set(o->memory, "wanted", ports);
 	taken = fsd_listeners_taken(fsd_at(o->memory, "wanted"), TAKEN_MAX);
 	if (json_array_size(taken))
 		json_object_set(uses, "taken", taken);

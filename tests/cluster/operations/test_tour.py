@@ -32,6 +32,12 @@ while True:
         signal.setitimer(signal.ITIMER_REAL, 0.5 * os.path.exists("brief"))
         client.recv(1)
 """
+RIVAL = """import pathlib, signal, socket, time
+signal.signal(signal.SIGUSR1, lambda *_: pathlib.Path("/proc/self/comm").write_text("renamed"))
+server = socket.create_server(("", 8080))
+print(flush=True)
+time.sleep(600)
+"""
 OPTIONS = ["--on-leader", "--settle=0", "--failover-after=3", "--health-interval=0.2"]
 HEALTH = "--health=[ -e up -a ! -e sick ]"
 
@@ -225,17 +231,39 @@ def test_standby_that_has_failed_its_visit_gets_the_application_if_no_other_can(
         assert run([PROGRAM, "drain", trio.home.mnt, "--undo"]).code == 0
 
 
-def test_handover_avoids_the_standby_whose_port_is_taken(trio):
-    assert tour(trio.home)["result"] == "passed"
-    rival = "import socket, time; server = socket.create_server(('', 8080)); print(flush=True); time.sleep(600)"
+def take_port_of_first(trio):
+    """Starts another program on the application's port, and returns it when the leader knows."""
     index = trio.cluster.nodes.index(trio.first)
-    trio.supervisors.append(trio.segment.start(index, "/usr/bin/python3", "-Sc", rival, stdout=subprocess.PIPE))
-    trio.supervisors[-1].stdout.readline()
+    rival = trio.segment.start(index, "/usr/bin/python3", "-Sc", RIVAL, stdout=subprocess.PIPE)
+    trio.supervisors.append(rival)
+    rival.stdout.readline()
     trio.wait_ready()
     trio.supervisors[index].terminate()  # a new `run` compares the ports at once
     trio.supervisors[index].wait(60)
     trio.supervisors[index] = trio.supervise(trio.first)
     until("the leader knows", lambda: "standby-port-taken" in json.dumps(trio.home.status()["conditions"]))
+    return rival
+
+
+def test_taken_port_counts_until_the_application_runs_without_it(trio):
+    rival = take_port_of_first(trio)
+    (trio.home.dir / "slow").write_text("600")
+    (trio.home.dir / "sick").touch()
+
+    def starts_without_a_port():
+        status = trio.home.status()
+        return any(fact.get("ports") == [] for fact in status["facts"][status["node"]].values())
+
+    until("the new instance has been observed", starts_without_a_port)
+    rival.send_signal(signal.SIGUSR1)
+    until("the standby has looked again", lambda: "8080 by renamed" in json.dumps(trio.home.status()["conditions"]))
+    (trio.home.dir / "sick").unlink()
+    until("the port is free to take", lambda: "standby-port-taken" not in json.dumps(trio.home.status()["conditions"]))
+
+
+def test_handover_avoids_the_standby_whose_port_is_taken(trio):
+    assert tour(trio.home)["result"] == "passed"
+    take_port_of_first(trio)
     refusal = json.loads(run([PROGRAM, "drill", trio.home.mnt, "--to", trio.first.address, "--json"], 60).out)["reason"]
     assert refusal.startswith(f"a port of the application is taken on {trio.first.address}"), refusal
     known = len(trio.home.log_text())
