@@ -1,7 +1,7 @@
 """`restore --exact` in a cluster whose directories and left folders are newer than its backup."""
 
 import pytest
-from small_app import App, machines_for_setup, stop_all
+from small_app import App, machines_for_setup, stop_all, wait
 
 
 @pytest.fixture(scope="module")
@@ -30,4 +30,5 @@ def test_left_folders_and_later_directories_stay(app):
         m.sh(f"mountpoint {directory}/tmp/cache")
         assert m.sh(f"cd {directory}; find tmp").split() == ["tmp", "tmp/cache", "tmp/cache/own"]
     m.sh(f"test -e {second}/old && test -e {third}/upload")
+    wait("`run` has started the application again", app.pid)
     app.assert_serves(True)

@@ -163,7 +163,8 @@ def test_application_stays_on_the_mount_if_its_writes_have_no_room_outside(machi
     app = App(m, "/srv/small/app").start_with_data()
     try:
         app.machine.sh(f"head -c 25M /dev/urandom >{app.quoted}/film")
-        break_unit(app, "dqlitefs-notify")
+        has_written = f'sqlite3 {app.directory}/app.db "SELECT rowid FROM starts" | grep -qx 2'
+        break_unit(app, "dqlitefs-notify", f"until {has_written}; do sleep 0.1; done; false")
         refused(app.setup(f"--service {app.name} --notify true"), "starts the application there again")
         wait("it serves", lambda: app.assert_serves(True) is None)
     finally:

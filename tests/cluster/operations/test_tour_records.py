@@ -149,18 +149,25 @@ def test_tour_is_overdue_only_with_a_schedule(three):
     assert re.search(r"^tour     passed \d+ s ago; scheduled for Sun 04:00$", leader.text_status(), re.M)
 
 
-def test_failure_of_a_visit_and_its_record_give_one_notification(three, tmp_path):
+def test_record_of_a_failed_visit_adds_no_notification(three, tmp_path):
     leader, one, _ = three
     inbox = tmp_path / "inbox"
     for node in three:
         start_notifier(node, appends_to(inbox), "--delay=1")
     (one.dir / "broken").touch()
     assert run([PROGRAM, "drill", leader.mnt, "--to", one.address]).code == 1
-    until("the failure is told", lambda: messages_in(inbox))
+
+    def is_told():
+        """If the drill outlasts the delay, a message about the outage comes first."""
+        messages = messages_in(inbox)
+        names = names_in(messages[-1]) if messages else set()
+        return "application-failed" in names and "application-down" not in names and messages
+
+    told = until("the failure is told", is_told)
     record(leader, {one: "the application did not start"})
     assert "tour-failed" in names_in(leader.status())
     time.sleep(4)  # several delays, in which nothing more may be sent
-    assert [message["reason"] for message in messages_in(inbox)] == ["problem"]
+    assert messages_in(inbox) == told
 
 
 @pytest.mark.soak
