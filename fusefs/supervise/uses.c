@@ -25,6 +25,7 @@
 #define UNMATCHED_BYTES 600
 #define FURTHER_FILES "further files in /etc"
 #define PRIVILEGED_PORTS 1024
+#define PORTLESS_MS 60000
 
 _Static_assert(TAKEN_MAX * 120 + PORTS_BYTES + ABSENT_BYTES + DIGESTS_BYTES + UNMATCHED_BYTES +
 			       140 <=
@@ -112,17 +113,34 @@ static bool shares_network(const json_t *status, const json_t *uses)
 	return false;
 }
 
-/* Notes which of the leader's ports are taken on this machine. The last known ports count until an instance listens or runs, because
- * one that keeps failing has none when the handover comes. */
+/* Has the leader's instance run for PORTLESS_MS without any of `ports` and without a failure? Before that, it may be starting. */
+static bool needs_no_port(json_t *memory, const json_t *status, const json_t *ports)
+{
+	const json_t *report =
+		fsd_entry_about(fsd_at(status, "application"), fsd_at(status, "leader"));
+	json_t *failures = fsd_at(report, "failures");
+
+	if (!ports || json_array_size(ports) || !fsd_says_at(report, "state", "running")) {
+		json_object_del(memory, "portless");
+		return false;
+	}
+	if (!json_equal(fsd_at(memory, "portless.failures"), failures))
+		json_object_set_new(memory, "portless",
+				    json_pack("{s:O, s:o}", "failures", failures, "since_ms",
+					      fsd_number_json(rlog_clock_ms())));
+	return rlog_clock_ms() - fsd_number_at(memory, "portless.since_ms") >= PORTLESS_MS;
+}
+
+/* Notes which of the leader's ports are taken on this machine. While it has none, the last known ones count, because an application
+ * that keeps failing has none when the handover comes. */
 static void compare_ports(const struct fsd_observation *o, const json_t *status, json_t *uses)
 {
 	const json_t *leader = fsd_at(status, "leader");
-	const json_t *of_leader = fsd_entry_about(fsd_at(status, "application"), leader);
 	json_auto_t *ports = fsd_uses_ports(status, leader), *taken = NULL;
 
 	if (fsd_is_same_node(leader, status) || shares_network(status, uses))
 		return;
-	if (json_array_size(ports) || (ports && fsd_says_at(of_leader, "state", "running")))
+	if (needs_no_port(o->memory, status, ports) || json_array_size(ports))
 		json_object_set(o->memory, "wanted", ports);
 	taken = fsd_listeners_taken(fsd_at(o->memory, "wanted"), TAKEN_MAX);
 	if (json_array_size(taken))

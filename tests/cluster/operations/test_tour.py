@@ -33,7 +33,8 @@ while True:
         client.recv(1)
 """
 RIVAL = """import pathlib, signal, socket, time
-signal.signal(signal.SIGUSR1, lambda *_: pathlib.Path("/proc/self/comm").write_text("renamed"))
+names = ["renamed1", "renamed2"]
+signal.signal(signal.SIGUSR1, lambda *_: pathlib.Path("/proc/self/comm").write_text(names.pop(0)))
 server = socket.create_server(("", 8080))
 print(flush=True)
 time.sleep(600)
@@ -241,24 +242,38 @@ def take_port_of_first(trio):
     trio.supervisors[index].terminate()  # a new `run` compares the ports at once
     trio.supervisors[index].wait(60)
     trio.supervisors[index] = trio.supervise(trio.first)
-    until("the leader knows", lambda: "standby-port-taken" in json.dumps(trio.home.status()["conditions"]))
+    until("the leader knows", lambda: taken_ports(trio.home))
     return rival
 
 
-def test_taken_port_counts_until_the_application_runs_without_it(trio):
+def taken_ports(node):
+    return "".join(entry["message"] for entry in node.status()["conditions"] if entry["name"] == "standby-port-taken")
+
+
+def has_no_port(node):
+    status = node.status()
+    return any(fact.get("ports") == [] for fact in status["facts"][status["node"]].values())
+
+
+def test_taken_port_counts_while_the_new_instance_has_no_port(trio):
     rival = take_port_of_first(trio)
     (trio.home.dir / "slow").write_text("600")
     (trio.home.dir / "sick").touch()
-
-    def starts_without_a_port():
-        status = trio.home.status()
-        return any(fact.get("ports") == [] for fact in status["facts"][status["node"]].values())
-
-    until("the new instance has been observed", starts_without_a_port)
+    until("the new instance has been observed", lambda: has_no_port(trio.home))
     rival.send_signal(signal.SIGUSR1)
-    until("the standby has looked again", lambda: "8080 by renamed" in json.dumps(trio.home.status()["conditions"]))
+    until("the standby has looked again", lambda: "8080 by renamed1" in taken_ports(trio.home))
     (trio.home.dir / "sick").unlink()
-    until("the port is free to take", lambda: "standby-port-taken" not in json.dumps(trio.home.status()["conditions"]))
+    trio.wait_runs_on(trio.home)  # as it would at once without --health
+    rival.send_signal(signal.SIGUSR1)
+    until("the standby has looked once more", lambda: "8080 by renamed2" in taken_ports(trio.home))
+
+
+@pytest.mark.soak
+def test_taken_port_stops_counting_if_the_application_runs_without_one(trio):
+    take_port_of_first(trio)
+    (trio.home.dir / "slow").write_text("600")
+    trio.restart()
+    until("the condition ends", lambda: not taken_ports(trio.home), 150)
 
 
 def test_handover_avoids_the_standby_whose_port_is_taken(trio):
