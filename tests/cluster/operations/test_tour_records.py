@@ -13,6 +13,7 @@ from harness import PROGRAM, Cluster, Node, run, until
 from monitoring import get, with_http
 from notifiers import appends_to, messages_in, names_in, start_notifier
 from run_successors import supervise, wait_states
+from supervised import states
 
 
 def record(node, visits, is_tour=True, cause=None):
@@ -149,25 +150,20 @@ def test_tour_is_overdue_only_with_a_schedule(three):
     assert re.search(r"^tour     passed \d+ s ago; scheduled for Sun 04:00$", leader.text_status(), re.M)
 
 
-def test_record_of_a_failed_visit_adds_no_notification(three, tmp_path):
+def test_failure_of_a_visit_and_its_record_give_one_notification(three, tmp_path):
     leader, one, _ = three
     inbox = tmp_path / "inbox"
-    for node in three:
-        start_notifier(node, appends_to(inbox), "--delay=1")
     (one.dir / "broken").touch()
     assert run([PROGRAM, "drill", leader.mnt, "--to", one.address]).code == 1
-
-    def is_told():
-        """If the drill outlasts the delay, a message about the outage comes first."""
-        messages = messages_in(inbox)
-        names = names_in(messages[-1]) if messages else set()
-        return "application-failed" in names and "application-down" not in names and messages
-
-    told = until("the failure is told", is_told)
+    # An outage that outlasts the delay would get a message of its own.
+    until("it runs again", lambda: all("running" in states(node).values() for node in three))
+    for node in three:
+        start_notifier(node, appends_to(inbox), "--delay=1")
+    until("the failure is told", lambda: messages_in(inbox))
     record(leader, {one: "the application did not start"})
     assert "tour-failed" in names_in(leader.status())
     time.sleep(4)  # several delays, in which nothing more may be sent
-    assert messages_in(inbox) == told
+    assert [message["reason"] for message in messages_in(inbox)] == ["problem"]
 
 
 @pytest.mark.soak
