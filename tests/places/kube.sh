@@ -7,7 +7,7 @@ state=/run/state gateway=10.88.0.1
 
 isolate() {
 	# The copies of other tests' FUSE mounts would keep their daemons alive.
-	awk '$3 ~ /^fuse\./ { print $2 }' /proc/mounts | while read -r place; do umount -l -c "$place" || true; done
+	/usr/bin/python3 -IS "${0%/*}/../cluster/workers/detach_fuse.py" --in-private-namespace
 	hostname node
 	mount -t tmpfs run /run
 	mkdir $state && mount --no-canonicalize --bind . $state && cd $state

@@ -7,7 +7,7 @@ from harness import PROGRAM, PYTHON, WORKERS, run
 
 # Copies of the mounts of other tests would keep their daemons alive.
 SETUP = """
-"$2" -IS "$3" &&
+"$2" -IS "$3" --in-private-namespace &&
 mount -n --bind "$0/lib" /var/lib && mount -n --bind "$0/hosts" /etc/hosts && hostname "$1" && echo ready && exec cat
 """
 

@@ -5,9 +5,12 @@
 
 import ctypes
 import re
+import sys
 
 MNT_DETACH = 2
 
+if sys.argv[1:] != ["--in-private-namespace"]:
+    sys.exit("this would detach all FUSE mounts: run it under `unshare --mount`, with --in-private-namespace")
 with open("/proc/self/mountinfo", "rb") as table:
     points = [line.split(b" ")[4] for line in table if b" - fuse" in line]
 for point in reversed(points):
