@@ -1,4 +1,5 @@
-/* See uses.h. The memory has the ports that were last "wanted" on any machine, and those "seen" here by the last observation. */
+/* See uses.h. The memory has the ports that were last "wanted" on any machine, those "seen" here by the last observation, and since
+ * when the leader's instance is "portless". */
 #include "supervise/uses.h"
 
 #include <stdio.h>
@@ -113,20 +114,21 @@ static bool shares_network(const json_t *status, const json_t *uses)
 	return false;
 }
 
-/* Has the leader's instance run for PORTLESS_MS without any of `ports` and without a failure? Before that, it may be starting. */
+/* Has the leader's instance run for PORTLESS_MS without any of `ports`, a failure or a new term? Before that, it may be starting. */
 static bool needs_no_port(json_t *memory, const json_t *status, const json_t *ports)
 {
 	const json_t *report =
 		fsd_entry_about(fsd_at(status, "application"), fsd_at(status, "leader"));
-	json_t *failures = fsd_at(report, "failures");
+	json_auto_t *instance =
+		json_pack("[O?, O?]", fsd_at(status, "term"), fsd_at(report, "failures"));
 
 	if (!ports || json_array_size(ports) || !fsd_says_at(report, "state", "running")) {
 		json_object_del(memory, "portless");
 		return false;
 	}
-	if (!json_equal(fsd_at(memory, "portless.failures"), failures))
+	if (!json_equal(fsd_at(memory, "portless.instance"), instance))
 		json_object_set_new(memory, "portless",
-				    json_pack("{s:O, s:o}", "failures", failures, "since_ms",
+				    json_pack("{s:O, s:o}", "instance", instance, "since_ms",
 					      fsd_number_json(rlog_clock_ms())));
 	return rlog_clock_ms() - fsd_number_at(memory, "portless.since_ms") >= PORTLESS_MS;
 }

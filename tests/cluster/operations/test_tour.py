@@ -263,7 +263,7 @@ def test_taken_port_counts_while_the_new_instance_has_no_port(trio):
     rival.send_signal(signal.SIGUSR1)
     until("the standby has looked again", lambda: "8080 by renamed1" in taken_ports(trio.home))
     (trio.home.dir / "sick").unlink()
-    trio.wait_runs_on(trio.home)  # as it would at once without --health
+    trio.wait_runs_on(trio.home)  # without --health, every new instance is in this state
     rival.send_signal(signal.SIGUSR1)
     until("the standby has looked once more", lambda: "8080 by renamed2" in taken_ports(trio.home))
 
