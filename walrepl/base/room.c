@@ -12,6 +12,7 @@
 
 #define FLOOR_BYTES_MAX (32U << 20)
 #define RESERVE_BYTES_MAX (256U << 20)
+#define RESERVE_INODES_MAX 1024
 #define PEER_MS 5000 /* for which a peer's figures count */
 #define LINES_A_MINUTE 5
 
@@ -30,6 +31,16 @@ static uint64_t left_bytes(const struct wrep_demand *demand, uint64_t size_bytes
 	if (demand->leaves == WREP_LEAVES_HALF_FLOOR)
 		return WREP_LEFT_BYTES + floor_bytes(size_bytes) / 2;
 	return WREP_LEFT_BYTES + MIN(floor_bytes(size_bytes) + demand->extra_bytes, reserve);
+}
+
+static uint64_t reserved_inodes(uint64_t inodes)
+{
+	return MIN(inodes / 10, RESERVE_INODES_MAX);
+}
+
+uint64_t wrep_inodes_available(uint64_t free_inodes, uint64_t inodes)
+{
+	return inodes ? free_inodes - MIN(free_inodes, reserved_inodes(inodes)) : UINT64_MAX;
 }
 
 static bool may_log(struct rlog_allowance *lines)

@@ -14,4 +14,8 @@ struct wrep_disk {
 /* Records what another node has reported of its disk. The figures count for five seconds. [the Raft loop] */
 void wrep_disk_told(struct wrep *w, uint64_t node_id, const struct wrep_disk *disk);
 
+/* How many inodes programs may take on a file system with `inodes` in all. A tenth, but at most 1,024, is reserved for the Raft
+ * log, snapshots and SQLite's side files. UINT64_MAX if `inodes` is 0, as on btrfs. [any thread] */
+uint64_t wrep_inodes_available(uint64_t free_inodes, uint64_t inodes);
+
 #endif
