@@ -300,6 +300,8 @@ static void publish(struct fsd_prover *p, const char *error, const char *public_
 		p->fact = json_pack("{s:s, s:o}", "name", name_of(w), "missing",
 				    fsd_bytes_json(public_error));
 	p->is_unfit = w ? error[0] : result->is_covered;
+	p->is_banned = p->is_unfit && fsd_prover_forbids_start(p);
+	json_object_set_new(p->fact, "banned", json_boolean(p->is_banned));
 	if (p->is_unfit || result->is_obstructed ||
 	    json_object_size(json_object_get(p->fact, "disabled"))) {
 		p->retry_ms = MIN(MAX(2 * p->retry_ms, RETRY_MIN_MS), RETRY_MAX_MS);

@@ -41,6 +41,7 @@ struct fsd_prover {
 	/* The results of the last proof: */
 	json_t *fact; /* the owner releases it */
 	bool is_unfit, is_found;
+	bool is_banned; /* its version must not start; any other unfit machine may still try */
 	bool was_current; /* a proof has passed since `outdated` changed, and none has found a version of it */
 	bool needs_sweep; /* the workload runs, or is not held */
 };
