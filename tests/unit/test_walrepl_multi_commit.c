@@ -605,6 +605,27 @@ static void queue_unlock(const struct wrep_work_ops *ops, int fd)
 	wrep_queue_push(w->queue, &u->work);
 }
 
+/* The applier is at this until it is told to go on. */
+static _Atomic bool goes_on;
+
+static void stand_still(struct wrep *replica, struct wrep_work *work)
+{
+	while (!goes_on)
+		usleep(500);
+}
+
+static const struct wrep_work_ops stand_still_ops = {.name = "stand still", .run = stand_still};
+
+/* The applier does no later work until `goes_on` is set. */
+static void hold_applier(void)
+{
+	struct wrep_work *work = wrep_work_make(sizeof(*work), &stand_still_ops);
+
+	goes_on = false;
+	wrep_work_is_about_all(work);
+	wrep_queue_push(w->queue, work);
+}
+
 /* The applier finds that it has to fetch, and goes on to do it: the database is retired, or kept if it is open. */
 static void fetch(const char *name)
 {
@@ -612,6 +633,7 @@ static void fetch(const char *name)
 
 	assert_non_null(db);
 	wrep_fetch_wanted(w, "this is a test", NULL);
+	goes_on = true;
 	for (;;) {
 		bool has_begun;
 
@@ -708,18 +730,16 @@ static void names_do_not_move_behind_what_a_fetch_passes_over(void **state)
 	struct foreign t = {.pages = 3, .content = 3};
 	struct wrep_entry e = {.type = WREP_ENTRY_RENAME, .name = "c.db"};
 	struct rlog_buf *buf;
-	int fd;
 
 	(void)state;
 	t.db_id = e.db_id = foreign_database("a.db");
 	a = open_database("a.db");
 	deliver_foreign(&t, 1);
 	wait_local_version("a.db", 1);
-	fd = lock_out("a.db");
+	hold_applier(); /* a reader would not hold it: a pending rename revokes the handles at once */
 	t.base_version = 1;
 	t.content = 4;
 	deliver_foreign(&t, 1);
-	queue_unlock(&unlock_ops, fd);
 	buf = wrep_entry_encode(&e);
 	deliver_buf(buf, NULL);
 	rlog_buf_unref(buf);
@@ -737,17 +757,6 @@ static void *ask_for_point(void *arg)
 	point_result = wrep_snapshotter_take(w, 30000);
 	return NULL;
 }
-
-/* The applier is at this until it is told to go on. */
-static _Atomic bool goes_on;
-
-static void stand_still(struct wrep *replica, struct wrep_work *work)
-{
-	while (!goes_on)
-		usleep(500);
-}
-
-static const struct wrep_work_ops stand_still_ops = {.name = "stand still", .run = stand_still};
 
 static pthread_t begin_point(void)
 {
@@ -768,8 +777,7 @@ static void no_durable_point_counts_on_what_a_fetch_passes_over(void **state)
 	(void)state;
 	t.db_id = foreign_database("a.db");
 	a = open_database("a.db");
-	goes_on = false;
-	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &stand_still_ops));
+	hold_applier();
 	deliver_foreign(&t, 1);
 	thread = begin_point();
 	while (!wrep_queue_holds(w->queue, "point"))
