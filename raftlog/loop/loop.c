@@ -496,6 +496,11 @@ static bool server_machine_answers(void *ctx, uint64_t id, unsigned within_ms)
 	return rlog_machine_answers(((struct rlog *)ctx)->net, id, within_ms);
 }
 
+static uint32_t server_packets(void *ctx, uint64_t id, uint32_t *retransmitted)
+{
+	return rlog_machine_packets(((struct rlog *)ctx)->net, id, retransmitted);
+}
+
 static bool server_abstains(void *ctx)
 {
 	return rlog_net_awaits_operator(((struct rlog *)ctx)->net);
@@ -647,6 +652,7 @@ static int make_server(struct rlog *l)
 		.probe = l->probe.handle >= 0 ? start_probe : NULL,
 		.extend = start_extension,
 		.machine_answers = server_machine_answers,
+		.packets = server_packets,
 		.abstains = server_abstains,
 	};
 	return rlog_server_new(&l->server, &l->server_config, l->log, l->now, l->start.errmsg);

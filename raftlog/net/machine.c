@@ -1,20 +1,34 @@
 /* See machine.h. */
 #include "net/machine.h"
 
+#include <linux/tcp.h>
 #include <netinet/in.h>
-#include <netinet/tcp.h>
 #include "net/inside.h"
 
-bool rlog_machine_answers(const struct rlog_net *net, uint64_t id, unsigned within_ms)
+/* Reads the kernel's figures of the connection to node `id`. Returns false if there is none. */
+static bool read_info(const struct rlog_net *net, uint64_t id, struct tcp_info *info)
 {
 	const struct rlog_link *link;
-	struct tcp_info info;
-	socklen_t len = sizeof info;
+	socklen_t len = sizeof *info;
 
 	SLIST_FOREACH(link, &net->links, entry)
 		if (link->id == id && link->up && link->conn != NULL)
-			return getsockopt(link->conn->fd, IPPROTO_TCP, TCP_INFO, &info, &len) ==
-				       0 &&
-			       info.tcpi_last_ack_recv < within_ms;
+			return getsockopt(link->conn->fd, IPPROTO_TCP, TCP_INFO, info, &len) == 0;
 	return false;
+}
+
+bool rlog_machine_answers(const struct rlog_net *net, uint64_t id, unsigned within_ms)
+{
+	struct tcp_info info;
+
+	return read_info(net, id, &info) && info.tcpi_last_ack_recv < within_ms;
+}
+
+uint32_t rlog_machine_packets(const struct rlog_net *net, uint64_t id, uint32_t *retransmitted)
+{
+	struct tcp_info info = {0};
+
+	read_info(net, id, &info);
+	*retransmitted = info.tcpi_total_retrans;
+	return info.tcpi_data_segs_out;
 }

@@ -1,4 +1,4 @@
-/* Tells a node whose loop is held up from one whose machine or network has failed. */
+/* What the kernel knows of the way to another node. It tells a slow node from one whose machine or network is failing. */
 #ifndef RAFTLOG_NET_MACHINE_H
 #define RAFTLOG_NET_MACHINE_H
 
@@ -7,5 +7,9 @@
 /* Has the kernel of node `id` acknowledged bytes of this node's connection within `within_ms`? It does so even while the
  * node reads nothing, but only if this node sends something. [the loop] */
 bool rlog_machine_answers(const struct rlog_net *net, uint64_t id, unsigned within_ms);
+
+/* Returns how many packets with data this node's current connection to node `id` has sent, and stores how many of them were
+ * retransmissions. Both are 0 without a connection. [the loop] */
+uint32_t rlog_machine_packets(const struct rlog_net *net, uint64_t id, uint32_t *retransmitted);
 
 #endif

@@ -54,6 +54,8 @@ struct peer {
 	bool has_echoed; /* since this node's last ping; then the next two are current */
 	uint32_t trip_ms, majority_trip_ms; /* from this node to it; from it to a majority */
 	uint32_t write_ms; /* its longest write before its last report; 0: it has not reported */
+	uint32_t packets, retransmitted; /* sent to it when `is_lossy` was last judged */
+	bool is_lossy;			 /* the link to it loses many packets */
 	uint64_t avoided_until_ms; /* it has been too slow as the leader */
 	unsigned yields;	   /* how often */
 };
@@ -153,6 +155,7 @@ struct rlog_server {
 		uint64_t index, began_ms; /* the entry that is being timed, or 0 */
 		uint64_t write_ms; /* a slow write, until the voters have reported theirs; or 0 */
 		uint64_t lost_ms; /* by how much the slow writes in a row have exceeded the limit */
+		uint64_t stalls_fade_ms; /* when the stalls by lost packets will be forgotten */
 		bool owes_survey;
 		struct comparison disk, links;
 	} pace;

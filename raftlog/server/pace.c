@@ -14,6 +14,9 @@
  * leadership. A cause that all nodes share slows both times, and so moves nothing. Where only the leader writes, large
  * writes are not timed: a VACUUM or an import loads the leader's disk most, and would do so on any node.
  *
+ * Lost packets leave most round trips fast, and stall a few for long. So a leader whose links lose packets adds up the
+ * stalled commits instead. A voter with such links reports no round trip, and so does not succeed it.
+ *
  * A leader that yields tells the others, which then avoid it for ten minutes, and twice as long each further time. So
  * leadership does not circle even if leading is what makes a node slow.
  *
@@ -37,6 +40,13 @@
 #define PERIODS 2	  /* slow ones in a row end the leadership */
 #define PERIODS_SINGLE 10 /* where only the leader writes, a handover interrupts applications */
 #define LARGE_BYTES (256U << 10)
+#define LOSS_PACKETS 20	 /* the smallest sample by which a link is judged */
+#define LOSSY_PERCENT 10 /* more than a saturated link loses */
+#define CLEAN_PERCENT 2
+#define STALL_MS 200	  /* the shortest retransmission timeout of Linux */
+#define STALL_MAX_MS 1000 /* a longer stall counts as this, so that a pause moves nothing */
+#define STALL_FADES 10	  /* a stall is forgotten in so many times its length */
+#define STALLS_MS 5000ull /* remembered stalls of this length end the leadership */
 #define AVOID_MS 600000ull
 #define AVOID_DOUBLINGS 7
 
@@ -142,6 +152,39 @@ static const struct peer *fastest(struct rlog_server *s, bool by_links)
 	return best;
 }
 
+/* Does the link to this peer lose many packets? The last verdict stands until enough further packets were sent. */
+static bool is_lossy(const struct rlog_server *s, struct peer *p)
+{
+	uint32_t retransmitted = 0;
+	const uint32_t packets =
+		s->io.packets ? s->io.packets(s->io.ctx, p->id, &retransmitted) : 0;
+
+	if (packets < p->packets || retransmitted < p->retransmitted) /* a new connection */
+		p->packets = p->retransmitted = 0;
+	if (packets - p->packets >= LOSS_PACKETS) {
+		p->is_lossy =
+			100ULL * (retransmitted - p->retransmitted) / (packets - p->packets) >=
+			(p->is_lossy ? CLEAN_PERCENT : LOSSY_PERCENT);
+		p->packets = packets;
+		p->retransmitted = retransmitted;
+	}
+	return p->is_lossy;
+}
+
+/* Does every majority with this node need a link that loses many packets? */
+static bool loses_packets(struct rlog_server *s)
+{
+	struct peer *voters[RLOG_MEMBERS_MAX];
+	unsigned majority, clean = 1, lossy = 0;
+
+	for (unsigned i = other_voters(s, voters, &majority); i-- > 0;)
+		if (is_lossy(s, voters[i]))
+			lossy++;
+		else
+			clean++;
+	return lossy > 0 && clean < majority;
+}
+
 /* ---- questions and answers ---- */
 
 /* The round trip within which this node reaches a majority, by its last pings; or UNKNOWN. */
@@ -182,7 +225,10 @@ static void send_note(struct rlog_server *s, const struct peer *p, enum kind kin
 		return;
 	m.note.bytes[4] = kind;
 	rlog_put32(m.note.bytes + 5, clock_ms);
-	rlog_put32(m.note.bytes + 9, kind == DISK ? take_longest_write_ms(s) : majority_trip_ms(s));
+	if (kind == DISK)
+		rlog_put32(m.note.bytes + 9, take_longest_write_ms(s));
+	else
+		rlog_put32(m.note.bytes + 9, loses_packets(s) ? UNKNOWN : majority_trip_ms(s));
 	rlog_server_post(s, p, &m);
 }
 
@@ -314,6 +360,13 @@ static void time_entry(struct rlog_server *s)
 	p->owes_survey = age_ms >= s->timing.election_timeout_ms / LINKS_PART;
 	if (!p->owes_survey)
 		compare(s, &p->links, age_ms, age_ms, LINKS_PART);
+	if (age_ms >= STALL_MS && loses_packets(s)) {
+		p->stalls_fade_ms =
+			MAX(p->stalls_fade_ms, s->now) + STALL_FADES * MIN(age_ms, STALL_MAX_MS);
+		p->stalls_fade_ms =
+			MIN(p->stalls_fade_ms, s->now + STALL_FADES * (STALLS_MS + STALL_MAX_MS));
+		p->owes_survey = true;
+	}
 	p->index = 0;
 }
 
@@ -342,7 +395,8 @@ void rlog_server_pace_turn(struct rlog_server *s)
 uint64_t rlog_server_pace_yield(struct rlog_server *s, const char **reason)
 {
 	const unsigned periods = s->guests.are_refused ? PERIODS_SINGLE : PERIODS;
-	const bool by_links = s->pace.links.slow_periods >= periods;
+	const bool by_loss = s->pace.stalls_fade_ms > s->now + STALL_FADES * STALLS_MS;
+	const bool by_links = by_loss || s->pace.links.slow_periods >= periods;
 	const bool by_disk = s->pace.disk.slow_periods >= periods ||
 			     (!s->guests.are_refused && s->pace.lost_ms > timeout_ms(s) * 3 / 2);
 	const struct peer *to;
@@ -350,12 +404,13 @@ uint64_t rlog_server_pace_yield(struct rlog_server *s, const char **reason)
 	if (s->pace.term != s->lead.term || (!by_links && !by_disk))
 		return 0;
 	to = fastest(s, by_links);
-	if (to == NULL)
+	if (to == NULL || (by_loss && to->majority_trip_ms == UNKNOWN))
 		return 0;
-	*reason = by_links ? "its network is much slower than that of the others"
-			   : "its disk is much slower than those of the others";
+	*reason = by_loss    ? "its network loses many packets, and that of the others does not"
+		  : by_links ? "its network is much slower than that of the others"
+			     : "its disk is much slower than those of the others";
 	s->pace.disk = s->pace.links = (struct comparison){0};
-	s->pace.lost_ms = 0;
+	s->pace.lost_ms = s->pace.stalls_fade_ms = 0;
 	send_to_voters(s, YIELDS);
 	return to->id;
 }

@@ -43,6 +43,8 @@ struct rlog_server_io {
 	void (*extend)(void *ctx, struct rlog_log_next *next);
 	/* Has the machine of node `id` acknowledged bytes within that time, whether or not the node has read them? May be NULL. */
 	bool (*machine_answers)(void *ctx, uint64_t id, unsigned within_ms);
+	/* The packets sent to node `id`, as rlog_machine_packets() counts them. May be NULL. */
+	uint32_t (*packets)(void *ctx, uint64_t id, uint32_t *retransmitted);
 	/* Must this node neither vote nor ask for votes now? It still follows a leader. May be NULL. */
 	bool (*abstains)(void *ctx);
 };

@@ -77,7 +77,8 @@ static void commit(struct rig *r, struct speeds of)
 		r->hangs = ms < of.own_disk;
 		turns(r);
 		for (uint64_t id = OTHER; id <= THIRD && surveys && ms == of.own_trip; id++)
-			tell(r, id, ECHO, began_ms, of.other_trips + (id == THIRD));
+			tell(r, id, ECHO, began_ms,
+			     of.other_trips + (id == THIRD && of.other_trips != UINT32_MAX));
 		if (ms == answer_ms)
 			acknowledge(r);
 	}
@@ -226,6 +227,70 @@ static void former_slow_leaders_are_avoided_for_ever_longer(void **state)
 	assert_true(rlog_server_find(r->server, THIRD)->avoided_until_ms > r->now);
 }
 
+static unsigned lost_percent[THIRD + 1];
+
+/* One packet for each millisecond. */
+static uint32_t count_packets(void *ctx, uint64_t id, uint32_t *retransmitted)
+{
+	const uint32_t packets = (uint32_t)((struct rig *)ctx)->now;
+
+	*retransmitted = packets * lost_percent[id] / 100;
+	return packets;
+}
+
+static void lose_packets(struct rig *r, unsigned to_other_percent, unsigned to_third_percent)
+{
+	r->server->io.packets = count_packets;
+	lost_percent[OTHER] = to_other_percent;
+	lost_percent[THIRD] = to_third_percent;
+}
+
+/* A sole writer's commits stall `count` times, with a second of fast ones after each. Returns as work(). */
+static uint64_t stall(struct rig *r, unsigned count, unsigned stall_ms, unsigned other_trips)
+{
+	r->server->guests.are_refused = true;
+	for (unsigned i = 0; i < count; i++) {
+		work(r, 1, (struct speeds){5, 5, stall_ms, other_trips});
+		work(r, 1000, (struct speeds){20, 20, 1, other_trips});
+	}
+	return work(r, 0, slow_disk);
+}
+
+static void stalls_by_lost_packets_end_the_leadership(void **state)
+{
+	lose_packets(*state, 20, 20);
+	assert_int_equal(stall(*state, 25, 400, 1), OTHER);
+}
+
+static void stalls_on_a_saturated_link_move_nothing(void **state)
+{
+	lose_packets(*state, 3, 3);
+	assert_false(stall(*state, 50, 400, 1));
+}
+
+static void packets_that_one_follower_loses_move_nothing(void **state)
+{
+	lose_packets(*state, 20, 0);
+	assert_false(stall(*state, 50, 400, 1));
+}
+
+static void few_pauses_of_the_network_move_nothing(void **state)
+{
+	lose_packets(*state, 20, 20);
+	assert_false(stall(*state, 4, 2000, 1));
+}
+
+static void packets_that_all_nodes_lose_move_nothing(void **state)
+{
+	struct rig *r = *state;
+
+	lose_packets(r, 20, 20);
+	assert_false(stall(r, 50, 400, UINT32_MAX));
+	r->sent_count = 0;
+	tell(r, OTHER, PING, 0, 0);
+	assert_int_equal(rlog_get32(sent(r, OTHER, ECHO) + 9), UINT32_MAX);
+}
+
 static uint64_t suitable;
 
 static bool suits(void *ctx, uint64_t id)
@@ -309,6 +374,11 @@ int main(void)
 		TEST(short_or_slight_slowness_moves_nothing),
 		TEST(sole_writer_is_more_patient),
 		TEST(large_writes_of_a_sole_writer_move_nothing),
+		TEST(stalls_by_lost_packets_end_the_leadership),
+		TEST(stalls_on_a_saturated_link_move_nothing),
+		TEST(packets_that_one_follower_loses_move_nothing),
+		TEST(few_pauses_of_the_network_move_nothing),
+		TEST(packets_that_all_nodes_lose_move_nothing),
 		TEST(former_slow_leaders_are_avoided_for_ever_longer),
 		TEST(slow_leader_yields_only_to_a_voter_that_suits_the_owner),
 		TEST(tiebreaker_prefers_the_server_that_suits_the_owner),
