@@ -43,7 +43,7 @@ FLOORS = {
         "lock",
         ".",
     ],
-    "fusefs": ["node", "conditions mount", "core", "ops monitor daemon/leadership", "daemon", "client", "address backup notify", "supervise", "setup", "cli", "."],
+    "fusefs": ["node", "placement", "conditions mount", "core", "ops monitor daemon/leadership", "daemon", "client", "address backup notify", "supervise", "setup", "cli", "."],
 }
 
 # What is visible outside its file begins with one of these.

@@ -2,7 +2,7 @@
  *
  * `dqlitefs run` with --health or --failover-after reports to its daemon, and each daemon tells all members. Reports expire, and
  * the cluster remembers only that an application is expected. A leader hands over if its `run` yields, or if it has no `run --failover-after`. It hands over only to a
- * node whose `run` accepts, so a cluster without that option is not affected. `run` decides on back-off: supervise/backoff.h.
+ * node whose `run` accepts, so a cluster without that option is not affected. `run` decides on back-off: placement/backoff.h.
  * A leader that cannot hold its floating address hands over too, and so does an elected one that has failed its visit of a tour.
  * conditions/takeover.h decides which members can take over.
  *

@@ -2,6 +2,7 @@
 #ifndef FUSEFS_NODE_APPLICATION_H
 #define FUSEFS_NODE_APPLICATION_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* These enums are on the wire, so their numbers stay. With several applications on one node, the highest number counts. */
@@ -30,15 +31,33 @@ enum fsd_operator_stop {
 	FSD_OPERATOR_STOP_YES,
 };
 
+/* Why `run` would not start the application if its node became the leader now. */
+enum fsd_hindrance {
+	FSD_HINDRANCE_UNKNOWN, /* the report has passed through a process of release 0.7.0 or older */
+	FSD_HINDRANCE_NONE,
+	FSD_HINDRANCE_HAS_TURN, /* its node leads already, as far as `run` knows */
+	FSD_HINDRANCE_RESTING,
+	FSD_HINDRANCE_NODE_DOWN,
+	FSD_HINDRANCE_MISSING,
+	FSD_HINDRANCE_PREVIOUS_INSTANCE,
+	FSD_HINDRANCE_UNBOUND,
+	FSD_HINDRANCE_REPLACED,
+	FSD_HINDRANCES,
+};
+
 #define FSD_APP_REPORT_MS 1000	     /* between reports that say the same */
 #define FSD_APP_VALID_MS 5000	     /* how long a report counts */
 #define FSD_APP_START_MAX_MS 3600000 /* the default limit of a start that makes progress */
 #define FSD_APP_CAUSE_SIZE 33
+#define FSD_APP_TURNS_MAX 7u
 
 struct fsd_application_report {
 	enum fsd_application_state state;
 	enum fsd_failover failover;
 	enum fsd_operator_stop operator_stop;
+	enum fsd_hindrance hindrance;
+	bool is_drained;		/* the daemon adds it */
+	unsigned turns;			/* in which it gave up lately, up to FSD_APP_TURNS_MAX */
 	uint32_t failures;		/* since `run` started */
 	uint32_t yielded_ago_s;		/* UINT32_MAX: not lately */
 	char cause[FSD_APP_CAUSE_SIZE]; /* of the last failure, any bytes; or empty */

@@ -6,7 +6,8 @@ static bool is_due(const struct fsd_run_reporter *r, const struct fsd_applicatio
 {
 	return rlog_clock_ms() >= r->next_ms || r->reply == FSD_RUN_NO_REPLY ||
 	       r->reply == FSD_RUN_HANDS_OVER || report->state != r->sent.state ||
-	       report->failover != r->sent.failover || report->failures != r->sent.failures;
+	       report->failover != r->sent.failover || report->hindrance != r->sent.hindrance ||
+	       report->failures != r->sent.failures;
 }
 
 static enum fsd_run_reply reply_of(const json_t *answer)
@@ -27,15 +28,15 @@ void fsd_run_report(struct fsd_run_reporter *r, const struct fsd_application_rep
 
 	if (!busy_ms && !is_due(r, report))
 		return;
-	answer = fsd_query_ask(r->query,
-			       json_pack("{s:s, s:o, s:i, s:i, s:o, s:o, s:s, s:i, s:o, s:O*}",
-					 "command", "application", "id", fsd_number_json(r->id),
-					 "state", (int)report->state, "failover",
-					 (int)report->failover, "failures",
-					 fsd_number_json(report->failures), "yielded_ago_s",
-					 fsd_number_json(report->yielded_ago_s), "cause",
-					 report->cause, "operator_stop", (int)report->operator_stop,
-					 "busy_ms", fsd_number_json(busy_ms), "proof", *r->proof));
+	answer = fsd_query_ask(
+		r->query, json_pack("{s:s, s:o, s:i, s:i, s:o, s:o, s:s, s:i, s:i, s:i, s:o, s:O*}",
+				    "command", "application", "id", fsd_number_json(r->id), "state",
+				    (int)report->state, "failover", (int)report->failover,
+				    "failures", fsd_number_json(report->failures), "yielded_ago_s",
+				    fsd_number_json(report->yielded_ago_s), "cause", report->cause,
+				    "operator_stop", (int)report->operator_stop, "hindrance",
+				    (int)report->hindrance, "turns", (int)report->turns, "busy_ms",
+				    fsd_number_json(busy_ms), "proof", *r->proof));
 	r->sent = *report;
 	r->next_ms = rlog_clock_ms() + FSD_APP_REPORT_MS;
 	r->reply = reply_of(answer);

@@ -31,7 +31,7 @@
 #include "node/frozen_texts.h"
 #include "node/identity.h"
 #include "node/log.h"
-#include "supervise/backoff.h"
+#include "placement/turn.h"
 #include "supervise/handles.h"
 #include "supervise/place.h"
 #include "supervise/prover.h"
@@ -39,7 +39,6 @@
 #include "supervise/report.h"
 #include "supervise/sweeps.h"
 
-#define HANDOVER_MS 5000 /* the longest that a restart waits for a handover */
 #define MUTE_MS 600000
 
 /* One line with the time. It shares its stream with the command, so it names the program. */
@@ -174,10 +173,28 @@ static bool is_paused(const struct run *r)
 	return r->state == PAUSED && r->processes.command.pid;
 }
 
-/* Must the workload stay stopped, because its version may be one that `app exec` has replaced? */
-static bool is_outdated(const struct run *r)
+/* What the policy needs to know. It looks at the mount only before a start, or after a failed proof: after `umount -l` the
+ * daemon still answers, but the command would write beneath the mount. */
+static struct fsd_turn turn_of(struct run *r)
 {
-	return r->prover.is_unfit && fsd_prover_forbids_start(&r->prover);
+	const bool is_in_place = r->seen >= r->lowest_place;
+	const bool may_be_banned = r->prover.is_unfit || (is_in_place && !has_instance(r));
+
+	return (struct fsd_turn){.now_ms = rlog_clock_ms(),
+				 .is_down = r->seen == FSD_RUN_DOWN,
+				 .is_in_place = is_in_place,
+				 .since_ms = r->seen_since_ms,
+				 .hands_over = r->reporter.reply == FSD_RUN_HANDS_OVER,
+				 .has_processes = r->processes.command.group,
+				 .is_stuck = r->state == STUCK,
+				 .is_paused = is_paused(r),
+				 .is_missing = r->state == MISSING,
+				 .is_unbound =
+					 may_be_banned && !fsd_query_is_mounted(&r->node.query),
+				 .is_unfit = r->prover.is_unfit,
+				 .is_replaced = r->prover.is_banned,
+				 .awaits_proof =
+					 may_be_banned && fsd_prover_forbids_start(&r->prover)};
 }
 
 /* The state that `status` shows. A start that is due counts as starting, and a planned move as stopping. */
@@ -192,48 +209,23 @@ static enum fsd_application_state shown_state(const struct run *r)
 	return r->state == STUCK ? FSD_APP_STOPPING : FSD_APP_STANDBY;
 }
 
-static enum fsd_failover failover_of(const struct run *r, enum fsd_application_state state)
-{
-	if (!r->options->failover_after)
-		return FSD_FAILOVER_OFF;
-	if (is_paused(r))
-		return FSD_FAILOVER_DECLINES;
-	/* If no other node takes over, a start is still tried: the proof may be outdated. */
-	if (r->prover.is_unfit && state != FSD_APP_STOPPING &&
-	    (state == FSD_APP_FAILED || !r->processes.command.group))
-		return FSD_FAILOVER_YIELDS;
-	/* An election can choose a node that declines. */
-	if (state == FSD_APP_FAILED && (fsd_backoff_is_at_limit(&r->backoff) ||
-					rlog_clock_ms() < r->backoff.declines_until_ms))
-		return FSD_FAILOVER_YIELDS;
-	return state == FSD_APP_STANDBY && r->seen == FSD_RUN_FOLLOWER ? FSD_FAILOVER_ACCEPTS
-								       : FSD_FAILOVER_DECLINES;
-}
-
 /* Reports the state. If even SIGKILL does not end the command, the report expires, and the daemon hands leadership over. */
 static void report(struct run *r, enum fsd_application_state state)
 {
-	const uint64_t now_ms = rlog_clock_ms();
+	const struct fsd_turn turn = turn_of(r);
 	const bool is_stopping = r->processes.command.group && !is_paused(r) &&
 				 (state == FSD_APP_STOPPING || state == FSD_APP_FAILED);
 	struct fsd_application_report sent;
 
 	if (!r->is_service)
 		return;
-	fsd_backoff_observe(&r->backoff, state == FSD_APP_RUNNING || state == FSD_APP_STANDBY,
-			    now_ms);
-	if (state == FSD_APP_RUNNING) /* only a healthy run proves a repair, standing by does not */
-		r->backoff.declines_until_ms = r->backoff.yielded_ms = 0;
+	fsd_turn_report(&turn, &r->backoff, state, &r->report);
 	r->has_failed &= state != FSD_APP_RUNNING;
 	json_object_set_new(r->prover.fact, "has_failed", json_boolean(r->has_failed));
-	r->report.state = state;
-	r->report.failover = failover_of(r, state);
-	r->report.yielded_ago_s = fsd_backoff_yielded_ago_s(&r->backoff, now_ms);
 	sent = r->report;
-	sent.operator_stop = is_paused(r) ? FSD_OPERATOR_STOP_YES : FSD_OPERATOR_STOP_NO;
 	if (is_paused(r))
 		snprintf(sent.cause, sizeof(sent.cause), FSD_TEXT_OPERATOR_STOP);
-	else if (state == FSD_APP_FAILED && is_outdated(r))
+	else if (state == FSD_APP_FAILED && sent.hindrance == FSD_HINDRANCE_REPLACED)
 		snprintf(sent.cause, sizeof(sent.cause), "its version may be outdated");
 	fsd_run_report(&r->reporter, &sent, is_stopping ? r->options->grace_ms : 0);
 }
@@ -352,14 +344,11 @@ static void fail(struct run *r, const char *cause)
 /* Starts the command, unless it has to wait for the back-off, a handover, a proof or the mount. */
 static void start(struct run *r)
 {
-	const uint64_t handover_ms = r->reporter.reply == FSD_RUN_HANDS_OVER ? HANDOVER_MS : 0;
+	const struct fsd_turn turn = turn_of(r);
 
 	if (r->report.failover == FSD_FAILOVER_YIELDS && !r->reporter.next_ms)
 		return; /* the next reply tells whether another node takes over */
-	if (rlog_clock_ms() < MAX(r->backoff.restart_ms, r->seen_since_ms) + handover_ms)
-		return;
-	/* After `umount -l` the daemon still answers, but the command would write beneath the mount. */
-	if (fsd_prover_forbids_start(&r->prover) || !fsd_query_is_mounted(&r->node.query))
+	if (!fsd_turn_may_start(&turn, &r->backoff))
 		return;
 	fsd_run_handles_begin(&r->handles);
 	r->health = fsd_run_health_begin(&r->options->health);
@@ -453,15 +442,14 @@ static void follow_instance(struct run *r)
 /* Makes the changes that need no start or stop. While the node is in place, only a start ends FAILED. */
 static void update_state(struct run *r)
 {
-	const bool is_in_place = r->seen >= r->lowest_place;
-	const bool declines = !is_in_place && rlog_clock_ms() < r->backoff.declines_until_ms;
+	const struct fsd_turn turn = turn_of(r);
+	const char *refusal = fsd_turn_refusal(&turn, &r->backoff);
 
 	if (has_instance(r))
 		follow_instance(r);
-	else if (r->state != FAILED && (declines || (is_in_place && is_outdated(r))))
-		CHANGE(r, FAILED, MINOR, "this node cannot take %s: %s", r->name,
-		       declines ? "it has just failed here" : "its version may be outdated");
-	else if (r->state == FAILED && !is_in_place && !declines)
+	else if (r->state != FAILED && refusal)
+		CHANGE(r, FAILED, MINOR, "this node cannot take %s: %s", r->name, refusal);
+	else if (r->state == FAILED && !turn.is_in_place && !refusal)
 		CHANGE(r, WAITING, MINOR, "%s waits for its next turn on this node", r->name);
 	else if (r->state == STUCK && !r->board->may_run)
 		CHANGE(r, WAITING, MINOR, "%s has stopped", r->name);

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "supervise/backoff.h"
+#include "placement/backoff.h"
 
 enum { NOW = 1000, TEN_MINUTES = 600000 };
 

@@ -3,11 +3,14 @@
  * Restarts wait longer with each failure. After `limit` failures the node yields leadership, and declines it for a time that
  * doubles with each such turn. So leadership moves ever more rarely while the command fails on every node.
  */
-#ifndef FUSEFS_SUPERVISE_BACKOFF_H
-#define FUSEFS_SUPERVISE_BACKOFF_H
+#ifndef FUSEFS_PLACEMENT_BACKOFF_H
+#define FUSEFS_PLACEMENT_BACKOFF_H
 
 #include <stdbool.h>
 #include <stdint.h>
+
+#define FSD_CALM_MS 600000 /* without a failure, after which earlier ones no longer count */
+#define FSD_RESTART_MAX_MS 30000
 
 /* Begins as all zeros, except for the limit. */
 struct fsd_backoff {
@@ -19,6 +22,9 @@ struct fsd_backoff {
 	uint64_t declines_until_ms; /* leadership should not come before */
 	uint64_t calm_since_ms;	    /* or 0 */
 };
+
+/* How long a node declines leadership after so many turns that reached the limit. */
+uint64_t fsd_backoff_rest_ms(unsigned turns);
 
 /* Counts a failure. */
 void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms);

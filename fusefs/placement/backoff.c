@@ -1,12 +1,10 @@
-#include "supervise/backoff.h"
-
-#define CALM_MS 600000
+#include "placement/backoff.h"
 
 struct delay {
 	uint64_t first_ms, max_ms;
 };
 
-static const struct delay restart = {500, 30000}, decline = {10000, 300000};
+static const struct delay restart = {500, FSD_RESTART_MAX_MS}, decline = {10000, 300000};
 
 static uint64_t delay_ms(const struct delay *delay, unsigned step)
 {
@@ -15,6 +13,11 @@ static uint64_t delay_ms(const struct delay *delay, unsigned step)
 	for (unsigned i = 1; i < step && ms < delay->max_ms; i++)
 		ms *= 2;
 	return ms < delay->max_ms ? ms : delay->max_ms;
+}
+
+uint64_t fsd_backoff_rest_ms(unsigned turns)
+{
+	return delay_ms(&decline, turns);
 }
 
 bool fsd_backoff_is_at_limit(const struct fsd_backoff *b)
@@ -31,7 +34,7 @@ void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms)
 		return;
 	b->turns += b->failures == b->limit;
 	b->yielded_ms = now_ms;
-	b->declines_until_ms = now_ms + delay_ms(&decline, b->turns);
+	b->declines_until_ms = now_ms + fsd_backoff_rest_ms(b->turns);
 }
 
 void fsd_backoff_stand_by(struct fsd_backoff *b)
@@ -48,7 +51,7 @@ void fsd_backoff_observe(struct fsd_backoff *b, bool is_calm, uint64_t now_ms)
 		b->calm_since_ms = 0;
 	else if (!b->calm_since_ms)
 		b->calm_since_ms = now_ms;
-	else if (now_ms - b->calm_since_ms >= CALM_MS)
+	else if (now_ms - b->calm_since_ms >= FSD_CALM_MS)
 		*b = (struct fsd_backoff){.limit = b->limit, .yielded_ms = b->yielded_ms};
 }
 

@@ -1,0 +1,209 @@
+/* See leader.h. */
+#include "placement/leader.h"
+
+#include <errno.h>
+#include <sys/param.h>
+#include "placement/backoff.h"
+
+#define AVOID_MS 10000
+#define LEASE_MAX_MS 60000
+#define TIEBREAKER_MS 1000 /* for raftlog to find a server that is not drained */
+
+#define EACH_OTHER(c, v)                                                                        \
+	for (const struct fsd_candidate *c = (v)->others; (c) < (v)->others + (v)->other_count; \
+	     (c)++)
+
+/* The other member with this ID, or one that is all zeros. */
+static struct fsd_candidate other(const struct fsd_placement_view *v, uint64_t id)
+{
+	EACH_OTHER(c, v)
+		if (c->id == id)
+			return *c;
+	return (struct fsd_candidate){0};
+}
+
+/* Keeps `*since_ms` at the time from which a state `holds`, or at 0. Returns whether the state has held for `ms`. */
+static bool has_lasted(uint64_t *since_ms, bool holds, uint64_t ms, uint64_t now_ms)
+{
+	if (!holds || !*since_ms)
+		*since_ms = holds ? now_ms : 0;
+	return holds && now_ms >= *since_ms + ms;
+}
+
+static void observe(struct fsd_placement *p, const struct fsd_placement_view *v, uint64_t now_ms)
+{
+	bool runs = v->self.is_leader && v->self.report.state == FSD_APP_RUNNING;
+
+	EACH_OTHER(c, v)
+		runs |= c->is_leader && c->report.state == FSD_APP_RUNNING;
+	if (has_lasted(&p->running_since_ms, runs, FSD_CALM_MS, now_ms))
+		p->calm_ms = now_ms;
+	/* `drain` makes the first handover itself. */
+	p->has_followed = v->self.report.is_drained && (p->has_followed || !v->self.is_leader);
+	if (now_ms >= p->tour.until_ms && (!v->handed_by || p->tour.home == v->self.id))
+		p->tour.home = 0;
+}
+
+/* Why leadership has to stay here, or FSD_STAY_CONTENT if it may leave. */
+static enum fsd_placement_reason why_stay(const struct fsd_placement *p,
+					  const struct fsd_placement_view *v, uint64_t now_ms)
+{
+	if (!v->self.is_leader)
+		return FSD_STAY_FOLLOWER;
+	if (v->self.is_tiebreaker)
+		return FSD_STAY_CONTENT;
+	if (v->is_in_maintenance || (v->self.report.operator_stop == FSD_OPERATOR_STOP_YES &&
+				     v->self.report.failover != FSD_FAILOVER_YIELDS))
+		return FSD_STAY_BANNED;
+	return now_ms < MAX(p->pinned_until_ms, p->tour.until_ms) ? FSD_STAY_HELD
+								  : FSD_STAY_CONTENT;
+}
+
+static bool has_undrained_server(const struct fsd_placement_view *v)
+{
+	EACH_OTHER(c, v)
+		if (fsd_rank_can_lead(c) && !c->report.is_drained)
+			return true;
+	return false;
+}
+
+/* Does `reason` hold on this leader, and would a handover to `c` help? */
+static bool helps(const struct fsd_placement *p, const struct fsd_placement_view *v,
+		  enum fsd_placement_reason reason, const struct fsd_candidate *c,
+		  uint32_t trouble_s)
+{
+	const struct fsd_application_report *own = &v->self.report, *its = &c->report;
+	const bool has_turn = its->failover && fsd_rank_of(c) <= FSD_RANK_RESTING;
+
+	if (v->self.is_tiebreaker)
+		return reason == FSD_LEAVE_TIEBREAKER && !has_undrained_server(v);
+	switch (reason) {
+	case FSD_LEAVE_FAILING:
+		return own->failover == FSD_FAILOVER_YIELDS && has_turn &&
+		       fsd_rank_precedes(c, &v->self, trouble_s);
+	case FSD_LEAVE_NO_RUN:
+		return !own->failover &&
+		       (own->state == FSD_APP_RUNNING ? fsd_rank_is_sound(c) : has_turn);
+	case FSD_LEAVE_NO_ADDRESS:
+		if (!v->self.is_incomplete || !c->has_address || c->is_incomplete)
+			return false;
+		/* The address also moves in a cluster without --failover-after, or without any `run`. */
+		return has_turn ||
+		       (!own->failover && !its->failover && !its->is_drained && !c->is_unfit &&
+			its->state != FSD_APP_FAILED &&
+			(its->state != FSD_APP_STOPPED || own->state == FSD_APP_STOPPED));
+	case FSD_LEAVE_DRAINED:
+		return p->has_followed && own->failover && fsd_rank_is_sound(c);
+	case FSD_LEAVE_DOUBTFUL: /* a server's transfer may have been an operator's choice */
+		return v->self.is_doubtful && fsd_rank_is_sound(c) &&
+		       (!v->handed_by || other(v, v->handed_by).is_tiebreaker);
+	case FSD_LEAVE_TOUR_DIED:
+		return c->id == p->tour.home && fsd_rank_is_sound(c);
+	default:
+		return false;
+	}
+}
+
+static bool is_avoided(const struct fsd_placement *p, uint64_t id, uint64_t now_ms)
+{
+	for (unsigned i = 0; i < MIN(p->avoided_count, RLOG_MEMBERS_MAX); i++)
+		if (p->avoided[i].id == id && now_ms < p->avoided[i].until_ms)
+			return true;
+	return false;
+}
+
+/* The first reason to leave that a member helps with, and the one among those members whose turn comes first. */
+static struct fsd_placement_action choose(const struct fsd_placement *p,
+					  const struct fsd_placement_view *v, uint64_t now_ms)
+{
+	const uint32_t trouble_s =
+		p->calm_ms ? (uint32_t)((now_ms - p->calm_ms + FSD_CALM_MS) / 1000) : UINT32_MAX;
+	const struct fsd_candidate *best = NULL;
+
+	for (enum fsd_placement_reason r = FSD_LEAVE_TIEBREAKER; r <= FSD_LEAVE_TOUR_DIED; r++) {
+		EACH_OTHER(c, v)
+			if (helps(p, v, r, c, trouble_s) && fsd_rank_can_lead(c) &&
+			    !is_avoided(p, c->id, now_ms) &&
+			    (!best || fsd_rank_precedes(c, best, trouble_s)))
+				best = c;
+		if (best)
+			return (struct fsd_placement_action){.reason = r, .to = best->id};
+	}
+	return (struct fsd_placement_action){.reason = FSD_STAY_CONTENT};
+}
+
+struct fsd_placement_action fsd_placement_step(struct fsd_placement *p,
+					       const struct fsd_placement_view *v, uint64_t now_ms)
+{
+	const struct fsd_application_report *own = &v->self.report;
+	const bool has_instance = own->state != FSD_APP_STANDBY && own->state != FSD_APP_FAILED;
+	const uint64_t wait_ms = v->self.is_tiebreaker ? TIEBREAKER_MS : FSD_APP_ABSENT_MS;
+	struct fsd_placement_action a = {.reason = why_stay(p, v, now_ms)};
+	bool waits;
+
+	observe(p, v, now_ms);
+	if (a.reason == FSD_STAY_CONTENT)
+		a = choose(p, v, now_ms);
+	waits = a.reason == FSD_LEAVE_TIEBREAKER || a.reason == FSD_LEAVE_NO_RUN;
+	if (!has_lasted(&p->absent_since_ms, waits, wait_ms, now_ms) && waits)
+		a.to = 0;
+	if (!a.to)
+		p->stopping_since_ms = 0;
+	a.is_forced = p->stopping_since_ms && now_ms >= p->stopping_since_ms + FSD_MOVE_PATIENCE_MS;
+	a.holds_drain = p->has_followed && v->self.is_leader && own->failover &&
+			!v->self.is_tiebreaker && (!v->is_in_maintenance || has_instance);
+	return a;
+}
+
+bool fsd_placement_moved(struct fsd_placement *p, uint64_t to, int result, uint64_t now_ms)
+{
+	const unsigned slot = p->avoided_count % RLOG_MEMBERS_MAX;
+
+	if (has_lasted(&p->stopping_since_ms, result == -EINPROGRESS, 0, now_ms) || !result ||
+	    result == -EALREADY)
+		return false;
+	p->avoided[slot].id = to;
+	p->avoided[slot].until_ms = now_ms + AVOID_MS;
+	p->avoided_count++;
+	return true;
+}
+
+bool fsd_placement_lease(struct fsd_placement *p, uint64_t tour, uint64_t leader, uint64_t lasts_ms,
+			 uint64_t now_ms)
+{
+	if (tour != p->tour.id && now_ms < p->tour.until_ms)
+		return false;
+	if (tour != p->tour.id || !lasts_ms)
+		p->tour.home = lasts_ms ? leader : 0;
+	p->tour.id = tour;
+	p->tour.until_ms = now_ms + MIN(lasts_ms, LEASE_MAX_MS);
+	return true;
+}
+
+bool fsd_placement_suits(const struct fsd_placement_view *v, uint64_t id)
+{
+	struct fsd_candidate it = other(v, id);
+	bool fails_over = v->self.report.failover;
+
+	if (v->is_in_maintenance)
+		return true;
+	EACH_OTHER(c, v)
+		fails_over |= c->report.failover;
+	/* Raftlog has newer knowledge of these than the view. */
+	it.is_voter = it.is_connected = true;
+	it.cannot_serve = it.is_leader = false;
+	return fails_over ? fsd_rank_is_sound(&it)
+			  : !it.is_unfit && !it.is_incomplete && !it.is_doubtful;
+}
+
+const struct fsd_candidate *fsd_placement_standby(const struct fsd_placement_view *v)
+{
+	const struct fsd_candidate *best = NULL;
+
+	EACH_OTHER(c, v)
+		if (fsd_rank_takes_planned_move(c) &&
+		    (!best || fsd_rank_precedes(c, best, 0) ||
+		     (fsd_rank_is_sound(c) && !fsd_rank_is_sound(best))))
+			best = c;
+	return best;
+}

@@ -1,0 +1,72 @@
+/* See turn.h. */
+#include "placement/turn.h"
+
+#include <sys/param.h>
+
+#define HANDOVER_MS 5000 /* the longest that a start waits for a handover */
+
+static enum fsd_hindrance hindrance_of(const struct fsd_turn *t, const struct fsd_backoff *b,
+				       enum fsd_application_state state)
+{
+	if (t->is_replaced)
+		return FSD_HINDRANCE_REPLACED;
+	if (t->is_unbound)
+		return FSD_HINDRANCE_UNBOUND;
+	if (!t->is_in_place && (t->has_processes || t->is_stuck))
+		return FSD_HINDRANCE_PREVIOUS_INSTANCE;
+	if (t->is_missing)
+		return FSD_HINDRANCE_MISSING;
+	if (t->is_down)
+		return FSD_HINDRANCE_NODE_DOWN;
+	/* An election can choose a node that rests. */
+	if (state == FSD_APP_FAILED &&
+	    (fsd_backoff_is_at_limit(b) || t->now_ms < b->declines_until_ms))
+		return FSD_HINDRANCE_RESTING;
+	return t->is_in_place ? FSD_HINDRANCE_HAS_TURN : FSD_HINDRANCE_NONE;
+}
+
+static enum fsd_failover failover_of(const struct fsd_turn *t, const struct fsd_backoff *b,
+				     const struct fsd_application_report *r)
+{
+	const bool is_idle =
+		r->state == FSD_APP_FAILED || (r->state != FSD_APP_STOPPING && !t->has_processes);
+
+	if (!b->limit)
+		return FSD_FAILOVER_OFF;
+	if (t->is_paused)
+		return FSD_FAILOVER_DECLINES;
+	/* An unfit node still tries if no other node's turn comes first: its proof may be wrong. */
+	if (r->hindrance == FSD_HINDRANCE_RESTING || (is_idle && (t->is_unfit || t->is_unbound)))
+		return FSD_FAILOVER_YIELDS;
+	return r->state == FSD_APP_STANDBY && r->hindrance == FSD_HINDRANCE_NONE
+		       ? FSD_FAILOVER_ACCEPTS
+		       : FSD_FAILOVER_DECLINES;
+}
+
+void fsd_turn_report(const struct fsd_turn *t, struct fsd_backoff *b,
+		     enum fsd_application_state state, struct fsd_application_report *report)
+{
+	fsd_backoff_observe(b, state == FSD_APP_RUNNING || state == FSD_APP_STANDBY, t->now_ms);
+	if (state == FSD_APP_RUNNING) /* only a healthy run proves a repair, standing by does not */
+		b->declines_until_ms = b->yielded_ms = 0;
+	report->state = state;
+	report->hindrance = hindrance_of(t, b, state);
+	report->failover = failover_of(t, b, report);
+	report->operator_stop = t->is_paused ? FSD_OPERATOR_STOP_YES : FSD_OPERATOR_STOP_NO;
+	report->yielded_ago_s = fsd_backoff_yielded_ago_s(b, t->now_ms);
+	report->turns = MIN(b->turns, FSD_APP_TURNS_MAX);
+}
+
+const char *fsd_turn_refusal(const struct fsd_turn *t, const struct fsd_backoff *b)
+{
+	if (!t->is_in_place)
+		return t->now_ms < b->declines_until_ms ? "it has just failed here" : NULL;
+	return t->is_replaced ? "its version may be outdated" : NULL;
+}
+
+bool fsd_turn_may_start(const struct fsd_turn *t, const struct fsd_backoff *b)
+{
+	return t->is_in_place && !t->is_replaced && !t->awaits_proof && !t->is_unbound &&
+	       !t->is_missing &&
+	       t->now_ms >= MAX(b->restart_ms, t->since_ms) + (t->hands_over ? HANDOVER_MS : 0);
+}
