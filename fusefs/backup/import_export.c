@@ -154,7 +154,8 @@ static void tell_if_unfit(const struct copy *c, const struct fsd_entry *e)
 			     e->path);
 }
 
-static bool is_side_file_of_database(const struct fsd_entry *e)
+/* 1, 0 or -errno. */
+static int is_side_file_of_database(const struct fsd_entry *e)
 {
 	return fsd_importable_is_side_file(e->dir_fd, e->name);
 }
@@ -253,8 +254,12 @@ static int copy_link(struct copy *c, struct fsd_entry *e)
 static int copy_file(struct copy *c, struct fsd_entry *e)
 {
 	const unsigned left_out = c->left_out;
+	const int is_side = is_side_file_of_database(e);
 
-	if (!is_side_file_of_database(e)) {
+	if (is_side < 0) {
+		leave_out(c, e->path, "it may be the side file of a file that cannot be read: %s",
+			  strerror(-is_side));
+	} else if (!is_side) {
 		const int rv = c->file(c, e);
 
 		assert(!rv || (rv == -ESTALE && c->left_out == left_out));
@@ -269,7 +274,7 @@ static int copy_file(struct copy *c, struct fsd_entry *e)
 }
 
 /* Does an import copy a database here? Each of its names gets its own copy, because in a mount a database with several names
- * is read-only. */
+ * is read-only. An unreadable file counts as one, because its own copy reports the error. */
 static bool is_imported_database(const struct copy *c, const struct fsd_entry *e)
 {
 	return c->own_data && S_ISREG(e->st.st_mode) && wrep_is_database_at(e->dir_fd, e->name);

@@ -20,17 +20,20 @@ bool fsd_importable_is_skipped(const struct fsd_entry *e, bool is_for_setup)
 	       (is_for_setup && !strcmp(e->path, FSD_LAYOUT_HIDDEN));
 }
 
-bool fsd_importable_is_side_file(int dir_fd, const char *name)
+int fsd_importable_is_side_file(int dir_fd, const char *name)
 {
 	char database[NAME_MAX + 1];
 	struct stat st;
 	size_t length;
+	int rv;
 
 	if (!wrep_is_side_file(name, &length))
-		return false;
+		return 0;
 	snprintf(database, sizeof(database), "%.*s", (int)length, name);
-	return !fstatat(dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) && S_ISREG(st.st_mode) &&
-	       wrep_is_database_at(dir_fd, database);
+	rv = fstatat(dir_fd, database, &st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
+	if (!rv && S_ISREG(st.st_mode))
+		rv = wrep_is_database_at(dir_fd, database);
+	return fsd_has_vanished(-rv) ? 0 : rv;
 }
 
 /* Is the entry's name reserved? The hidden folder is allowed only as root's directory, as an export has it, because root

@@ -13,8 +13,9 @@
  * was, the list of an unpacked backup, and lost+found. Setup imports each bound directory by itself, and so skips their folder. */
 bool fsd_importable_is_skipped(const struct fsd_entry *e, bool is_for_setup);
 
-/* Is it a side file of a database? Reading the database includes its content, so it is not copied. */
-bool fsd_importable_is_side_file(int dir_fd, const char *name);
+/* Is it a side file of a database? Reading the database includes its content, so it is not copied.
+ * 1, 0, or -errno if the file that would be its database cannot be read. */
+int fsd_importable_is_side_file(int dir_fd, const char *name);
 
 /* Why no mount can have the entry, with the remedy; or NULL. `device` is that of the source's top. `is_for_top`: the source goes
  * to the top of the mount, and not into a folder. */

@@ -185,7 +185,8 @@ static bool take_out_of_mount(struct fsd_job *job, const struct fsd_binding *b)
 	    !fsd_setup_exists(folder) ||
 	    !fsd_job_announce(job, "move the files of %s out of the cluster", b->path))
 		return true;
-	if (!fsd_setup_exists(b->source) &&
+	/* Only a copy that is known to exist allows the removal. A new one cannot replace an earlier one that has files. */
+	if (access(b->source, F_OK) &&
 	    !(make_folder_of(b) && fsd_bound_export_part(job, below, draft) &&
 	      fsd_setup_rename(draft, b->source)))
 		return false;

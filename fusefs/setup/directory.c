@@ -160,7 +160,7 @@ bool fsd_directory_can_be_copied(const char *path, const char *const *skipped,
 static bool is_no_database(const FTSENT *entry, void *ctx)
 {
 	return !S_ISREG(entry->fts_statp->st_mode) ||
-	       !wrep_is_database_at(AT_FDCWD, entry->fts_path);
+	       wrep_is_database_at(AT_FDCWD, entry->fts_path) <= 0;
 }
 
 bool fsd_directory_has_database(const char *const *paths)

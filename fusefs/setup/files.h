@@ -28,7 +28,7 @@ bool fsd_setup_make_directory(const char *path, mode_t mode);
 /* Renames `from`, and never replaces anything but an empty directory. */
 bool fsd_setup_rename(const char *from, const char *to);
 
-/* Is there an entry of that name, even a broken link? */
+/* Is there an entry of that name, even a broken link? True also after an error, so it proves no copy safe. */
 bool fsd_setup_exists(const char *path);
 /* `path` with `suffix`, and with a number if that exists. */
 const char *fsd_setup_free_name(const char *path, const char *suffix);

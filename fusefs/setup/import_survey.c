@@ -169,7 +169,7 @@ static int survey_entry(void *survey, struct fsd_entry *e)
 	why = fsd_importable_obstacle(e, s->device, !strcmp(s->place, s->job->mountpoint));
 	if (why)
 		return refuse(s, e->path, why);
-	if (S_ISREG(e->st.st_mode) && fsd_importable_is_side_file(e->dir_fd, e->name))
+	if (S_ISREG(e->st.st_mode) && fsd_importable_is_side_file(e->dir_fd, e->name) > 0)
 		return 0;
 	rv = S_ISREG(e->st.st_mode) ? survey_file(s, e) : 0;
 	if (rv)

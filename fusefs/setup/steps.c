@@ -40,8 +40,12 @@ static bool is_moved(const struct fsd_job *job)
 static bool write_secret(struct fsd_job *job)
 {
 	const char *path = fsd_job_file(job, "secret"), *invited = job->invitation.secret;
-	const char *present = fsd_setup_file_read(path), *draft = fsd_job_file(job, "secret.new");
+	const char *draft = fsd_job_file(job, "secret.new"), *present = fsd_setup_file_read(path);
 
+	if (!present && errno != ENOENT)
+		return fsd_setup_fail(
+			"cannot read the cluster's secret %s (%s): if it is damaged, move it away",
+			path, strerror(errno));
 	if (present && (invited ? fsd_data_disk_has_node(fsd_job_data(job)) && is_moved(job)
 				: job->stage != FSD_STAGE_PLANNED))
 		return true;

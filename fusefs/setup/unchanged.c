@@ -4,12 +4,14 @@
 #include <fcntl.h>
 #include <string.h>
 #include <sys/xattr.h>
+#include "backup/importable.h"
 #include "backup/walk.h"
 #include "copies.h"
 #include "node/paths.h"
 #include "scope.h"
 #include "setup/places.h"
 
+#define HEADER_BYTES 100  /* of a database */
 #define PIECE_BYTES 65536 /* the largest page, and the largest attribute */
 
 struct comparison {
@@ -45,9 +47,10 @@ static bool has_journal(int dir_fd, const char *name)
 	struct stat st;
 
 	for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]); i++)
-		if (!fstatat(dir_fd, fsd_setup_text("%s%s", name, suffixes[i]), &st,
-			     AT_SYMLINK_NOFOLLOW) &&
-		    st.st_size)
+		if (fstatat(dir_fd, fsd_setup_text("%s%s", name, suffixes[i]), &st,
+			    AT_SYMLINK_NOFOLLOW)
+			    ? errno != ENOENT
+			    : st.st_size > 0)
 			return true;
 	return false;
 }
@@ -93,10 +96,11 @@ static bool is_same_file(const struct comparison *c, const struct fsd_entry *e, 
 	struct stat st, original;
 	AUTO_CLOSE const int fd = fsd_name_open_file(e->dir_fd, e->name, &st);
 	AUTO_CLOSE const int other_fd = fsd_name_open_file(original_fd, e->name, &original);
+	const ssize_t len = fd < 0 ? -1 : pread(fd, ours, HEADER_BYTES, 0);
 
-	if (fd < 0 || other_fd < 0)
+	if (len < 0 || other_fd < 0)
 		return false;
-	if (!fsd_file_is_database(fd))
+	if (!fsd_bytes_are_database(ours, len))
 		return st.st_mtime == original.st_mtime && has_same_bytes(fd, other_fd);
 	return has_journal(e->dir_fd, e->name) || has_journal(original_fd, e->name)
 		       ? is_same_database(c, e, original_fd)
@@ -117,8 +121,9 @@ static bool has_attributes_of(const char *path, const char *other)
 	static char names[PIECE_BYTES];
 	const ssize_t total = llistxattr(path, names, sizeof(names));
 
-	for (const char *name = names; total > 0 && name < names + total;
-	     name += strlen(name) + 1) {
+	if (total < 0)
+		return errno == EOPNOTSUPP;
+	for (const char *name = names; name < names + total; name += strlen(name) + 1) {
 		ssize_t len, other_len;
 
 		if (strncmp(name, "user.", strlen("user.")) != 0)
@@ -153,20 +158,13 @@ static bool has_same_metadata(int dir_fd, int original_fd, const char *name)
 
 /* ---- the trees ---------------------------------------------------------------------------------- */
 
-static bool is_side_file(const struct fsd_entry *e)
-{
-	size_t length;
-
-	return S_ISREG(e->st.st_mode) && wrep_is_side_file(e->name, &length) &&
-	       wrep_is_database_at(e->dir_fd, fsd_setup_text("%.*s", (int)length, e->name));
-}
-
 /* Is it an entry that neither the import nor the export copies? */
 static bool is_skipped(const struct comparison *c, const struct fsd_entry *e)
 {
 	if (!e->depth && !strcmp(e->name, c->is_in_mount ? FSD_LAYOUT_HIDDEN : "lost+found"))
 		return true;
-	return S_ISSOCK(e->st.st_mode) || is_side_file(e);
+	return S_ISSOCK(e->st.st_mode) ||
+	       (S_ISREG(e->st.st_mode) && fsd_importable_is_side_file(e->dir_fd, e->name) > 0);
 }
 
 static bool is_left(const struct comparison *c, const struct fsd_entry *e)

@@ -149,6 +149,11 @@ def killed_at(call, number):
     return f"strace -o /dev/null -e trace={call} -e inject={call}:signal=KILL:when={number}"
 
 
+def failing(calls, path):
+    """The words before a command that let its own system calls on `path` fail. A relative path counts as written."""
+    return f"strace -o /dev/null -P {path} -e trace={calls} -e inject={calls}:error=EIO"
+
+
 def was_killed(result):
     assert result.code in (0, 137, -9), result
     return result.code != 0

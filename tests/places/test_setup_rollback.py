@@ -9,7 +9,7 @@ import struct
 import pytest
 from booted import PATIENCE
 from harness import until
-from small_app import UNTRIED, App, machines_for_setup, refused, stop_all, wait
+from small_app import UNTRIED, App, failing, killed_at, machines_for_setup, refused, stop_all, wait, was_killed
 from sshd import allow_ssh
 
 soak = pytest.mark.soak
@@ -182,6 +182,48 @@ def test_undo_returns_the_original_only_if_nothing_has_changed(app):
     assert "the original files return" in app.must("--undo")
     assert inode(app) == before and os.getxattr(picture, "system.posix_acl_access") == ACCESS_LIST
     app.assert_serves(False)
+
+
+def test_undo_keeps_writes_to_a_file_that_is_only_named_like_a_journal(app):
+    journal = f"{app.quoted}/orders-journal"
+    run_script(app, "exec sleep 999")
+    app.machine.sh(f"echo first >{journal}")
+    app.set_up()
+    app.machine.sh(f"echo second >>{journal}")
+    app.must("--undo")
+    assert app.machine.sh(f"cat {journal}").split() == ["first", "second"]
+
+
+def test_undo_exports_if_it_cannot_compare_the_attributes(app):
+    picture = f"{app.machine.root}{app.directory}/uploads/one"
+    run_script(app, "exec sleep 999")
+    app.set_up("--mount-option xattrs")
+    app.machine.sh(f'python3 -c \'import os; os.setxattr("{app.directory}/uploads/one", "user.tag", b"new")\'')
+    result = app.setup("--undo", "strace -o /dev/null -e inject=llistxattr:error=EIO")
+    assert not result.code and os.getxattr(picture, "user.tag") == b"new", result
+
+
+def test_import_does_not_skip_the_namesake_of_an_unreadable_file_silently(app):
+    m, source = app.machine, f"/srv/{app.name}-source"
+    app.set_up()
+    m.sh(f"mkdir {source}; cd {source}; echo one >orders; echo two >orders-journal")
+    refused(m.run(f"{failing('openat', 'orders')} dqlitefs import {source} {app.quoted}"), "left out orders-journal")
+
+
+def test_unreadable_secret_is_not_replaced_by_that_of_the_invitation(app):
+    app.set_up()
+    secret = app.file("setup/{}.secret")
+    before = secret.stat().st_ino
+    refused(app.join(app, "", failing("openat", f"/etc/dqlitefs/setup/{secret.name}")), "Input/output error")
+    assert secret.stat().st_ino == before
+
+
+def test_left_folder_is_not_emptied_on_the_strength_of_a_failed_stat(app):
+    app.set_up()
+    assert was_killed(app.setup(f"--leave {app.quoted}/uploads", f"{killed_at('mkdirat', 1)} -P {app.name}.local"))
+    app.setup("", failing("%%stat", f"{app.quoted}.local/uploads"))
+    app.must()
+    assert app.machine.sh(f"cat {app.quoted}.local/uploads/one") == "picture"
 
 
 @soak

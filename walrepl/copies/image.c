@@ -125,12 +125,18 @@ static bool has_hot_journal(int dir_fd, const char *name)
 	return hot;
 }
 
-bool wrep_is_database_at(int dir_fd, const char *name)
+int wrep_is_database_at(int dir_fd, const char *name)
 {
+	uint8_t header[WREP_DB_HEADER_BYTES];
+	uint32_t page_size, page_count;
 	AUTO_CLOSE const int fd =
 		openat(dir_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+	const ssize_t len = fd < 0 ? -1 : pread(fd, header, sizeof(header), 0);
 
-	return fd < 0 || has_header(fd) || has_hot_journal(dir_fd, name);
+	if (len < 0)
+		return -errno;
+	return (len == sizeof(header) && wrep_db_header_parse(header, &page_size, &page_count)) ||
+	       has_hot_journal(dir_fd, name);
 }
 
 /* Without `user`, it takes no lock. */

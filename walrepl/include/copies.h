@@ -39,8 +39,9 @@ void wrep_image_close(struct wrep_image *image);
  * A mount takes nothing else as a database. */
 bool wrep_is_whole_database(const void *head, size_t len, uint64_t size);
 
-/* Has the file `name` a database's header, or a hot -journal? Ends this process's POSIX locks on it. */
-bool wrep_is_database_at(int dir_fd, const char *name);
+/* Has the file `name` a database's header, or a hot -journal? 1, 0, or -errno if it is missing or unreadable.
+ * Ends this process's POSIX locks on it. */
+int wrep_is_database_at(int dir_fd, const char *name);
 
 /* Does the file `name` look like an encrypted database that lacks a plaintext header or WAL mode?
  * That is a guess. A program may have the file open. Ends this process's POSIX locks on it. */
