@@ -206,6 +206,7 @@ static bool rejoin(struct fsd_job *job, int *lock_fd)
 {
 	if (*lock_fd < 0)
 		return fsd_undo_scope_rejoin(job);
+	signal(SIGHUP, SIG_IGN); /* see prepare_process() */
 	close(*lock_fd);
 	*lock_fd = fsd_undo_scope_rejoin(job) ? take_lock() : -1;
 	return *lock_fd >= 0;

@@ -1,16 +1,21 @@
 /* See ssh.h. */
 #include "setup/ssh.h"
 
+#include <fcntl.h>
 #include <grp.h>
+#include <poll.h>
 #include <pwd.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include "node/child.h"
 #include "node/escape.h"
 #include "node/parse.h"
 #include "scope.h"
+#include "setup/interrupt.h"
 #include "setup/machine.h"
 #include "setup/plan.h"
 #include "setup/say.h"
@@ -20,6 +25,7 @@
 #define PASSWORD_ATTEMPTS 3
 /* sudo-rs reads 8 KiB to get the password, and discards the rest of those. So this many blanks separate it from the input. */
 #define PADDING_BYTES 32768
+#define LOG_IN "-oControlMaster=yes"
 #define GREETING "dqlitefs-login"
 /* Cloned machines share the first ID, and containers may share the second. */
 #define IDENTITY "cat /etc/machine-id /proc/sys/kernel/random/boot_id | tr -dc 0-9a-f"
@@ -35,9 +41,9 @@ bool fsd_ssh_is_destination(const char *text)
 /* ---- the process -------------------------------------------------------------------------------- */
 
 /* In the child: takes the identity of the user who runs ssh. Returns 0 or -errno. */
-static int become_user(void *ssh)
+static int become_user(uid_t user)
 {
-	const struct passwd *entry = getpwuid(((struct fsd_ssh *)ssh)->user);
+	const struct passwd *entry = getpwuid(user);
 
 	if (!entry || setenv("HOME", entry->pw_dir, 1) || setenv("USER", entry->pw_name, 1) ||
 	    initgroups(entry->pw_name, entry->pw_gid) || setgid(entry->pw_gid) ||
@@ -45,6 +51,21 @@ static int become_user(void *ssh)
 		return entry ? -errno : -EINVAL;
 	prctl(PR_SET_PDEATHSIG, SIGTERM); /* setuid() has cleared it */
 	return 0;
+}
+
+/* In the child. A login leaves the ssh to a jump host in the terminal's process group, where it must outlive these signals. */
+static int prepare(void *arg)
+{
+	const struct fsd_ssh *ssh = arg;
+
+	signal(SIGHUP, SIG_IGN);
+	signal(SIGINT, SIG_IGN);
+	return ssh->user ? become_user(ssh->user) : 0;
+}
+
+static const char *socket_of(const struct fsd_ssh *ssh)
+{
+	return fsd_setup_text("%s/socket", ssh->sockets);
 }
 
 /* Returns the lines of `text`, each made safe for a terminal and ended with a newline. */
@@ -68,20 +89,25 @@ static const char *safe_lines(const char *text)
 static bool call(struct fsd_ssh *ssh, const char *option, const char *command, const char *input,
 		 uint64_t timeout_ms)
 {
+	const bool is_login = !strcmp(option, LOG_IN);
 	const char *const *words =
-		FSD_STRV("ssh", "-T", option, "-S", fsd_setup_text("%s/socket", ssh->sockets),
-			 "-oControlPersist=600", "-oConnectTimeout=15", "-oServerAliveInterval=15",
-			 "-oRemoteCommand=none", "-oClearAllForwardings=yes",
-			 ssh->may_ask ? "-oBatchMode=no" : "-oBatchMode=yes", "--",
+		FSD_STRV("ssh", "-T", option, "-S", socket_of(ssh), "-oControlPersist=600",
+			 "-oConnectTimeout=15", "-oServerAliveInterval=15", "-oRemoteCommand=none",
+			 "-oClearAllForwardings=yes",
+			 is_login && ssh->may_ask ? "-oBatchMode=no" : "-oBatchMode=yes", "--",
 			 ssh->destination, command);
 	FSD_AUTO_CHILD struct fsd_child child = {.argv = words,
-						 .prepare = ssh->user ? become_user : NULL,
+						 .prepare = prepare,
 						 .arg = ssh,
 						 .input = input,
 						 .timeout_ms = timeout_ms,
-						 .death_signal = SIGTERM};
-	const int rv = fsd_child_run(&child);
+						 .death_signal = SIGTERM,
+						 .has_own_session = !is_login};
+	int rv = fsd_child_start(&child);
 
+	fsd_interrupt_watch(command ? child.pid : 0);
+	rv = rv ? rv : fsd_child_wait(&child);
+	fsd_interrupt_watch(0);
 	ssh->code = child.code;
 	ssh->output = safe_lines(child.output);
 	ssh->errors = safe_lines(child.errors);
@@ -91,9 +117,33 @@ static bool call(struct fsd_ssh *ssh, const char *option, const char *command, c
 	return !rv;
 }
 
+/* Opens the shared connection, and stays its idle client. Otherwise it would expire during a long import, after which the
+ * terminal or a forwarded agent may be gone. Returns as call(). */
+static bool open_connection(struct fsd_ssh *ssh)
+{
+	struct sockaddr_un address = {.sun_family = AF_UNIX};
+	AUTO_CLOSE int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+
+	unlink(socket_of(ssh));
+	if (!call(ssh, LOG_IN, GREET, "", LOGIN_MS))
+		return false;
+	snprintf(address.sun_path, sizeof(address.sun_path), "%s", socket_of(ssh));
+	if (fd <= 0 || connect(fd, (struct sockaddr *)&address, sizeof(address)))
+		return true;
+	if (ssh->hold_fd) /* copies of the struct have its number */
+		dup3(fd, ssh->hold_fd, O_CLOEXEC);
+	else
+		ssh->hold_fd = TAKE_FD(fd);
+	return true;
+}
+
 static bool run_as_root(struct fsd_ssh *ssh, const char *command, const char *input,
 			uint64_t timeout_ms)
 {
+	const bool is_lost = ssh->hold_fd && poll(&(struct pollfd){.fd = ssh->hold_fd}, 1, 0) > 0;
+
+	if (is_lost && !open_connection(ssh))
+		return false;
 	if (ssh->password)
 		input = fsd_setup_text("%s\n%*s%s", ssh->password, input[0] ? PADDING_BYTES : 0, "",
 				       input);
@@ -116,7 +166,9 @@ void fsd_ssh_close(struct fsd_ssh *ssh)
 	if (!ssh->sockets)
 		return;
 	call(ssh, "-Oexit", NULL, "", LOGIN_MS);
-	unlink(fsd_setup_text("%s/socket", ssh->sockets));
+	if (ssh->hold_fd)
+		close(ssh->hold_fd);
+	unlink(socket_of(ssh));
 	rmdir(ssh->sockets);
 	*ssh = (struct fsd_ssh){.destination = ssh->destination};
 }
@@ -140,7 +192,7 @@ static bool log_in_as(struct fsd_ssh *ssh, uid_t user, bool may_ask)
 	ssh->sockets = mkdtemp(fsd_setup_text("/run/dqlitefs-ssh.XXXXXX"));
 	if (!ssh->sockets || chown(ssh->sockets, user, (gid_t)-1))
 		return advise(ssh, fsd_setup_text("cannot write in /run: %s", strerror(errno)));
-	call(ssh, "-oControlMaster=yes", GREET, "", LOGIN_MS);
+	open_connection(ssh);
 	greeting = strstr(ssh->output, GREETING);
 	if (!greeting ||
 	    sscanf(greeting, GREETING " %15s %127s %*s %*s %63s", id, identity, host) < 2)

@@ -3,6 +3,9 @@
  * Under sudo, ssh first runs as the user who has called sudo, with that user's keys and aliases, and then as root. A login other
  * than root uses sudo on the other machine. Only a terminal is asked for passwords, and only once, because all commands share one
  * connection. Secrets travel on standard input. Texts last as long as the process.
+ *
+ * Only a login uses the terminal. The commands run in sessions of their own, because a client of a shared connection ends at SIGHUP
+ * and SIGINT even if it was started to ignore them. So they end early only by an interrupt that setup accepts (interrupt.h).
  */
 #ifndef FUSEFS_SETUP_SSH_H
 #define FUSEFS_SETUP_SSH_H
@@ -17,6 +20,7 @@ struct fsd_ssh {
 	const char *output, *errors; /* of the last command */
 	int code; /* its exit code; 255 if the connection has failed, -1 if ssh has not exited */
 	/* Private. */
+	int hold_fd; /* keeps the shared connection open, or 0 */
 	uid_t user;
 	bool may_ask;
 	const char *sockets, *sudo, *password;
