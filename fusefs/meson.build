@@ -314,6 +314,7 @@ fusefs_sources = files(
   'setup/members.c',
   'setup/mount_only.c',
   'setup/network.c',
+  'setup/old_data.c',
   'setup/other_clusters.c',
   'setup/owners.c',
   'setup/php_sessions.c',

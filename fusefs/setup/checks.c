@@ -21,6 +21,7 @@
 #include "setup/machine.h"
 #include "setup/mount_only.h"
 #include "setup/network.h"
+#include "setup/old_data.h"
 #include "setup/other_clusters.h"
 #include "setup/owners.h"
 #include "setup/php_sessions.h"
@@ -101,7 +102,7 @@ static bool check_data(struct fsd_job *job)
 		return fsd_setup_fail("%s is the mount point of a node that setup has not made: "
 				      "mount it again, or give it up with '%s --unprotect'",
 				      job->mountpoint, fsd_job_command(job, "umount"));
-	if (fsd_setup_exists(data) && !fsd_directory_is_empty(data))
+	if (fsd_setup_exists(data) && !fsd_directory_is_empty(data) && !fsd_old_data_is_all(data))
 		return fsd_setup_fail("the data directory %s is not empty: move it away, or give "
 				      "--data another directory",
 				      data);

@@ -19,6 +19,7 @@
 #include "setup/machine.h"
 #include "setup/mount_only.h"
 #include "setup/network.h"
+#include "setup/old_data.h"
 #include "setup/places.h"
 #include "setup/remote_machines.h"
 #include "setup/removal.h"
@@ -73,19 +74,24 @@ static bool stop_node(struct fsd_job *job)
 /* Moves the data directory aside, so that a later setup starts empty. Call it while the mount point still remembers it. */
 static bool move_data_aside(struct fsd_job *job)
 {
-	const char *data = fsd_job_data(job), *aside = fsd_setup_free_name(data, ".before-undo");
+	const char *data = fsd_job_data(job);
 	struct fsd_mountinfo mount;
+	const bool is_disk = !fsd_mountinfo_at(data, &mount);
+	const char *aside =
+		is_disk ? fsd_old_data_name(data) : fsd_setup_free_name(data, ".before-undo");
 
 	if (!fsd_setup_exists(fsd_setup_text("%s/" FSD_STATE_DIR, data)))
 		return true;
-	if (!fsd_mountinfo_at(data, &mount)) {
+	/* A rollback prepares a retry, but a full disk must not keep the application down. */
+	if (is_disk && (!(job->is_rolling_back || job->request->restarts) ||
+			(!job->request->is_dry_run && !fsd_old_data_move(data, aside)))) {
 		fsd_setup_say("The data directory %s stays: empty it when you no longer need it.",
 			      data);
 		return true;
 	}
 	if (!fsd_job_announce(job, "move the data directory aside to %s, for you to delete", aside))
 		return true;
-	if (!fsd_setup_rename(data, aside))
+	if (!is_disk && !fsd_setup_rename(data, aside))
 		return false;
 	if (!fsd_setup_is_verbose())
 		fsd_setup_say("The data directory is now %s, for you to delete.", aside);

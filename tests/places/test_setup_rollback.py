@@ -136,6 +136,21 @@ def test_failed_import_returns_the_original_and_a_plain_setup_tries_again(app):
     assert "failover-after = 7" in app.file("run/{}.conf").read_text()
 
 
+def test_retry_works_if_the_data_directory_is_a_mount_point(apps):
+    first, second = apps[:2]
+    data = f"/srv/{first.name}-disk"
+    for app in first, second:
+        app.machine.sh(f"mkdir {data}; mount -t tmpfs -o mode=755 none {data}; mkdir {data}/lost+found")
+    mend = break_unit(second, "dqlitefs-run")
+    for options in f"--service {first.name} --data {data} --machine m2", "":
+        refused(first.setup(options), "has failed at the step: pass the invitation to m2")
+    second.machine.sh(mend)
+    first.must()
+    first.assert_serves(True)
+    for app, kept in itertools.product((first, second), ("before-undo", "before-undo.2")):
+        assert app.machine.sh(f"cd {data}/.dqlitefs/{kept}; test -s .dqlitefs/node && cat uploads/one") == "picture"
+
+
 def test_import_or_program_that_a_signal_kills_is_named_as_the_cause(app):
     app.machine.sh(f"head -c 9M /dev/urandom >{app.quoted}/large")
     result = app.setup(f"--service {app.name}", f"prlimit --core=0 --fsize={8 << 20}")
