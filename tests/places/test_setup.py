@@ -57,6 +57,15 @@ def test_restart_of_the_node_renews_only_services_of_a_replaced_program(machines
     wait("the application runs", app.pid)
 
 
+def test_only_the_node_is_shielded_from_the_oom_killer(app):
+    app.set_up()
+    # This asks systemd, because a container may lack the capability to lower the score.
+    shown = app.machine.sh(f"systemctl show -P OOMScoreAdjust {app.unit()} {app.unit('dqlitefs-run')} {app.name}")
+    node, supervisor, application = shown.split()
+    assert node == "-900"
+    assert supervisor == application == app.machine.sh(f"cat /proc/{app.pid()}/oom_score_adj") != node
+
+
 def test_dry_run_and_refusals_change_nothing(app):
     m = app.machine
     m.sh("""mkdir -p /srv/disk /srv/small /srv/nested/disk /srv/piped /srv/used
