@@ -167,6 +167,7 @@ static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 	if ((job->stage == FSD_STAGE_MOVED && fsd_places_is_in_cluster(job, b)) ||
 	    !fsd_job_announce(job, "import %s", files))
 		return true;
+	job->has_imported = true;
 	if (job->stage == FSD_STAGE_MOVING && !fsd_removal_of_tree(b->source))
 		return false;
 	return make_folder_of(b) && fsd_removal_of_tree(draft) &&

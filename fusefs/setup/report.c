@@ -115,6 +115,10 @@ void fsd_report_result(const struct fsd_job *job)
 		      job->has_changed ? "" : ", and nothing needed a change");
 	FSD_EACH_STRING(path, fsd_places_replicated(job))
 		report_original(job, path);
+	if (job->has_imported)
+		fsd_setup_say(
+			"Check your backup jobs: one that stays on a file system, such as 'restic backup -x /', now skips %s.",
+			fsd_places_name(job));
 	if (job->is_outdated)
 		fsd_setup_say(
 			"Another machine has newer options. '%s' shows the command that brings them here.",

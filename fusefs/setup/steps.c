@@ -165,6 +165,7 @@ static bool import_original(struct fsd_job *job)
 
 	if (!is_moved(job) && original && !job->plan.of[FSD_PLAN_JOIN] &&
 	    fsd_job_announce(job, "import %s", original)) {
+		job->has_imported = true;
 		fsd_removal_of_sockets(original);
 		if (!fsd_setup_copy(job, "", original, true) ||
 		    !fsd_directory_make_like(job->mountpoint, original))

@@ -31,10 +31,12 @@ def test_steps_are_in_the_journal_and_json_has_the_result(app):
     said = m.sh(f"cd {d}; dqlitefs setup . --service {app.name} 2>&1; true")
     step = f"move {d} aside to {d}.before-setup"
     assert "\n- " not in said and said.count("Warning: your shell") == 1
+    assert f"'restic backup -x /', now skips {d}." in said
     assert step in planned["steps"] and step in m.sh("journalctl --sync; journalctl -t dqlitefs-setup")
     assert "\n- restart dqlitefs-run@" in app.must("--failover-after 5 --verbose")
 
     result = json.loads(app.must("--json"))
+    assert "backup jobs" not in str(result["messages"])
     expected = {"ok": True, "reason": None, "changed": False, "state": "member", "failover_ready": False}
     assert result.items() >= (expected | {"directories": [d], "address": "10.0.0.1:7000", "steps": []}).items()
     assert json.loads(app.must("--undo --json"))["state"] == "plain"
