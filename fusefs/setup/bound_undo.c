@@ -50,7 +50,7 @@ bool fsd_bound_check_export(struct fsd_job *job)
 bool fsd_bound_check_room(struct fsd_job *job)
 {
 	FSD_EACH_BINDING(b, job)
-		if (!b->is_left && !fsd_directory_can_be_copied(b->source, NULL, export_of(b), 0))
+		if (!b->is_left && !fsd_directory_can_be_copied(b->source, NULL, export_of(b)))
 			return false;
 	return true;
 }

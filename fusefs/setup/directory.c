@@ -19,6 +19,7 @@
 #include "mount/beneath.h"
 #include "mount/mountinfo.h"
 #include "node/paths.h"
+#include "peer_disks.h"
 #include "scope.h"
 #include "setup/places.h"
 #include "setup/say.h"
@@ -114,12 +115,13 @@ bool fsd_directory_is_on_own_disk(const char *path)
 
 struct survey {
 	dev_t device;
-	uint64_t bytes;
+	struct fsd_directory_need need;
 };
 
 static bool survey_entry(const FTSENT *entry, void *ctx)
 {
 	const struct stat *st = entry->fts_statp;
+	const nlink_t names = S_ISREG(st->st_mode) && st->st_nlink ? st->st_nlink : 1;
 	struct survey *survey = ctx;
 	char shown[FSD_SHOWN_SIZE];
 
@@ -127,26 +129,35 @@ static bool survey_entry(const FTSENT *entry, void *ctx)
 		return fsd_setup_fail("another file system is mounted at %s: unmount it, and move "
 				      "its files in or keep them outside",
 				      fsd_shown(entry->fts_path, shown));
-	survey->bytes += roundup(fsd_holes_stored_bytes(st), FSD_DIRECTORY_BLOCK_BYTES) /
-			 (S_ISREG(st->st_mode) && st->st_nlink ? st->st_nlink : 1);
+	survey->need.bytes +=
+		roundup(fsd_holes_stored_bytes(st), FSD_DIRECTORY_BLOCK_BYTES) / names;
+	survey->need.inodes += 1.0 / (double)names;
 	return true;
 }
 
-bool fsd_directory_has_room(const char *path, uint64_t bytes, const char *alternative)
+bool fsd_directory_has_room(const char *path, struct fsd_directory_need need,
+			    const char *alternative)
 {
 	const struct statfs disk = disk_of(path);
 	const uint64_t free_bytes = (uint64_t)disk.f_bfree * disk.f_frsize;
+	const uint64_t free_inodes =
+		need.is_for_node ? wrep_inodes_available(disk.f_ffree, disk.f_files) : disk.f_ffree;
 
-	return !disk.f_blocks || free_bytes >= bytes ||
+	if (disk.f_files && (double)free_inodes < need.inodes) /* btrfs reports none */
+		return fsd_setup_fail(
+			"the disk of %s has %" PRIu64
+			" inodes available, but %.0f are needed: remove files there%s",
+			path, free_inodes, need.inodes, alternative);
+	return !disk.f_blocks || free_bytes >= need.bytes ||
 	       fsd_setup_fail("the disk of %s has %" PRIu64 " MiB free, but %" PRIu64
 			      " MiB are needed: make room%s",
-			      path, free_bytes >> 20, (bytes >> 20) + 1, alternative);
+			      path, free_bytes >> 20, (need.bytes >> 20) + 1, alternative);
 }
 
 bool fsd_directory_can_be_copied(const char *path, const char *const *skipped,
-				 const char *destination, uint64_t spare_bytes)
+				 const char *destination)
 {
-	struct survey survey = {.bytes = spare_bytes};
+	struct survey survey = {0};
 	struct stat st;
 
 	if (!stat(path, &st)) {
@@ -154,7 +165,7 @@ bool fsd_directory_can_be_copied(const char *path, const char *const *skipped,
 		if (!walk(path, skipped, survey_entry, &survey))
 			return false;
 	}
-	return fsd_directory_has_room(destination, survey.bytes, "");
+	return fsd_directory_has_room(destination, survey.need, "");
 }
 
 static bool is_no_database(const FTSENT *entry, void *ctx)

@@ -14,13 +14,21 @@ bool fsd_directory_is_of_system(const char *path);
 /* Refuses a directory of the system, a file, and the mount point of another file system. It may be missing. */
 bool fsd_directory_can_be_replaced(const char *path);
 
-/* Refuses if the disk of `path`, which need not exist, lacks `bytes`. The line ends with `alternative`. */
-bool fsd_directory_has_room(const char *path, uint64_t bytes, const char *alternative);
+/* What a copy takes on a disk. */
+struct fsd_directory_need {
+	uint64_t bytes;
+	double inodes;	  /* each name of a file adds its share */
+	bool is_for_node; /* a node reserves some inodes */
+};
 
-/* Refuses a tree that `export` would not copy whole, or whose copy and `spare_bytes` have no room at `destination`. The folders
+/* Refuses if the disk of `path`, which need not exist, lacks that room. The line ends with `alternative`. */
+bool fsd_directory_has_room(const char *path, struct fsd_directory_need need,
+			    const char *alternative);
+
+/* Refuses a tree that `export` would not copy whole, or whose copy has no room at `destination`. The folders
  * `skipped` do not count. */
 bool fsd_directory_can_be_copied(const char *path, const char *const *skipped,
-				 const char *destination, uint64_t spare_bytes);
+				 const char *destination);
 
 /* Is it, or would it be, on a file system that no other machine mounts? An unknown kind counts as shared. */
 bool fsd_directory_is_on_own_disk(const char *path);

@@ -21,6 +21,7 @@
 #include "walrepl.h"
 
 #define LOG_BYTES (64U << 20)	/* the default of --log-size */
+#define NODE_INODES 32		/* of a new node: its folders, its identity and its Raft log */
 #define XATTR_OVERHEAD_BYTES 16 /* see WREP_XATTR_ROOM */
 #define MIB(bytes) (((bytes) + (1U << 20) - 1) >> 20)
 
@@ -49,6 +50,7 @@ struct survey {
 
 	struct limit of_files, of_databases;
 	uint64_t files, directories;
+	double inodes;
 	uint64_t stored_bytes, hole_bytes, largest_stored_bytes;
 	bool has_xattrs, has_warned_of_xattrs;
 };
@@ -119,6 +121,8 @@ static void count_file(struct survey *s, const struct fsd_entry *e, bool is_data
 	}
 	s->largest_stored_bytes = MAX(s->largest_stored_bytes, stored);
 	s->stored_bytes += roundup(stored, FSD_DIRECTORY_BLOCK_BYTES) / names;
+	/* A file of several pages has a second one, with their hashes. */
+	s->inodes += (size > FSD_DIRECTORY_BLOCK_BYTES ? 2.0 : 1.0) / (double)names;
 	s->hole_bytes += (size - MIN(size, stored)) / names;
 }
 
@@ -174,6 +178,7 @@ static int survey_entry(void *survey, struct fsd_entry *e)
 	rv = S_ISREG(e->st.st_mode) ? survey_file(s, e) : 0;
 	if (rv)
 		return rv;
+	s->inodes += !S_ISREG(e->st.st_mode);
 	*(S_ISDIR(e->st.st_mode) ? &s->directories : &s->files) += 1;
 	return S_ISLNK(e->st.st_mode) ? 0 : survey_attributes(s, e);
 }
@@ -277,15 +282,17 @@ static bool is_to_be_imported(const struct fsd_job *job, const char *path)
 static bool conclude(const struct survey *s)
 {
 	struct fsd_job *job = s->job;
+	const bool is_new = job->stage == FSD_STAGE_PLANNED;
 	/* Until a file is committed, its pending writes and the Raft log each have a copy. */
-	const uint64_t needed_bytes = s->stored_bytes + 2 * s->largest_stored_bytes +
-				      (job->stage == FSD_STAGE_PLANNED ? LOG_BYTES : 0);
+	const struct fsd_directory_need need = {.bytes = s->stored_bytes +
+							 2 * s->largest_stored_bytes +
+							 (is_new ? LOG_BYTES : 0),
+						.inodes = s->inodes + (is_new ? NODE_INODES : 0),
+						.is_for_node = true};
 
 	if (!fit_limit(job, &s->of_files) || !fit_limit(job, &s->of_databases) ||
-	    !fsd_directory_has_room(fsd_job_data(job), needed_bytes,
-				    job->stage == FSD_STAGE_PLANNED
-					    ? ", or give --data a directory on another disk"
-					    : ""))
+	    !fsd_directory_has_room(fsd_job_data(job), need,
+				    is_new ? ", or give --data a directory on another disk" : ""))
 		return false;
 	if (s->has_xattrs && !option_value(job, "xattrs"))
 		add_option(job, "xattrs");

@@ -453,8 +453,8 @@ static bool has_room_for_export(struct fsd_job *job)
 	return fsd_bound_check_room(job) &&
 	       (fsd_places_is_common(job) ||
 		fsd_directory_can_be_copied(job->mountpoint, skipped,
-					    fsd_setup_text("%s" FSD_EXPORT_SUFFIX, job->mountpoint),
-					    0));
+					    fsd_setup_text("%s" FSD_EXPORT_SUFFIX,
+							   job->mountpoint)));
 }
 
 /* Exports the files, and stops the node. Fails if anything is committed after the export has begun. */

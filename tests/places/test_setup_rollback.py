@@ -186,6 +186,24 @@ def test_application_stays_on_the_mount_if_its_writes_have_no_room_outside(machi
         stop_all(machines)
 
 
+def test_setup_and_undo_count_inodes_before_they_stop_the_application(machines):
+    m = machines[0]
+    m.sh("mkdir /srv/few; mount -t tmpfs -o nr_inodes=260,mode=755 none /srv/few")
+    app = App(m, "/srv/few/app").start_with_data()
+    try:
+        m.sh(f"cd {app.quoted}; touch $(seq 150)")
+        for refusal, sequel in (f"--service {app.name} --data /srv/few/data", app.set_up), ("--undo", app.must):
+            pid = app.pid()
+            refused(app.setup(refusal), "inodes available, but")
+            assert app.pid() == pid
+            sequel()
+        m.sh(f"rm -r {app.quoted}.before-setup")
+        app.must("--undo")
+        app.assert_serves(False)
+    finally:
+        stop_all(machines)
+
+
 def test_undo_returns_the_original_only_if_nothing_has_changed(app):
     m, picture = app.machine, f"{app.machine.root}{app.directory}/uploads/unused"
     run_script(app, "exec sleep 999")  # the database keeps its -wal
