@@ -408,6 +408,8 @@ static int start_setattr(struct fsd_pend *pend)
 	pend->setattr.rest = pend->asked;
 	if (fsd_inode_attr(inode, &pend->setattr.before))
 		pend->setattr.before.st_mode = 0;
+	if (sizes && pend->handle && fsd_handle_has_lost_stores(pend->handle))
+		rv = -EIO;
 	if (sizes && !pend->handle) /* ftruncate(2) has a handle, so this came by a path */
 		rv = fsd_moved_admit_thread(pend->tid, inode->id);
 	if (!rv && !pend->handle)

@@ -545,6 +545,8 @@ static int start_fallocate(struct fsd_pend *pend)
 	fsd_size_heard_handle(pend->handle);
 	if ((pend->flags & ~FALLOC_FL_KEEP_SIZE) || !wrep_file_is_ordinary(inode->file))
 		return -EOPNOTSUPP; /* after ENOSYS the kernel would ask for no file any more */
+	if (fsd_handle_has_lost_stores(pend->handle))
+		return -EIO;
 	return fsd_killpriv_then(pend, inode, allocate);
 }
 

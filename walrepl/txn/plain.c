@@ -300,8 +300,12 @@ static bool follows_loss(const struct wrep_db *db, const struct wrep_write *w) R
 	/* If a removal has overtaken the commit, the file's holders keep what they write (abort.c). */
 	if (db->txn.state == WREP_TXN_ABORTING && db->life == WREP_LIVE)
 		return true;
-	if (!handle || (!w->len && !w->off)) /* emptying the file leaves no gap */
+	if (!handle)
 		return false;
+	/* A handle that could not write new content must not remove the present one. */
+	if (!w->len && !w->off)
+		return (handle->is_broken || handle->lost) &&
+		       (db->state.sum.page_count || db->txn.kind);
 	return handle->is_broken ||
 	       (handle->lost &&
 		(wrep_has_role(handle, WREP_ROLE_HEADER_WRITER) || writes_header(w)));

@@ -110,6 +110,8 @@ def test_discarded_writes_end_their_handles(workspace):
     for _ in range(2):
         assert writer.value("append()") == ["EIO", "EIO"]
         assert writer.value("sync()") == "EIO"
+        for size in 0, 1, 200:
+            assert writer.value(f"ftruncate(fds['appended'], {size})") == "EIO"
     writer.do("fd = open('appended', O_WRONLY | O_APPEND); write(fd, b'new'); close(fd)")
     assert node.path("appended").read_bytes() == b"%99d\nnew" % 1
 

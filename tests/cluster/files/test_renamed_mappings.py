@@ -45,6 +45,8 @@ def test_rename_fails_if_the_mapped_content_is_refused(workspace):
     for _ in range(2):  # a later store would follow a gap
         writer.do("mapping[5000:5003] = b'gap'")
         assert writer.value("mapping.flush()") == "EIO"
+    for call in "ftruncate(fd, 0)", "ftruncate(fd, 3)", "posix_fallocate(fd, 0, 9000)":
+        assert writer.value(call) == "EIO", call
     writer.do("mapping.close(); fd = open('index.new', O_RDWR); pwrite(fd, b'end', 0); fsync(fd)")
     writer.do("rename('index.new', 'index')")
     assert node.path("index").read_bytes() == b"end" + b"new" * 1999
