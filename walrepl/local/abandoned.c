@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -20,6 +21,7 @@
 #define MARKER "running"
 #define DIRECTORY "abandoned"
 #define NEWEST DIRECTORY "/1"
+#define NOTE_BYTES_MAX 4096 /* a larger file holds more than a note about a process */
 
 struct sweep {
 	struct wrep *w;
@@ -46,15 +48,27 @@ static void make_parents(int at_fd, char *path)
 	}
 }
 
-static void move_aside(struct sweep *s)
+/* Could the file block a program's start? A large lock file can, such as git's index.lock. A large *.pid is a document. */
+static bool is_abandoned(const struct sweep *s, const struct stat *st)
+{
+	if (st->st_size > NOTE_BYTES_MAX && fnmatch("*.pid", s->path, 0) == 0)
+		return false;
+	return S_ISSOCK(st->st_mode) || wrep_name_is_process_file(s->w, s->path);
+}
+
+static void move_aside(struct sweep *s, const struct stat *st)
 {
 	const int state_fd = s->w->config.state_fd;
-	char to[sizeof NEWEST + sizeof s->path];
+	char folder[64] = NEWEST, to[sizeof folder + sizeof s->path];
 
-	if (!s->has_rotated)
+	if (st->st_size > NOTE_BYTES_MAX) {
+		(void)snprintf(folder, sizeof folder, DIRECTORY "/kept-%llu",
+			       (unsigned long long)st->st_ino);
+	} else if (!s->has_rotated) {
 		rotate(state_fd);
-	s->has_rotated = true;
-	(void)snprintf(to, sizeof to, NEWEST "/%s", s->path);
+		s->has_rotated = true;
+	}
+	(void)snprintf(to, sizeof to, "%s/%s", folder, s->path);
 	make_parents(state_fd, to);
 	if (renameat(wrep_locals_fd(s->w), s->path, state_fd, to))
 		wrep_logf(s->w, 'W',
@@ -63,9 +77,9 @@ static void move_aside(struct sweep *s)
 			  s->path, strerror(errno));
 	else
 		wrep_logf(s->w, 'I',
-			  "a crash has left a local file; it is now in .dqlitefs/" NEWEST
-			  " of the data directory name=%s",
-			  s->path);
+			  "a crash has left a local file; it is now in .dqlitefs/%s of the data "
+			  "directory name=%s",
+			  folder, s->path);
 }
 
 /* Moves the sockets and process files of a tree aside. `s->path` holds its directory and a slash, `len` bytes. */
@@ -86,8 +100,8 @@ static void sweep_directory(struct sweep *s, size_t len)
 		if (S_ISDIR(st.st_mode)) {
 			memcpy(s->path + end, "/", 2);
 			sweep_directory(s, end + 1);
-		} else if (S_ISSOCK(st.st_mode) || wrep_name_is_process_file(s->w, s->path)) {
-			move_aside(s);
+		} else if (is_abandoned(s, &st)) {
+			move_aside(s, &st);
 		}
 	}
 }

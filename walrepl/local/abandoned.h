@@ -4,7 +4,8 @@
  * months later, and finds its directory locked by a process that is long dead.
  *
  * The file "running" of the state directory exists from a start to a clean stop. A start that finds it moves such files to
- * abandoned/1/PATH. The files of two earlier crashes stay in abandoned/2 and abandoned/3.
+ * abandoned/1/PATH. The files of two earlier crashes stay in abandoned/2 and abandoned/3. A large lock file may be the only
+ * copy of its content, so it goes to abandoned/kept-INODE/PATH, which the daemon never removes.
  */
 #ifndef WALREPL_LOCAL_ABANDONED_H
 #define WALREPL_LOCAL_ABANDONED_H

@@ -44,6 +44,19 @@ def test_files_of_the_last_three_crashes_are_kept(node):
     assert [(folder / "app.pid").read_text() for folder in kept] == ["d", "c", "b"]
 
 
+def test_large_files_outlast_any_number_of_crashes(node):
+    node.path("drawing.pid").write_text("valve" * 1000)
+    for crash in "abcd":
+        leave_files(node, crash)
+        node.path("index.lock").write_text(crash * 5000)
+        node.kill9()
+        node.start()
+        assert sorted(os.listdir(node.mnt)) == ["drawing.pid", "repo"]
+    assert node.path("drawing.pid").read_text() == "valve" * 1000
+    kept = node.data.glob(".dqlitefs/abandoned/*/index.lock")
+    assert sorted(file.read_text() for file in kept) == [crash * 5000 for crash in "abcd"]
+
+
 @pytest.mark.parametrize("held", ["data", "app.pid"])
 def test_clean_stop_keeps_them_unless_it_cuts_a_program_off(node, held):
     leave_files(node, "4711")
