@@ -18,6 +18,9 @@
  * When the kernel writes a mapped page back, it also zeroes the part behind that size. So that page is dropped too.
  *
  * Only descriptors that were open before can see them for a moment longer, as they can while a commit is on its way.
+ *
+ * Where only the leader writes, a write rarely waits, and is counted only then. Without such a write the applier drops the
+ * pages itself, and no write may begin to wait meanwhile.
  */
 #include "core/cache.h"
 
@@ -109,6 +112,13 @@ void fsd_cache_write_begin(struct fsd_inode *inode)
 	if (c->is_dropping)
 		pthread_cond_broadcast(&changed);
 	pthread_mutex_unlock(&lock);
+}
+
+bool fsd_cache_holds_applier(struct fsd_inode *inode)
+{
+	LOCK_SCOPE(lock);
+
+	return inode->cache.has_applier;
 }
 
 bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping)
@@ -427,7 +437,7 @@ static void raise_unless_open(struct fsd *fs, struct fsd_inode *inode)
 	c->has_pages |= rv == -EAGAIN;			/* leaves it to the thread */
 }
 
-static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file)
+static void drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file)
 {
 	const bool may_wait = wrep_delegating(fs->wrep) &&
 			      (wrep_file_is_ordinary(file) || wrep_file_is_uploading(file));
@@ -439,6 +449,7 @@ static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file
 		raise_unless_open(fs, inode);
 	pthread_mutex_lock(&lock);
 	takes = may_wait || c->writes;
+	c->has_applier = !takes;
 	has_pages = c->has_pages;
 	c->known_end = 0;
 	if (takes && has_pages) {
@@ -450,8 +461,12 @@ static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file
 	/* Later, an lseek that waits for the size could keep the thread from settling. */
 	if (!takes && !fsd_is_settled(inode) && wrep_file_is_regular(file))
 		fsd_cache_outdate(fs, inode);
-	if (!takes)
-		return false;
+	if (!takes) {
+		report(inode, fsd_session_invalidate(fs->session, inode->id, 0, 0));
+		LOCK_SCOPE(lock);
+		c->has_applier = false;
+		return;
+	}
 	if (!has_pages)
 		report(inode,
 		       fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0));
@@ -459,17 +474,14 @@ static bool drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file
 		drop_here(fs, inode);
 	else
 		await_drop(c, wrep_file_is_regular(file));
-	return true;
 }
 
-bool fsd_cache_drop(struct fsd *fs, struct wrep_file *file)
+void fsd_cache_drop(struct fsd *fs, struct wrep_file *file)
 {
 	struct fsd_inode *inode = fsd_inode_find(fs, fsd_inode_number(fs, file));
-	bool is_dropped;
 
 	if (!inode) /* the kernel does not know the file */
-		return true;
-	is_dropped = drop(fs, inode, file);
+		return;
+	drop(fs, inode, file);
 	fsd_inode_unref(fs, inode);
-	return is_dropped;
 }

@@ -103,8 +103,8 @@ int fsd_killpriv_then(struct fsd_pend *pend, struct fsd_inode *inode,
 		      int (*next)(struct fsd_pend *pend))
 {
 	const struct wrep_attr attr = change_for(pend, inode->file);
-	/* The applier may need the locked page of a cached write (cache.h). Its entry still precedes the content. */
-	const bool waits = !pend->write.cached || pend->write.holds_pages;
+	/* The entry precedes the content even if the request cannot wait. */
+	const bool waits = attr.valid && fsd_pend_prepare_wait(pend, inode);
 	struct change *c;
 	int rv;
 

@@ -130,6 +130,9 @@ void fsd_pend_count(struct fsd_pend *pend, bool counts);
 
 /* Copies `bytes` out of libfuse's buffer, which lasts only while the handler runs, unless that is done. False: no memory. */
 bool fsd_pend_keep_bytes(struct fsd_pend *pend);
+/* Prepares a request on `inode` to wait for the applier. False: it must not wait, because it is a cached write whose locked
+ * page the applier may need (cache.c). */
+bool fsd_pend_prepare_wait(struct fsd_pend *pend, struct fsd_inode *inode);
 
 /* Does the request have to be refused with ENOMEM? Each record may keep a buffer for the largest request, and all
  * together may keep a quarter of the memory. The daemon's own requests are never too many. Only once inside. */

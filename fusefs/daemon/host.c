@@ -146,7 +146,9 @@ static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t
 	/* Before the clone is there, nothing is in the kernel's cache. It has never seen a file without a number. */
 	if (!fsd_clone_is_there(fs->clone) || !atomic_load(wrep_file_host_data(file)))
 		return;
-	if (len || !fsd_cache_drop(fs, file))
+	if (!len)
+		fsd_cache_drop(fs, file);
+	else
 		report("invalidation", wrep_file_name(file),
 		       fsd_session_invalidate(fs->session, fsd_inode_number(fs, file), off, len));
 }

@@ -308,8 +308,8 @@ static int check_append(struct wrep_op *op, bool may_be_outdated)
 	return may_be_outdated || fsd_size_may_have_raced(pend->handle->inode) ? pend->write.appends : 0;
 }
 
-/* A write that this node may not make now is repeated when it may. A cached write waits only for the delegation of a regular
- * file, because the applier then does not wait for its pages (cache.c). */
+/* A write that this node may not make now is repeated when it may. A cached write waits only if the file is a regular
+ * one, because the applier then does not wait for its pages (cache.c). */
 static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 {
 	const bool delegates = wrep_delegating(pend->fs->wrep);
@@ -418,6 +418,11 @@ static int write_bytes(struct fsd_pend *pend)
 		return rv;
 	if (pend->write.is_withdrawn && rv && !pend->op.notes.has_written)
 		fsd_cache_set_lacks_write(inode, false);
+	/* Without delegations a cached write rarely waits, so it pays for that only after a refusal. */
+	if (rv == -EROFS && pend->write.cached && !wrep_delegating(pend->fs->wrep) &&
+	    fsd_pend_prepare_wait(pend, inode) && wrep_file_is_ordinary(inode->file) &&
+	    fsd_pend_keep_bytes(pend))
+		pend->request.waits_ms = WREP_WAITS_LONG;
 	if (would_wait(pend, rv) && fsd_pend_keep_bytes(pend))
 		return withdraw(pend, inode);
 	return commit_write(pend, rv);

@@ -200,7 +200,7 @@ static bool is_created_by_log(struct wrep *w, int flags)
 {
 	if (!wrep_has_preconditions(w))
 		return wrep_delegating(w) && wrep_opens_as(flags, WREP_COPIER);
-	/* With --follow-writer=off no open waits for an election. The copier's write or close does. */
+	/* With --follow-writer=off no open waits long for an election. The copier's write or close does. */
 	if (!w->config.follow_writer && wrep_opens_as(flags, WREP_COPIER))
 		return is_entitled(w);
 	return !wrep_opens_as(flags, WREP_ANY_UPDATER) || is_entitled(w);

@@ -338,10 +338,11 @@ static int check_fresh(struct wrep_request *r, struct round *round)
 /* Where the node delegates, -EROFS means that it lacks the file's delegation, for which the attempt has asked. Otherwise only
  * the leader writes, and the host asks for leadership. */
 
-/* Can this node get the right to write? On the leader, writers only pause, for a backup or a transfer. */
+/* Can this node get the right to write? Where only the leader writes, its writers may just pause, for a backup or a transfer.
+ * And a leader that has lost its majority may be elected again, until it hears of another. */
 static bool may_come_to_write(struct wrep *w)
 {
-	return w->config.follow_writer || w->up->leads(w);
+	return w->config.follow_writer || wrep_writers_may_go_on(w);
 }
 
 /* The start of the request's wait, moved by its pauses: those have their own limit, and are no fault. */
@@ -420,7 +421,7 @@ static int check_right(struct wrep_request *r, struct round *round)
 
 		return is_due ? WREP_AGAIN : WREP_PENDING;
 	}
-	if (!round->has_asked)
+	if (!round->has_asked && config->follow_writer)
 		round->is_denied = !config->host.ask_for_leadership ||
 				   !config->host.ask_for_leadership(config->host_ctx);
 	round->has_asked = true;

@@ -1,5 +1,8 @@
 """A fault takes the accepted writes to an open file only from their end."""
 
+import re
+from pathlib import Path
+
 import pytest
 
 from harness import Cluster, Node, until
@@ -66,6 +69,62 @@ def test_journal_outlasts_a_lost_majority(workspace, mode, waits):
     for follower in followers:
         follower.resume()
     check_continues(writer, cluster.nodes)
+
+
+# The flags of the descriptor, a call through it, and what that makes of "old".
+CALLS = {
+    "direct": ("O_WRONLY | O_APPEND", "write(fd, b'new')", "oldnew"),
+    "cached": ("O_RDWR", "write(fd, b'new')", "oldnew"),
+    "mapped": ("O_RDWR", "m = mmap.mmap(fd, 3); m[:] = b'new'; m.flush()", "new"),
+    "cut": ("O_RDWR", "ftruncate(fd, 1)", "o"),
+    "reopened": ("O_RDWR", "write(open(name, O_WRONLY | O_TRUNC), b'new')", "new"),
+}
+
+
+def start_calls_without_a_leader(cluster, is_ahead):
+    """Kills the followers, and returns a program for each call. A node that `is_ahead` wins the next election."""
+    node, followers = cluster.wait_follows(), cluster.followers()
+    programs = {name: Program(node) for name in CALLS}
+    if is_ahead:
+        followers.pop(0).kill9()
+    for name, (flags, _, _) in CALLS.items():
+        programs[name].do(f"name = '{name}'; fd = open(name, O_CREAT | {flags}); write(fd, b'old'); fsync(fd)")
+    for follower in followers:
+        follower.kill9()
+    until("the leader has stepped down", lambda: node.status()["role"] != "leader")
+    for name, (_, call, _) in CALLS.items():
+        programs[name].send(call)
+        wchan = Path(f"/proc/{programs[name].process.pid}/wchan")
+        until(f"the call waits: {name}", lambda: re.search("request_wait|fuse|wait_bit|page_bit", wchan.read_text()))
+    return programs.values()
+
+
+def test_calls_wait_until_the_leader_is_elected_again(workspace):
+    cluster = Cluster(workspace, options=["--mode=single", "--commit-timeout=600"]).start()
+    cluster.wait_follows()
+    lagging = cluster.followers()[0]
+    programs = start_calls_without_a_leader(cluster, is_ahead=True)
+    lagging.start()
+    for program in programs:
+        assert program.receive() is None
+        program.do("fsync(fd)")
+    for name, (_, _, content) in CALLS.items():
+        for node in cluster.running:
+            until(f"{node} has {name}", lambda: node.path(name).read_text() == content)
+
+
+def test_waiting_calls_fail_when_another_node_leads(workspace):
+    cluster = Cluster(workspace, options=["--mode=single", "--commit-timeout=600"]).start()
+    node = cluster.wait_follows()
+    programs = start_calls_without_a_leader(cluster, is_ahead=False)
+    node.pause()
+    cluster.restart_dead()
+    cluster.wait_leader(other_than=node)
+    node.resume()
+    for program in programs:
+        assert program.receive() in ("EROFS", "EIO")
+    for name in CALLS:
+        until(f"{name} is unchanged", lambda: node.path(name).read_text() == "old")
 
 
 def test_journal_outlasts_a_change_of_leader(workspace):

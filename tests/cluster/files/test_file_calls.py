@@ -216,6 +216,13 @@ def test_set_id_bits_go_as_on_a_local_disk(three):
         assert python(node, CHANGES + SHOW).splitlines() == [line for line in expected if ".pid" not in line]
 
 
+def test_set_id_bits_go_at_once_where_only_the_leader_writes(workspace):
+    local = run([PYTHON, "-c", CHANGES + MAKE], cwd=workspace.base)
+    assert local.code == 0, local
+    leader = Cluster(workspace, options=["--mode=single"]).start().wait_follows()
+    assert python(leader, CHANGES + MAKE, timeout=90) == local.out.strip()
+
+
 def test_write_through_an_old_descriptor_clears_a_bit_that_another_node_has_set(three, agents):
     a, b, c = three.nodes
     (writer,) = agents("planted", b)
