@@ -331,6 +331,21 @@ static void upload_does_not_begin_behind_a_failed_truncation(void **state)
 	expect_failed_upload();
 }
 
+/* The daemon stops, and refuses the close. */
+static void refused_request_discards_a_partial_upload(void **state)
+{
+	uint8_t page[PAGE];
+	struct op o;
+
+	open_for_upload();
+	assert_int_equal(write_page(1, 1, &o), 0);
+	wrep_file_refuse_request(file, handle_of(file));
+	assert_int_equal(write_page(2, 1, &o), -EIO);
+	while (wrep_file_read(file, page, PAGE, 0))
+		usleep(1000);
+	expect_failed_upload();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -356,6 +371,8 @@ int main(void)
 						teardown),
 		cmocka_unit_test_setup_teardown(upload_does_not_begin_behind_a_failed_truncation,
 						setup, teardown),
+		cmocka_unit_test_setup_teardown(refused_request_discards_a_partial_upload, setup,
+						teardown),
 	};
 
 	return replica_run("refused_session", tests, sizeof tests / sizeof *tests);

@@ -301,6 +301,10 @@ static void abort_at_once(struct wrep_db *db) REQUIRES(db->lock)
 
 bool wrep_writer_request_failed(struct wrep_db *db, const struct wrep_handle *handle)
 {
+	/* As after a failed commit, a part of a database must not stay: SQLite would report it as damaged. */
+	if (db->txn.kind == WREP_TXN_PLAIN && db->txn.has_header && handle->writes &&
+	    db->txn.state == WREP_TXN_WRITING)
+		wrep_txn_abort(db, WREP_ABORT_QUIETLY, NULL, 0);
 	if (db->txn.kind != WREP_TXN_UNJOURNALED || !handle->writes ||
 	    db->txn.state == WREP_TXN_COMMITTING)
 		return false;

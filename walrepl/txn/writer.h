@@ -37,7 +37,8 @@ int wrep_writer_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) RE
 /* Updates the transaction after a write has failed. Returns `error` or WREP_AGAIN. May set `forget_file` of its op. */
 int wrep_writer_failed(struct wrep_db *db, const struct wrep_write *w, int error)
 	REQUIRES(db->lock);
-/* Aborts the handle's unjournaled transaction after a request has failed. Returns as wrep_file_refuse_request(). */
+/* Aborts the handle's unjournaled transaction, or its upload of a database, after a request has failed. Returns as
+ * wrep_file_refuse_request(). */
 bool wrep_writer_request_failed(struct wrep_db *db, const struct wrep_handle *handle)
 	REQUIRES(db->lock);
 /* Notes that a write in an UNDONE transaction restores what the database file holds. */
