@@ -70,8 +70,9 @@ int wrep_side_refuse_stranger(struct wrep_file *f, int flags, const char *what, 
 	REQUIRES(f->db->lock);
 /* Logs that a side file that is in use must not be emptied. Returns -EBUSY. */
 int wrep_side_refuse_emptying(const struct wrep_file *f);
-/* May the caller remove the -wal or the -shm? 0 or -EBUSY. */
-int wrep_side_admit_unlink(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+/* May the caller remove the -wal or the -shm? 0, WREP_AGAIN or -EBUSY. */
+int wrep_side_admit_unlink(struct wrep_db *db, enum wrep_kind kind, struct wrep_op *op)
+	REQUIRES(db->lock);
 /* Does the remover of a side file write to a previous database of this name? That is logged. */
 bool wrep_side_is_mistaken(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
 

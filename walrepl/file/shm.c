@@ -94,11 +94,16 @@ static int shm_flush(struct wrep_file *f, struct wrep_op *op)
 	return 0;
 }
 
+static int shm_admit_unlink(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	return wrep_side_admit_unlink(db, WREP_SHM, op);
+}
+
 const struct wrep_file_ops wrep_shm_ops = {
 	.open = shm_file_open,
 	.truncate = shm_truncate,
 	.setattr = wrep_side_setattr,
 	.release = wrep_side_release,
 	.flush = shm_flush,
-	.admit_unlink = wrep_side_admit_unlink,
+	.admit_unlink = shm_admit_unlink,
 };

@@ -14,6 +14,8 @@
 #include "file/pair.h"
 #include "txn/waits.h"
 
+#define RELEASE_POLL_MS 5
+
 /* Refuses the open of a side file by a program that does not have its database open. What that copies there would count as
  * the applications' transactions. If it is an SQLite, it takes the file for that of another database: it would play the
  * journal back, and remove it. */
@@ -136,7 +138,19 @@ bool wrep_side_is_mistaken(struct wrep_db *db, const struct wrep_op *op)
 	return true;
 }
 
-int wrep_side_admit_unlink(struct wrep_db *db, struct wrep_op *op)
+/* May an unidentified thread remove `f`, although it may be closing a previous database? Only if nobody has `f` open. SQLite
+ * closes its own -wal first, but the RELEASE may be late. It ignores that its -shm stays. 0, WREP_AGAIN or -EBUSY. */
+static int admit_unidentified(struct wrep_db *db, const struct wrep_file *f, struct wrep_op *op)
+	REQUIRES(db->lock)
+{
+	if (!f->side_opens || !wrep_previous_is_open(db->w, db->name))
+		return 0;
+	if (f->kind == WREP_WAL && !wrep_wait_is_late(op))
+		return wrep_wait_change(op, NULL, 0, RELEASE_POLL_MS);
+	return -EBUSY;
+}
+
+int wrep_side_admit_unlink(struct wrep_db *db, enum wrep_kind kind, struct wrep_op *op)
 {
 	/* Under the fence the daemon's SQLite has both open. */
 	if (db->pending || (wrep_db_is_fenced(db) && db->local.wal_mode))
@@ -144,5 +158,5 @@ int wrep_side_admit_unlink(struct wrep_db *db, struct wrep_op *op)
 	/* Open connections would go on with the old files, and the next one would make new files. */
 	if (db->opens && (wrep_users_is_stranger(db, op->tid) || wrep_side_is_mistaken(db, op)))
 		return -EBUSY;
-	return 0;
+	return op->tid ? 0 : admit_unidentified(db, db->files[kind], op);
 }

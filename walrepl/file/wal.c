@@ -417,7 +417,9 @@ static int wal_truncate(const struct wrep_write *w)
 
 static int wal_admit_unlink(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
 {
-	return wrep_side_admit_unlink(db, op) || !may_go(db) ? -EBUSY : 0;
+	const int rc = wrep_side_admit_unlink(db, WREP_WAL, op);
+
+	return rc || may_go(db) ? rc : -EBUSY;
 }
 
 const struct wrep_file_ops wrep_wal_ops = {

@@ -8,15 +8,15 @@ import struct
 
 import pytest
 
+import sight
 from harness import Cluster, Connection, SqlError, sql, until
-from sight import CACHED
 from transfers import OPTIONS, away, wait_serving
 
 TABLE = "PRAGMA journal_mode=WAL; CREATE TABLE t(x)"
 COUNT = "SELECT count(*) FROM t"
 MAX_FRAME, BACKFILL = 16, 96  # offsets in a wal-index
 
-SHM = {"default": [], "cached": CACHED}
+SHM = {"default": [], "cached": sight.CACHED}
 
 
 def start(workspace, *options):
@@ -124,3 +124,24 @@ def test_commit_that_ends_after_a_transfer_hides_no_later_one(workspace, revoke_
     sql(leader, "b.db", "INSERT INTO t VALUES(2)", busy_ms=30000)
     until("the node shows the commit", lambda: sql(node, "b.db", COUNT, busy_ms=30000) == "3")
     assert is_refused(old)
+
+
+def test_unidentified_user_of_a_previous_database_removes_no_open_side_file(workspace):
+    """SQLite's close removes the side files by name, also if they have just become those of another database."""
+    node = sight.start(workspace, prefix=sight.UNSEEN)
+    sql(node, "a.db", TABLE)
+    with node.path("a.db").open("rb"):
+        node.path("a.db").unlink()
+        sql(node, "a.db", TABLE)
+        with Connection(node, "a.db", 30000) as reader:
+            assert reader.value(COUNT) == 0
+            for name in "a.db-shm", "a.db-wal":
+                with pytest.raises(OSError, match="busy"):
+                    node.path(name).unlink()
+            sql(node, "a.db", "INSERT INTO t VALUES(1)")
+            assert reader.value(COUNT) == 1
+            for count, mode in enumerate(["delete", "wal"], 2):  # the last connection still removes its own -wal
+                assert reader.value(f"PRAGMA journal_mode={mode}") == mode
+                reader.execute("INSERT INTO t VALUES(1)")
+                assert sql(node, "a.db", COUNT) == str(count)
+                assert node.path("a.db-wal").exists() == (mode == "wal")
