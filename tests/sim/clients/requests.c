@@ -700,7 +700,7 @@ static bool is_overloaded(const struct inode *inode)
 	       sim_one_in(inode->was_lengthened ? 4 : p->upset_odds / 4);
 }
 
-/* As fusefs/ops/file.c. Returns whether the write waits for a delegation. */
+/* As fusefs/ops/file.c, except that a cached write never waits for leadership. Returns whether the write waits. */
 static bool prepare_write(const struct open_file *f, const struct write_request *w,
 			  struct wrep_op *op)
 {
