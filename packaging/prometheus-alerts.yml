@@ -158,7 +158,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The disk of {{ $labels.instance }} is nearly full
-          description: Free some space, or enlarge the disk. The other nodes hold the same data, so check their disks too.
+          description: Free space or inodes, or enlarge the disk. The other nodes hold the same data, so check their disks too.
 
       - alert: DqlitefsDiskFull
         expr: >-
@@ -167,7 +167,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The disk of {{ $labels.instance }} is full, and it stores no commit
-          description: Free some space. The node then continues by itself.
+          description: Free space or inodes. The node then continues by itself.
 
       - alert: DqlitefsDatabaseDamaged
         expr: >-

@@ -7,6 +7,7 @@ raftlog_sources = files(
   'base/configuration.c',
   'base/delays.c',
   'base/durable.c',
+  'base/spare_inodes.c',
   'base/format.c',
   'base/libraries.c',
   'base/policy_file.c',

@@ -3,6 +3,7 @@
 #include "conditions/predicates.h"
 #include "format.h"
 #include "node/secret.h"
+#include "node/space.h"
 #include "node/version.h"
 
 #define WRITER_WAITS_MS 10000
@@ -69,14 +70,32 @@ void fsd_find_mount_lost(struct fsd_inquiry *q)
 	fsd_found_if(q, fsd_flag_at(q->status, "unmounted"));
 }
 
+/* Adds an entry if the disk has enough bytes but few inodes, which `df` without -i does not show. Returns whether it has. */
+static bool find_few_inodes(struct fsd_inquiry *q)
+{
+	const uint64_t left = fsd_number_at(q->status, "disk.free_inodes");
+	const uint64_t inodes = fsd_number_at(q->status, "disk.inodes");
+
+	if (!fsd_inodes_are_low(left, inodes) ||
+	    fsd_space_is_low(fsd_number_at(q->status, "disk.free_bytes"),
+			     fsd_number_at(q->status, "disk.size_bytes")))
+		return false;
+	fsd_found(q, NULL,
+		  "the disk of the data directory has too many files: %" PRIu64 " of %" PRIu64
+		  " inodes are left",
+		  left, inodes);
+	return true;
+}
+
 void fsd_find_disk_full(struct fsd_inquiry *q)
 {
-	fsd_found_if(q, fsd_flag_at(q->status, "disk_full"));
+	fsd_found_if(q, fsd_flag_at(q->status, "disk_full") && !find_few_inodes(q));
 }
 
 void fsd_find_disk_low(struct fsd_inquiry *q)
 {
-	if (fsd_flag_at(q->status, "disk.low") && !fsd_flag_at(q->status, "disk_full"))
+	if (fsd_flag_at(q->status, "disk.low") && !fsd_flag_at(q->status, "disk_full") &&
+	    !find_few_inodes(q))
 		fsd_found(q, NULL,
 			  "only %" PRIu64 " of %" PRIu64
 			  " MiB are free on the disk of the data directory",

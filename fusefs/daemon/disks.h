@@ -1,5 +1,6 @@
 /* A node whose disk may be too small for a large file tells the others of its free space, once a second. Their writers are then
- * refused before the leader or a majority runs full (walrepl's peer_disks.h). */
+ * refused before the leader or a majority runs full (walrepl's peer_disks.h). A node with few inodes reports ten times a second,
+ * so that its reserve lasts until the writers know. */
 #ifndef FUSEFS_DAEMON_DISKS_H
 #define FUSEFS_DAEMON_DISKS_H
 

@@ -28,7 +28,7 @@ enum fsd_note_kind {
 	FSD_NOTE_ARCHIVER, /* monitor/archivers.c; a: the hash of its directory; b: its state */
 	FSD_NOTE_FACTS, /* facts.c; a: the round; b: this piece's offset; c: the whole length, or 0 to ask */
 	FSD_NOTE_PROVE, /* fitness.c; a: the ticket that the next proof is to have */
-	FSD_NOTE_DISK,  /* disks.c; a: the free MiB of its data directory's disk; b: all MiB */
+	FSD_NOTE_DISK,  /* disks.c; a: the free MiB of its data directory's disk; b: all MiB; c: 1 if it is short of inodes */
 	FSD_NOTE_CALL,  /* peer_calls.c; a: its number */
 	FSD_NOTE_RETURN, /* a: the call's number; b: this piece's offset; c: the whole length */
 };

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <sys/utsname.h>
 #include <unistd.h>
@@ -19,6 +20,8 @@
 #include "mount/locktrace.h"
 #include "mount/mountinfo.h"
 #include "mount/session.h"
+#include "node/space.h"
+#include "peer_disks.h"
 #include "raftlog.h"
 
 /* ---- findings ----------------------------------------------------------------------------------- */
@@ -535,12 +538,28 @@ static void probe_direct(struct fsd_findings *f, int dir_fd)
 	fsd_findings_add(f, "sectors", missing(remedy), "%s", why);
 }
 
+/* Adds a finding if few inodes are left. */
+static void probe_inodes(struct fsd_findings *f, int dir_fd)
+{
+	struct statvfs fs;
+
+	if (!fstatvfs(dir_fd, &fs) &&
+	    fsd_inodes_are_low(wrep_inodes_available(fs.f_ffree, fs.f_files), fs.f_files))
+		fsd_findings_add(f, "inodes",
+				 (struct fsd_outcome){FSD_FOUND_LIMITED,
+						      "programs can create few more files, or none",
+						      "remove some files from that file system"},
+				 "only %" PRIu64 " of %" PRIu64 " inodes are free",
+				 (uint64_t)fs.f_ffree, (uint64_t)fs.f_files);
+}
+
 void fsd_probe_data_features(struct fsd_findings *f, const char *data)
 {
 	const int dir_fd = open_nearest(data);
 
 	if (dir_fd < 0)
 		return;
+	probe_inodes(f, dir_fd);
 	if (probe_tmpfile(f, dir_fd, data))
 		probe_direct(f, dir_fd);
 	close(dir_fd);

@@ -28,7 +28,7 @@ struct fsd_finding {
 	char remedy[512];
 };
 
-#define FSD_FINDINGS_MAX 20
+#define FSD_FINDINGS_MAX 24
 
 /* Zero it before the first probe. It is too large for a thread's stack. */
 struct fsd_findings {
@@ -79,7 +79,7 @@ json_t *fsd_paths_in_use(struct fsd *fs);
  * beneath something that is no directory. Sends no request to a dqlitefs mount. */
 bool fsd_probe_data_place(struct fsd_findings *f, const char *data);
 
-/* Adds what the data directory's file system can do: O_TMPFILE, O_DIRECT, the size of its sectors. */
+/* Adds what the data directory's file system can do: O_TMPFILE, O_DIRECT, the size of its sectors; and a lack of inodes. */
 void fsd_probe_data_features(struct fsd_findings *f, const char *data);
 
 #endif

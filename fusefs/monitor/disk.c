@@ -10,16 +10,18 @@
 #include "node/identity.h"
 #include "node/space.h"
 #include "node/task.h"
+#include "peer_disks.h"
 
 #define TICK_MS 1000
 #define HUNG_SECONDS 5
 #define BLOCK_BYTES 4096
 
 struct fsd_disk {
+	struct wrep *wrep;
 	struct rlog *log;
 	int fd; /* of the node file; -1: only the Raft log is watched */
 	int state_fd;
-	_Atomic uint64_t free_bytes, size_bytes;
+	_Atomic uint64_t free_bytes, size_bytes, free_inodes, inodes;
 	struct fsd_task probe, watch;
 	_Atomic unsigned probe_s, log_s; /* since each last made progress */
 	uint64_t durable_index;		 /* at the last tick */
@@ -28,10 +30,13 @@ struct fsd_disk {
 static void measure(struct fsd_disk *d)
 {
 	const uint64_t free_bytes = rlog_free_bytes(d->state_fd);
+	const struct wrep_inodes inodes = wrep_inodes_of(d->wrep);
 	struct statvfs about;
 
 	if (free_bytes == UINT64_MAX || fstatvfs(d->state_fd, &about))
 		return;
+	d->free_inodes = inodes.total ? inodes.available : 0;
+	d->inodes = inodes.total;
 	d->free_bytes = free_bytes;
 	d->size_bytes = (uint64_t)about.f_blocks * about.f_frsize;
 }
@@ -70,9 +75,10 @@ struct fsd_disk *fsd_disk_new(void)
 	return calloc(1, sizeof(struct fsd_disk));
 }
 
-void fsd_disk_start(struct fsd_disk *d, struct rlog *log, int state_fd)
+void fsd_disk_start(struct fsd_disk *d, struct wrep *wrep, int state_fd)
 {
-	d->log = log;
+	d->wrep = wrep;
+	d->log = wrep_log(wrep);
 	d->state_fd = state_fd;
 	measure(d);
 	d->fd = openat(state_fd, FSD_NODE_FILE, O_RDWR | O_CLOEXEC);
@@ -103,6 +109,9 @@ struct fsd_space fsd_disk_space(const struct fsd_disk *d)
 {
 	struct fsd_space space = {.size_bytes = d->size_bytes, .free_bytes = d->free_bytes};
 
-	space.is_low = fsd_space_is_low(space.free_bytes, space.size_bytes);
+	space.inodes = d->inodes;
+	space.free_inodes = d->free_inodes;
+	space.is_low = fsd_space_is_low(space.free_bytes, space.size_bytes) ||
+		       fsd_inodes_are_low(space.free_inodes, space.inodes);
 	return space;
 }

@@ -14,7 +14,7 @@ void fsd_readings_stop(void);
 /* Create, start and stop the task that watches whether the data directory's disk answers. `state_fd` is DATA/.dqlitefs.
  * [start and stop: main thread] */
 struct fsd_disk *fsd_disk_new(void); /* NULL: out of memory */
-void fsd_disk_start(struct fsd_disk *d, struct rlog *log, int state_fd);
+void fsd_disk_start(struct fsd_disk *d, struct wrep *wrep, int state_fd);
 void fsd_disk_stop(struct fsd_disk *d);
 /* For how many seconds the disk has not answered; 0 below five. Never waits. */
 unsigned fsd_disk_hung_seconds(const struct fsd_disk *d);

@@ -105,6 +105,10 @@ static void write_node(FILE *out, const struct fsd_readings *r)
 		       "The free space for the data directory.");
 		number(out, "disk_size_bytes", r->space.size_bytes,
 		       "The size of the data directory's file system.");
+		number(out, "disk_free_inodes", r->space.free_inodes,
+		       "The inodes that programs can still take.");
+		number(out, "disk_inodes", r->space.inodes,
+		       "The inodes of the data directory's file system, or 0 without a limit.");
 	}
 	write_reads(out, r);
 	number(out, "removed", s->removed, "Whether this node was removed from the cluster.");

@@ -26,6 +26,8 @@ struct fsd_trouble {
 struct fsd_space {
 	uint64_t size_bytes; /* 0: unknown */
 	uint64_t free_bytes;
+	uint64_t inodes;      /* 0: no limit */
+	uint64_t free_inodes; /* for programs, so without the reserve */
 	bool is_low;
 };
 

@@ -343,9 +343,11 @@ static json_t *disk_json(const struct fsd_space *space)
 {
 	if (!space->size_bytes)
 		return json_null();
-	return json_pack("{s:o, s:o, s:b}", "free_bytes", fsd_number_json(space->free_bytes),
-			 "size_bytes", fsd_number_json(space->size_bytes), "low",
-			 (int)space->is_low);
+	return json_pack("{s:o, s:o, s:b, s:o, s:o}", "free_bytes",
+			 fsd_number_json(space->free_bytes), "size_bytes",
+			 fsd_number_json(space->size_bytes), "low", (int)space->is_low,
+			 "free_inodes", fsd_number_json(space->free_inodes), "inodes",
+			 fsd_number_json(space->inodes));
 }
 
 static json_t *expected_json(const struct fsd_expected *e)

@@ -220,7 +220,7 @@ void fsd_vitals_start(struct fsd_vitals *v)
 {
 	/* On a worker, because a log line may wait for the disk that hangs. */
 	fsd_task_start(&v->task, FSD_ON_WORKER, tick, v, TICK_MS);
-	fsd_disk_start(v->disk, wrep_log(v->m->fs->wrep), v->m->state_fd);
+	fsd_disk_start(v->disk, v->m->fs->wrep, v->m->state_fd);
 }
 
 void fsd_vitals_stop(struct fsd_vitals *v)

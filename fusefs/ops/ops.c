@@ -35,6 +35,7 @@
 #include "core/signals.h"
 #include "mount/session.h"
 #include "ops/announce.h"
+#include "peer_disks.h"
 
 /* ---- the connection ----------------------------------------------------------------------------- */
 
@@ -90,6 +91,8 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 	st.f_namemax = NAME_MAX;
 	if (fsd_enter_as(fsd_of(req), req, false)) {
 		st.f_namemax = wrep_name_max(fsd_of(req)->wrep);
+		if (st.f_files)
+			st.f_ffree = st.f_favail = wrep_inodes_of(fsd_of(req)->wrep).available;
 		fsd_leave(fsd_of(req));
 	}
 	fuse_reply_statfs(req, &st);

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include "spare_inodes.h"
 #include "whole.h"
 
 int rlog_sync_and_close(int fd, int result)
@@ -35,7 +36,7 @@ int rlog_sync_parent(int dir_fd, const char *path)
 int rlog_draft_open(int dir_fd, const char *draft)
 {
 	const int flags = O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW;
-	const int fd = openat(dir_fd, draft, flags, 0600);
+	const int fd = rlog_open_own(dir_fd, draft, flags);
 
 	return fd < 0 ? -errno : fd;
 }

@@ -19,6 +19,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 #include "raftlog.h"
+#include "spare_inodes.h"
 
 #define IOV_COUNT_MAX 16 /* as in struct rlog_log_write */
 #define SLOW_NS 1000000	 /* for a piece of zeros */
@@ -37,13 +38,13 @@ static int dir_fd(struct rlog_disk *d)
 static int real_open(struct rlog_disk *d, const char *name, bool create)
 {
 	int flags = ((struct real_disk *)d)->access | O_CLOEXEC | (create ? O_CREAT | O_EXCL : 0);
-	int fd = openat(dir_fd(d), name, flags | O_DIRECT, 0600);
+	int fd = rlog_open_own(dir_fd(d), name, flags | O_DIRECT);
 
 	if (fd < 0 && errno == EINVAL) {
 		/* Linux may have made the file before the file system refused O_DIRECT. */
 		if (create)
 			unlinkat(dir_fd(d), name, 0);
-		fd = openat(dir_fd(d), name, flags, 0600);
+		fd = rlog_open_own(dir_fd(d), name, flags);
 	}
 	return fd < 0 ? -errno : fd;
 }
@@ -182,7 +183,10 @@ static int real_rename(struct rlog_disk *d, const char *from, const char *to)
 
 static int real_replace(struct rlog_disk *d, const char *from, const char *to)
 {
-	return renameat(dir_fd(d), from, dir_fd(d), to) < 0 ? -errno : 0;
+	if (renameat(dir_fd(d), from, dir_fd(d), to) < 0)
+		return -errno;
+	rlog_spare_inodes_take(dir_fd(d)); /* before another program takes the replaced file's */
+	return 0;
 }
 
 static int real_unlink(struct rlog_disk *d, const char *name)

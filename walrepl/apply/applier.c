@@ -36,11 +36,60 @@
 #include "db/files.h"
 #include "db/table.h"
 #include "txn/abort.h"
+#include "txn/sender.h"
 
 #define RETRY_MS 2	  /* between attempts to close a fence that is busy */
 #define FULL_LOG_MS 60000 /* between two lines that tell of a full disk */
+#define SHORTAGE_OVER_MS 5000 /* without a work that lacks space */
 
 /* ---- waiting --------------------------------------------------------------------------------------- */
+
+/* Fails the call that awaits `work`. The entry is committed, so the work is later done as another node's would be. */
+static void give_up(struct wrep *w, struct wrep_work *work)
+{
+	if (work->ops->give_up)
+		work->ops->give_up(w, work);
+	if (work->op && work->index > w->applier->given_up_index)
+		w->applier->given_up_index = work->index;
+	if (work->op && work->index)
+		wrep_logf(w, 'W',
+			  "a committed change waits for space: the application got EIO, and the "
+			  "change appears when you free some space change=\"%s\" index=%llu",
+			  work->ops->name, (unsigned long long)work->index);
+	wrep_work_end(work, -EIO);
+}
+
+/* Lets the removals that wait behind a full disk free their room ahead of their turn. After a commit timeout without such
+ * relief, it fails the calls that wait there: the kernel keeps their directories locked, and no signal ends them. */
+static void relieve(struct wrep *w)
+{
+	struct wrep_applier *a = w->applier;
+	const uint64_t now_ms = wrep_now_ms();
+	struct wrep_work *first;
+
+	if (now_ms - a->relieved_ms < WREP_FULL_RETRY_MS)
+		return;
+	if (now_ms - a->relieved_ms > SHORTAGE_OVER_MS)
+		a->starves_since_ms = now_ms;
+	a->relieved_ms = now_ms;
+	first = wrep_queue_starving(w->queue);
+	for (struct wrep_work *work = first; work; work = work->next_starving)
+		if (work->ops->free_room && work->ops->free_room(w, work))
+			a->starves_since_ms = now_ms;
+	if (now_ms - a->starves_since_ms < wrep_commit_timeout_ms(w))
+		return;
+	for (struct wrep_work *work = first; work; work = work->next_starving)
+		if (work->is_awaited)
+			give_up(w, work);
+}
+
+bool wrep_applier_owes_failed_call(struct wrep *w)
+{
+	const uint64_t index = w->applier->given_up_index;
+	const uint64_t undone = index ? wrep_queue_undone_entry(w->queue) : 0;
+
+	return undone && undone <= index;
+}
 
 /* The disk is full, or there are no descriptors left. What is committed is in the log and waits
  * there: this node falls behind, and goes on when somebody made room. */
@@ -121,6 +170,8 @@ static void deal_with(struct wrep *w, struct wrep_work *work)
 		wrep_work_cancel(w, work);
 	else if (!wrep_queue_delay_lock(w->queue, work))
 		work->ops->run(w, work);
+	if (work->is_starved && wrep_has_no_space(w))
+		relieve(w);
 	wrep_queue_done(w->queue, work);
 }
 

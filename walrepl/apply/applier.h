@@ -22,5 +22,7 @@ void wrep_applier_end_rest(
  * a full disk was last told of. Applier only. */
 void wrep_put_off_for_space(struct wrep *w, struct wrep_work *work, const char *name, int rc,
 			    uint64_t *logged);
+/* Has a call failed for lack of space, whose committed entry may not be applied yet? [any thread, no lock] */
+bool wrep_applier_owes_failed_call(struct wrep *w);
 
 #endif

@@ -19,6 +19,8 @@ struct wrep_applier {
 	_Atomic uint64_t lacks_descriptors_until_ms; /* a work has been put off for that */
 	/* A work that lacks space or descriptors holds up an application's call. */
 	_Atomic uint64_t stalls_call_until_ms;
+	_Atomic uint64_t
+		given_up_index;	   /* the last entry whose call has failed for lack of space */
 	_Atomic bool verify_waits; /* this node has caught up, except for w->restart.verify_from */
 
 	/* Only the applier's thread uses the rest. */
@@ -30,6 +32,7 @@ struct wrep_applier {
 	uint64_t fences_await_until_ns; /* closing a fence waits for the writer until then; or 0 */
 	bool fences_unsettled;		/* a fence could not be closed yet */
 	uint64_t fences_sequence;	/* w->leadership.sequence at the last visit of all fences */
+	uint64_t starves_since_ms, relieved_ms; /* see relieve() in applier.c */
 	bool records;	      /* a job is queued that moves deferred entries into backlogs */
 	uint64_t recorded_ms; /* when the last one did */
 };

@@ -201,13 +201,15 @@ bool wrep_is_too_full_to_lead(struct wrep *w)
 	uint64_t due_ms;
 	bool leads;
 
-	if (!wrep_has_no_space(w))
+	if (!wrep_has_no_space(w) && !w->room.lacks_inodes)
 		return false;
 	pthread_mutex_lock(&w->lock);
 	leads = w->leadership.view.role == RLOG_LEADER;
 	pthread_mutex_unlock(&w->lock);
+	if (!leads || !wrep_has_no_space(w))
+		return !leads;
 	due_ms = atomic_load(&w->report->no_space_since_ms) + ROLLBACK_MS;
-	return !leads || atomic_load(&w->report->no_space_ms) >= due_ms ||
+	return atomic_load(&w->report->no_space_ms) >= due_ms ||
 	       (wrep_now_ms() >= due_ms && atomic_load(&w->report->is_exhausted));
 }
 
@@ -242,5 +244,5 @@ bool wrep_disk_is_full(const struct wrep *w)
 	struct rlog_status log;
 
 	rlog_status(w->log, &log);
-	return log.disk_full || wrep_has_no_space(w);
+	return log.disk_full || wrep_has_no_space(w) || w->room.lacks_inodes;
 }

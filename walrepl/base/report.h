@@ -29,12 +29,13 @@ void wrep_space_missed(struct wrep *w);
  * held. */
 void wrep_space_refused(struct wrep *w);
 bool wrep_has_no_space(const struct wrep *w); /* as far as the last seconds tell */
-/* The same, but a leader stays if a refused transaction frees its space at once. No lock held. */
+/* The same, but a leader stays if a refused transaction frees its space at once. A follower without inodes is too full as
+ * well. No lock held. */
 bool wrep_is_too_full_to_lead(struct wrep *w);
 /* Somebody is about to write so many bytes: is there so little left that room is to be looked for? */
 bool wrep_space_is_short(struct wrep *w, size_t bytes);
 void wrep_space_look(struct wrep *w);		  /* for that, a few times a second */
-bool wrep_disk_is_full(const struct wrep *w);	  /* that, or the log cannot grow */
+bool wrep_disk_is_full(const struct wrep *w);	  /* that, no inodes, or the log cannot grow */
 bool wrep_log_is_cut_short(const struct wrep *w); /* that, or it will soon */
 
 #endif

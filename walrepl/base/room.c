@@ -6,14 +6,17 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include "base/io.h"
+#include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "peer_disks.h"
+#include "spare_inodes.h"
 
 #define FLOOR_BYTES_MAX (32U << 20)
 #define RESERVE_BYTES_MAX (256U << 20)
 #define RESERVE_INODES_MAX 1024
-#define PEER_MS 5000 /* for which a peer's figures count */
+#define FEW_INODES 32768 /* more than programs take between two looks */
+#define PEER_MS 5000	 /* for which a peer's figures count */
 #define LINES_A_MINUTE 5
 
 static uint64_t floor_bytes(uint64_t size_bytes)
@@ -78,6 +81,48 @@ static int admit_here(struct wrep *w, const struct wrep_demand *demand)
 	return -ENOSPC;
 }
 
+struct wrep_inodes wrep_inodes_of(const struct wrep *w)
+{
+	const uint64_t owed = w->room.owed_inodes;
+	struct statvfs about;
+	uint64_t left;
+
+	if (fstatvfs(w->config.data_fd, &about))
+		return (struct wrep_inodes){.available = UINT64_MAX};
+	left = about.f_ffree - MIN(about.f_ffree, owed);
+	return (struct wrep_inodes){.total = about.f_files,
+				    .available = wrep_inodes_available(left, about.f_files),
+				    .is_short = left < reserved_inodes(about.f_files) / 2,
+				    .is_exhausted = left < reserved_inodes(about.f_files) / 4};
+}
+
+void wrep_room_look(struct wrep *w)
+{
+	const struct wrep_inodes inodes = wrep_inodes_of(w);
+
+	w->room.has_few_inodes = inodes.available < FEW_INODES;
+	w->room.lacks_inodes = inodes.is_exhausted;
+	if (w->room.has_few_inodes)
+		rlog_spare_inodes_take(w->config.state_fd);
+}
+
+bool wrep_room_wants_snapshot(const struct wrep *w)
+{
+	return w->room.has_few_inodes && w->room.owed_inodes > wrep_inodes_of(w).available;
+}
+
+/* Logs that the disk of that node has no inode for `name`, and returns -ENOSPC. */
+static int refuse_inode(struct wrep *w, const char *name, uint64_t node_id)
+{
+	if (may_log(&w->room.room_lines))
+		wrep_logf(w, 'W',
+			  "file refused: the disk of a data directory has too few free inodes; "
+			  "remove some files there name=%s node=%08llx",
+			  name, (unsigned long long)node_id);
+	return node_id == w->node_id && w->room.lacks_inodes ? wrep_space_asked(w, -ENOSPC)
+							     : -ENOSPC;
+}
+
 /* ---- other nodes -------------------------------------------------------------------------------- */
 
 void wrep_disk_told(struct wrep *w, uint64_t node_id, const struct wrep_disk *disk)
@@ -91,7 +136,16 @@ void wrep_disk_told(struct wrep *w, uint64_t node_id, const struct wrep_disk *di
 	slot->node_id = node_id;
 	slot->free_bytes = disk->free_bytes;
 	slot->size_bytes = disk->size_bytes;
+	slot->is_short_of_inodes = disk->is_short_of_inodes;
 	slot->heard_ms = wrep_now_ms();
+}
+
+static bool lacks_room(const struct wrep_peer_disk *p, const struct wrep_demand *demand)
+{
+	if (demand->is_name)
+		return p->is_short_of_inodes;
+	return demand->peer_bytes &&
+	       p->free_bytes < demand->peer_bytes + left_bytes(demand, p->size_bytes);
 }
 
 /* The disk of that node, or of any node for ID 0, if it lacks room for the demand. Otherwise NULL. */
@@ -100,8 +154,7 @@ static const struct wrep_peer_disk *short_peer(const struct wrep *w, uint64_t no
 {
 	for (const struct wrep_peer_disk *p = w->room.peers; p < w->room.peers + RLOG_MEMBERS_MAX;
 	     p++)
-		if (p->node_id && (!node_id || p->node_id == node_id) &&
-		    p->free_bytes < demand->peer_bytes + left_bytes(demand, p->size_bytes) &&
+		if (p->node_id && (!node_id || p->node_id == node_id) && lacks_room(p, demand) &&
 		    p->heard_ms + PEER_MS > wrep_now_ms())
 			return p;
 	return NULL;
@@ -114,7 +167,7 @@ static int admit_elsewhere(struct wrep *w, const struct wrep_demand *demand)
 	unsigned voters = 0, able = 0;
 	struct rlog_status status;
 
-	if (!demand->peer_bytes || !short_peer(w, 0, demand))
+	if (!short_peer(w, 0, demand))
 		return 0;
 	rlog_status(w->log, &status);
 	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
@@ -130,6 +183,8 @@ static int admit_elsewhere(struct wrep *w, const struct wrep_demand *demand)
 	}
 	if (!culprit || (able > voters / 2 && culprit->node_id != status.view.leader_id))
 		return 0;
+	if (demand->is_name)
+		return refuse_inode(w, demand->name, culprit->node_id);
 	if (may_log(&w->room.room_lines))
 		wrep_logf(
 			w, 'W',
@@ -150,6 +205,26 @@ int wrep_room_admit(struct wrep *w, const struct wrep_demand *demand)
 	const int rc = admit_here(w, demand);
 
 	return rc ? rc : admit_elsewhere(w, demand);
+}
+
+int wrep_room_admit_name(struct wrep *w, const char *name, uint64_t pending)
+{
+	if (wrep_inodes_of(w).available <= 2 * pending)
+		return refuse_inode(w, name, w->node_id);
+	return admit_elsewhere(w, &(struct wrep_demand){.name = name, .is_name = true});
+}
+
+int wrep_room_admit_inode(struct wrep *w, const char *name)
+{
+	if (w->room.has_few_inodes && wrep_inodes_of(w).is_short)
+		return refuse_inode(w, name, w->node_id);
+	return 0;
+}
+
+bool wrep_room_delays_name(struct wrep *w)
+{
+	/* A start replays names that have their inodes already. */
+	return w->room.has_few_inodes && wrep_is_ready(w) && wrep_inodes_of(w).is_exhausted;
 }
 
 /* Admits growth of the file by at most `bytes`, after which it has content up to byte `end`. 0 or -ENOSPC. */

@@ -27,6 +27,7 @@
 #include "clock.h"
 #include "guarded.h"
 #include "hash.h"
+#include "scope.h"
 #include "walrepl.h"
 
 #define LOCK_RETRY_MS 2
@@ -586,6 +587,13 @@ uint64_t wrep_queue_done_count(struct wrep_queue *q)
 	return count;
 }
 
+size_t wrep_queue_awaited_count(struct wrep_queue *q)
+{
+	LOCK_SCOPE(q->lock);
+
+	return q->awaited_count;
+}
+
 bool wrep_queue_has_sliced(struct wrep_queue *q, unsigned ms)
 {
 	bool has;
@@ -764,6 +772,25 @@ static bool is_in_reached_lane(const struct wrep_work *work, uint64_t search)
 		if (work->places[i].lane->reached_by == search)
 			return true;
 	return false;
+}
+
+struct wrep_work *wrep_queue_starving(struct wrep_queue *q)
+{
+	struct wrep_work *first = NULL, **end = &first, *work;
+	bool holds_all = false;
+	LOCK_SCOPE(q->lock);
+
+	q->last_search++;
+	TAILQ_FOREACH(work, &q->works, link) {
+		holds_all |= first && work->scope == WREP_WORK_ALL;
+		if (work->is_starved || holds_all || is_in_reached_lane(work, q->last_search)) {
+			reach_lanes(work, q->last_search);
+			*end = work;
+			end = &work->next_starving;
+		}
+	}
+	*end = NULL;
+	return first;
 }
 
 static bool is_request(const struct wrep_work *work)

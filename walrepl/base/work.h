@@ -70,6 +70,10 @@ struct wrep_work_ops {
 	/* It has waited for long: put what it needs of its entry where it outlives the process, and call
 	 * wrep_queue_lighten(); or leave it as it is. NULL: it needs little. */
 	void (*record)(struct wrep *w, struct wrep_work *work);
+	/* It stands behind a work that lacks space: free now what it would free. True if it has freed anything. May be NULL. */
+	bool (*free_room)(struct wrep *w, struct wrep_work *work);
+	/* Its call has waited too long for space: end the call. It still runs later. NULL: `op` gets -EIO. */
+	void (*give_up)(struct wrep *w, struct wrep_work *work);
 	/* A fetch replaces everything: retire what this is about, beside `db`. May be NULL. The queue's lock held. */
 	void (*retire)(struct wrep_work *work);
 	/* It does what the log says, or counts on all of that being done: not while a fetch is due. */
@@ -127,6 +131,7 @@ struct wrep_work {
 	uint64_t yields_to; /* the works up to this sequence; 0: it has never yielded */
 	unsigned place_count, places_behind; /* the latter are not the first of their lanes */
 	struct wrep_place *places;
+	struct wrep_work *next_starving; /* see wrep_queue_starving() */
 	TAILQ_ENTRY(wrep_work) link, state_link, scope_link, overtaking_link;
 };
 TAILQ_HEAD(wrep_works, wrep_work);
@@ -178,6 +183,7 @@ bool wrep_queue_is_closed(struct wrep_queue *q);
 bool wrep_queue_holds(struct wrep_queue *q,
 		      const char *name);	      /* one of that kind that does not run? */
 uint64_t wrep_queue_done_count(struct wrep_queue *q); /* works and slices, so far */
+size_t wrep_queue_awaited_count(struct wrep_queue *q); /* works with `is_awaited` */
 /* Has a slice been done in the last `ms` milliseconds? */
 bool wrep_queue_has_sliced(struct wrep_queue *q, unsigned ms);
 /* Is a work put off that does more than poll? One that polls is in no lane, and `is_no_progress`. */
@@ -203,6 +209,8 @@ void wrep_queue_record(struct wrep_queue *q, struct wrep *w);
 struct wrep_work *wrep_queue_successor(struct wrep_queue *q, const struct wrep_work *work);
 /* Is a work before this one put off for lack of space or descriptors? */
 bool wrep_queue_starves_before(struct wrep_queue *q, const struct wrep_work *work);
+/* Lists the works that starve and those that they hold back, by `next_starving`. The list lasts until wrep_queue_done(). */
+struct wrep_work *wrep_queue_starving(struct wrep_queue *q);
 /* Instead of `run`: if `work` grants a lock and an earlier work holds it back, this puts it off or lets it yield, and returns
  * true. It does not wait once an earlier work starves, so `run` must check wrep_queue_starves_before() and refuse the lock. */
 bool wrep_queue_delay_lock(struct wrep_queue *q, struct wrep_work *work);

@@ -234,6 +234,7 @@ enum __attribute__((packed)) wrep_noted {
 struct wrep_db_sync {
 	enum wrep_noted noted;
 	bool unsynced; /* its files were written since they were synced */
+	uint8_t sumfile; /* enum wrep_sumfile */
 	enum wrep_wal_hold wal_hold;
 	bool wal_moved_aside; /* a restore may have moved its -wal aside */
 };
@@ -249,6 +250,9 @@ struct wrep_db_names {
 	bool has_late_writes : 1; /* ... and perhaps before a writer here had opened it */
 	bool was_database;	  /* so some kernel may still keep its name */
 };
+
+/* Does a database have its file of page hashes, or must the next snapshot create that? */
+enum wrep_sumfile { WREP_SUMFILE_NONE, WREP_SUMFILE_OWED, WREP_SUMFILE_MADE };
 
 enum wrep_name_flag {
 	WREP_HAS_REPLACED = 1, /* see wrep_file_has_replaced() */
@@ -353,11 +357,22 @@ static inline void wrep_db_touch(struct wrep_db *db) REQUIRES(db->lock)
 	db->sync.noted = WREP_NOTED_CHANGED;
 }
 
-/* The same, and its files were written. */
+/* Sets the state of its file of page hashes, and keeps count of the owed ones. */
+static inline void wrep_db_set_sumfile(struct wrep_db *db, enum wrep_sumfile now) REQUIRES(db->lock)
+{
+	db->w->room.owed_inodes += now == WREP_SUMFILE_OWED;
+	db->w->room.owed_inodes -= db->sync.sumfile == WREP_SUMFILE_OWED;
+	db->sync.sumfile = (uint8_t)now;
+}
+
+/* As wrep_db_touch(), and its files were written. */
 static inline void wrep_db_written(struct wrep_db *db) REQUIRES(db->lock)
 {
 	wrep_db_touch(db);
 	db->sync.unsynced = true;
+	if (db->sync.sumfile != WREP_SUMFILE_MADE && db->life == WREP_LIVE)
+		wrep_db_set_sumfile(db, db->state.sum.page_count > 1 ? WREP_SUMFILE_OWED
+								     : WREP_SUMFILE_NONE);
 }
 
 /* Has its last commit left a database? */

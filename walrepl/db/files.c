@@ -580,8 +580,9 @@ void wrep_file_unpin(struct wrep_file *f)
 
 void wrep_db_missing(struct wrep_db *db)
 {
-	/* A stop cancels a rename that waits for space. Its file stays aside until the next start. */
-	if (wrep_stopping(db->w))
+	/* A stop cancels a rename that waits for space. Its file stays aside until the next start. On a full disk, a
+	 * removed file goes before its name. */
+	if (wrep_stopping(db->w) || wrep_db_is_removed(db))
 		return;
 	db->w->up->damaged(db->w, "the database file is gone from the data directory", db);
 }

@@ -19,6 +19,7 @@
 #include "base/io.h"
 #include "db/db.h"
 #include "record/entry.h"
+#include "spare_inodes.h"
 #include "sqlite/conn.h"
 #include "state/parts.h"
 
@@ -128,7 +129,7 @@ static int write_images(struct wrep_spool *s, int dir_fd, const struct wrep_entr
 	if (rc)
 		return rc;
 	if (s->fd < 0) {
-		s->fd = openat(dir_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+		s->fd = rlog_open_own(dir_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC);
 		if (s->fd < 0)
 			return -errno;
 	}

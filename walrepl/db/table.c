@@ -455,6 +455,7 @@ void wrep_db_end(struct wrep_db *db, enum wrep_life life)
 	/* No entry finds it once a fetch has retired it. */
 	assert(life != WREP_LIVE && life >= db->life);
 	db->life = life;
+	wrep_db_set_sumfile(db, WREP_SUMFILE_NONE);
 	wrep_previous_add(db, db->files[WREP_DB]);
 }
 

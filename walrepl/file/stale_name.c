@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stddef.h>
+#include "apply/applier.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -30,21 +31,26 @@ struct catch_up {
 	struct wrep_work work; /* first */
 	struct rlog_sync sync;
 	struct wrep *w;
-	struct wrep_op *op;
+	struct wrep_op *op; /* NULL: it has given up */
 };
 
 static void run(struct wrep *w, struct wrep_work *work)
 {
-	struct wrep_request *request = ((struct catch_up *)work)->op->request;
+	struct wrep_op *op = ((struct catch_up *)work)->op;
 
-	request->knows_names = true;
-	wrep_wait_wake(w, request, 0);
+	if (!op)
+		return;
+	op->request->knows_names = true;
+	wrep_wait_wake(w, op->request, 0);
 }
 
 static void cancel(struct wrep *w, struct wrep_work *work)
 {
 	struct wrep_op *op = ((struct catch_up *)work)->op;
 
+	if (!op)
+		return;
+	((struct catch_up *)work)->op = NULL;
 	op->notes.lacks_read_index = true;
 	wrep_wait_wake(w, op->request, 0);
 }
@@ -86,6 +92,7 @@ static int catch_up(struct wrep *w, struct wrep_db *db, struct wrep_op *op)
 	static const struct wrep_work_ops ops = {.name = "check a name",
 						 .run = run,
 						 .cancel = cancel,
+						 .give_up = cancel,
 						 .release = release,
 						 .follows_log = true,
 						 .is_no_progress = true};
@@ -149,10 +156,22 @@ static int check_own_name(struct wrep_file *f, bool waits, struct wrep_op *op)
 	return check_file(f->db, waits, op);
 }
 
+/* May a rename or removal that has failed for lack of space still take the file's name? A program that began its temporary
+ * file again would then empty the rename's target. */
+static bool is_name_in_doubt(struct wrep_db *db)
+{
+	if (!wrep_applier_owes_failed_call(db->w))
+		return false;
+	LOCK_SCOPE(db->lock);
+	return db->names.renames_pending || (db->life != WREP_LIVE && !db->names.removal_applied);
+}
+
 int wrep_file_check_name(struct wrep_file *f, bool waits, struct wrep_op *op)
 {
 	f = wrep_file_now(f);
-	return f->kind == WREP_DB ? check_own_name(f, waits, op) : 0;
+	if (f->kind != WREP_DB)
+		return 0;
+	return waits && is_name_in_doubt(f->db) ? -ENOSPC : check_own_name(f, waits, op);
 }
 
 int wrep_dir_check_name(struct wrep_dir *d, enum wrep_subject what, bool waits, struct wrep_op *op)
@@ -173,6 +192,8 @@ int wrep_stale_admit_open(struct wrep_db *db, struct wrep_file *f, int flags, st
 
 	if ((flags & (O_ACCMODE | O_TRUNC)) == O_RDONLY || (is_side_file && f->kind != WREP_WAL))
 		return 0;
+	if (is_name_in_doubt(db))
+		return -ENOSPC;
 	if (f && wrep_moves_concern(f)) {
 		rc = check_own_name(f, true, op);
 		if (op->notes.lacks_read_index) /* only a stale node checks the first change */

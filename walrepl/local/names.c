@@ -28,7 +28,7 @@ void wrep_local_touch_parent(struct wrep *w, const char *path)
 static int make_ordinary(struct wrep_locals *l, const char *name, const struct wrep_new_file *as,
 			 struct wrep_file **out) REQUIRES(l->lock)
 {
-	int rc = wrep_local_make_dirs(l, name);
+	int rc = wrep_room_admit_inode(l->w, name) ? -ENOSPC : wrep_local_make_dirs(l, name);
 
 	if (rc)
 		return rc;

@@ -128,6 +128,8 @@ static int make_file(struct change_work *c, mode_t mode, int *fd)
 
 	if (rc)
 		return rc;
+	if (!c->work.op && wrep_room_delays_name(w))
+		return -ENOSPC;
 	*fd = open_new(w, name, mode);
 	if (*fd == -EEXIST) {
 		rc = free_name(w, name, c->work.index);
@@ -415,6 +417,23 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 			  strerror(-rc));
 }
 
+/* Removes the backing file of a closed regular file before the turn of its UNLINK. The name stays until then. A restart finds
+ * what any removal after the last snapshot leaves. */
+static bool unlink_early(struct wrep *w, struct wrep_work *work)
+{
+	struct wrep_db *db = work->db;
+	LOCK_SCOPE(db->lock);
+
+	if (db->life != WREP_REMOVED || !db->files[WREP_DB] || db->pins || db->pending ||
+	    db->overlay || db->names.renames_pending || db->names.was_database ||
+	    wrep_db_holds_database(db) || unlinkat(w->config.data_fd, db->name, 0) < 0)
+		return false;
+	db->names.is_completed = db->sync.unsynced = false;
+	wrep_db_close_unpinned(db);
+	wrep_sumfile_remove(w->config.state_fd, db->id);
+	return true;
+}
+
 void wrep_attr_report(struct wrep *w, const char *name, int rc)
 {
 	if (rc == -EIO) /* otherwise this node would show the previous mode or owner for good */
@@ -492,6 +511,7 @@ static const struct wrep_work_ops hard_link_ops = {
 static const struct wrep_work_ops unlink_ops = {
 	.name = "unlink",
 	.run = run_unlink,
+	.free_room = unlink_early,
 	.follows_log = true,
 };
 

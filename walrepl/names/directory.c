@@ -126,7 +126,7 @@ static void run_mkdir(struct wrep *w, struct wrep_work *work)
 		return;
 	}
 	if (!rc)
-		rc = place(d, &e, work->index);
+		rc = !work->op && wrep_room_delays_name(w) ? -ENOSPC : place(d, &e, work->index);
 	if (wrep_is_shortage(rc)) {
 		wrep_put_off_for_space(w, work, d->path, rc, &change->logged);
 		return;

@@ -31,6 +31,7 @@
 #include "base/array.h"
 #include "base/holes.h"
 #include "pages/pagesum.h"
+#include "spare_inodes.h"
 
 #define UNIT_BYTES 512u
 #define WORD_BITS 64u
@@ -370,7 +371,7 @@ static int move_to_disk(struct wrep_overlay *o, size_t len, uint64_t off)
 
 	if (o->dir_fd < 0 || wrep_overlay_bytes_with(o, len, off) <= MEMORY_BYTES)
 		return 0;
-	fd = openat(o->dir_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+	fd = rlog_open_own(o->dir_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC);
 	if (fd < 0)
 		return -errno;
 	for (uint64_t unit = next_unit(o, 0, end, true); unit < end && !rc;

@@ -18,6 +18,7 @@
 #include <xxhash.h>
 #include "base/array.h"
 #include "base/io.h"
+#include "spare_inodes.h"
 #include "whole.h"
 
 uint64_t wrep_page_hash(uint32_t pgno, const void *page, size_t page_size)
@@ -186,7 +187,7 @@ int wrep_sumfile_write(int state_fd, uint64_t id, struct wrep_pagesum *sum, pthr
 	int fd, rc = 0;
 
 	file_name(name, id);
-	fd = openat(state_fd, name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	fd = rlog_open_own(state_fd, name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0)
 		return -errno;
 	while (!rc && (n = take_block(sum, lock, &block, hashes))) {

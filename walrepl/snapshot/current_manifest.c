@@ -23,6 +23,7 @@
 #include "durable.h"
 #include "guarded.h"
 #include "record/manifest.h"
+#include "spare_inodes.h"
 #include "sqlite/names.h"
 #include "txn/commit.h"
 #include "whole.h"
@@ -47,7 +48,7 @@
 static int append(int state_fd, const uint8_t *bytes, size_t len, uint64_t at)
 {
 	const int flags = O_WRONLY | O_CLOEXEC | O_NOFOLLOW | (at ? 0 : O_CREAT | O_TRUNC);
-	const int fd = openat(state_fd, NOTES, flags, 0600);
+	const int fd = rlog_open_own(state_fd, NOTES, flags);
 	int rc;
 
 	if (fd < 0)

@@ -413,6 +413,8 @@ static int restore_version(struct wrep_db *db, const struct wrep_manifest_db *d)
 		free(hash);
 	else if (d->without_sumfile)
 		wrep_pagesum_mark(&db->state.sum, 1); /* no file has its hash yet */
+	else if (d->page_count)
+		wrep_db_set_sumfile(db, WREP_SUMFILE_MADE);
 	return rc;
 }
 
@@ -434,6 +436,8 @@ static int restore_content(struct wrep_db *db, const struct wrep_manifest_db *d)
 		 * for it has no name: the next start must not find it. */
 		db->local.lost = true;
 		fd = openat(w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+		if (fd < 0 && errno == ENOSPC) /* a newer file has taken its inode */
+			fd = openat(w->config.shm_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
 	}
 	if (fd < 0)
 		return -errno;

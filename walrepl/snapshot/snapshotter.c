@@ -293,8 +293,11 @@ static int add_database(struct point *p, size_t i)
 	if (d->page_count && !d->without_sumfile)
 		rc = one.sums_fd = wrep_sumfile_write(p->w->config.state_fd, db->id, &db->state.sum,
 						      &db->lock);
-	if (one.sums_fd >= 0)
+	if (one.sums_fd >= 0) {
 		wrep_sync_start(one.sums_fd);
+		LOCK_SCOPE(db->lock);
+		wrep_db_set_sumfile(db, WREP_SUMFILE_MADE);
+	}
 	if (one.synced.files[0])
 		wrep_sync_start(one.synced.files[0]->fd);
 	assert(p->batch_count < BATCH);
@@ -556,6 +559,8 @@ static bool point_due(struct wrep *w)
 	struct rlog_status status;
 
 	rlog_status(w->log, &status);
+	if (status.log_bytes_since && wrep_room_wants_snapshot(w))
+		return true;
 	if (!wrep_log_is_cut_short(w))
 		return status.log_bytes_since >= log_bytes / 4 &&
 		       status.log_bytes_since >= wrep_current_manifest_bytes(w);
@@ -744,6 +749,7 @@ static void keep_house(struct wrep *w)
 {
 	w->up->repair_noted(w);
 	wrep_space_look(w);
+	wrep_room_look(w);
 	if (wrep_unsynced_many(w))
 		wrep_unsynced_trim(w);
 	wrep_used_prune(w);

@@ -132,14 +132,16 @@ static bool knows_leader(struct wrep *w)
 	return knows;
 }
 
-/* Is there room for another name in the mount? 0, or -ENOSPC with a log line, as from a file system without free inodes. */
+/* Is there room for another name in the mount and on the disks? 0, or -ENOSPC with a log line. */
 static int admit_name(struct wrep *w, const char *name)
 {
 	size_t path_bytes;
 	const size_t count = wrep_names_count(w, &path_bytes);
 
 	if (count < NAMES_MAX && path_bytes < PATH_BYTES_MAX)
-		return 0;
+		return wrep_room_admit_name(w, name,
+					    w->txns->proposal_count +
+						    wrep_queue_awaited_count(w->queue));
 	wrep_logf(w, 'W',
 		  "refused to create a name: a mount holds at most %u files and directories, with "
 		  "%u MiB of paths; remove some name=%s names=%zu",

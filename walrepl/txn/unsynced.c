@@ -17,6 +17,7 @@
 #include "db/directory.h"
 #include "db/table.h"
 #include "scope.h"
+#include "spare_inodes.h"
 #include "txn/inside.h"
 #include "whole.h"
 
@@ -42,8 +43,8 @@ static int put(struct wrep *w, size_t slot, struct note note)
 	if (slot < u->earlier_count)
 		u->earlier[slot] = note;
 	if (u->fd < 0)
-		u->fd = openat(w->config.state_fd, FILE_NAME,
-			       O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+		u->fd = rlog_open_own(w->config.state_fd, FILE_NAME,
+				      O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
 	return u->fd < 0 ? -errno : rlog_write_all(u->fd, &note, sizeof note, slot * sizeof note);
 }
 

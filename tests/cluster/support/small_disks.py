@@ -19,7 +19,7 @@ WITHOUT_MOUNT_TABLE = ["unshare", "--mount", "sh", "-c", HIDE_MOUNTS, "sh"]
 class Disk:
     """A file system of its own for the data of a node, and somebody who takes all that is free."""
 
-    def __init__(self, node, size_mib=160, reserved=0, kind="ext4"):
+    def __init__(self, node, size_mib=160, reserved=0, kind="ext4", inodes=None):
         self.node = node
         image = node.dir / "disk.img"
         self.point = node.dir / "disk"
@@ -27,6 +27,7 @@ class Disk:
         with open(image, "wb") as file:
             file.truncate(size_mib * MIB)
         options = ["-m", str(reserved), "-O", "^has_journal"] if kind == "ext4" else []
+        options += ["-N", str(inodes)] if inodes else []
         if not shutil.which(f"mkfs.{kind}"):
             pytest.skip(f"needs mkfs.{kind}")
         prefix = WITHOUT_MOUNT_TABLE if kind == "btrfs" else []
