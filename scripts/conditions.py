@@ -44,8 +44,6 @@ def section(row: dict[str, str], codes: dict[str, str]) -> str:
         facts.append("Only a [notification](../notifications.md) reports it.")
     if row.get("effect") in EFFECTS:
         facts.append(EFFECTS[row["effect"]])
-    if "is_last_resort" in row:
-        facts.append("A handover goes to that machine only as a [last resort](run.md#moving-to-another-node).")
     if "code" in row:
         facts.append(f"`{CHECKS.get(row.get('check', ''), '--check')}` exits with {codes[row['code']]}.")
     remedy = sentence(row["remedy"].format(dir="/var/lib/app", instance="var-lib-app"))

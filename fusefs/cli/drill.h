@@ -91,7 +91,7 @@ bool fsd_drill_survey(struct fsd_drill *d);
 /* Has all members repeat their proofs, and waits for that of `node`, or with NULL for all. Then refreshes the status. */
 bool fsd_drill_renew_proofs(struct fsd_drill *d, const json_t *node);
 
-/* Takes the lease (daemon/tour_lease.h). Returns 0, -EBUSY if another tour has it, or -EIO; both with a reason. */
+/* Takes the lease (placement/leader.h). Returns 0, -EBUSY if another tour has it, or -EIO; both with a reason. */
 int fsd_drill_take_lease(struct fsd_drill *d);
 void fsd_drill_end_lease(struct fsd_drill *d);
 

@@ -55,15 +55,16 @@ void fsd_drill_explain_obstacle(struct fsd_drill *d, const json_t *member,
 				  fsd_text_at(condition, "remedy"));
 }
 
-/* Aims the drill at the first member after the leader that can take over, so that repeated drills visit every node. A last
- * resort is chosen only if no other member can. */
+/* Aims the drill at the member of the best rank that can take over. Among equals it is the first after the leader, so that
+ * repeated drills visit every node. */
 static enum verdict choose(struct fsd_drill *d)
 {
 	const json_t *members = fsd_at(d->status, "members");
 	const size_t count = json_array_size(members);
 	char error[FSD_ERRMSG_SIZE];
 	const json_t *wanted = d->wanted ? fsd_members_find(d->status, d->wanted, error) : NULL;
-	json_t *last_resort = NULL;
+	json_t *best = NULL;
+	enum fsd_rank best_rank = FSD_RANKS;
 	enum verdict verdict = NOT_READY;
 	size_t leader = 0, unfit = 0;
 
@@ -78,12 +79,13 @@ static enum verdict choose(struct fsd_drill *d)
 
 		if (d->wanted ? member != wanted : fsd_is_same_node(member, d->move.from))
 			continue;
-		if (!obstacle.why && !fsd_conditions_is_last_resort(d->status, member)) {
-			fsd_drill_aim(d, member);
-			return READY;
-		}
 		if (!obstacle.why) {
-			last_resort = last_resort ? last_resort : member;
+			const struct fsd_candidate c = fsd_takeover_candidate(d->status, member);
+
+			if (fsd_rank_of(&c) < best_rank) {
+				best = member;
+				best_rank = fsd_rank_of(&c);
+			}
 			continue;
 		}
 		if (!d->wanted)
@@ -94,8 +96,8 @@ static enum verdict choose(struct fsd_drill *d)
 			verdict = NOT_YET;
 		unfit++;
 	}
-	if (last_resort) {
-		fsd_drill_aim(d, last_resort);
+	if (best) {
+		fsd_drill_aim(d, best);
 		return READY;
 	}
 	if (!unfit && d->wanted)

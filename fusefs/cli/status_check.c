@@ -160,7 +160,8 @@ static bool warns_of(const json_t *status, enum fsd_check check, const json_t *e
 {
 	const struct fsd_condition *row = fsd_condition_row(entry);
 
-	if (check == FSD_CHECK_APPLICATION)
+	if (check == FSD_CHECK_APPLICATION ||
+	    (check == FSD_CHECK_CLUSTER && fsd_says_at(entry, "name", "drained")))
 		return true;
 	if (!row || (row->scope == FSD_OF_NODE && !fsd_condition_is_own(status, entry)))
 		return false;

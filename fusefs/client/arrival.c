@@ -5,7 +5,7 @@
 #include <unistd.h>
 #include "client/client.h"
 #include "conditions/inquiry.h"
-#include "node/application.h"
+#include "node/report_json.h"
 
 #define LOOK_US 50000
 #define EXPLAIN_MS 3000
@@ -16,6 +16,7 @@
 struct summary {
 	/* How many nodes have a supervisor; run the application, or have not failed too often yet; and run it. */
 	unsigned supervised, hopeful, running;
+	unsigned banned; /* for a cause that does not end by itself */
 	uint64_t failures;
 	char why[FSD_SHOWN_SIZE];
 };
@@ -39,13 +40,16 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 		const uint64_t before =
 			fsd_number_at(fsd_entry_about(fsd_at(first, "application"), r), "failures");
 		const bool runs = fsd_says_at(r, "state", "running");
+		const bool is_banned =
+			fsd_application_report_of(r).hindrance >= FSD_HINDRANCE_UNBOUND;
 
 		if (fsd_says_at(r, "state", "stopped"))
 			continue;
 		s->supervised++;
 		if (elsewhere && fsd_is_same_node(status, r))
 			continue;
-		s->hopeful += runs || failures < before + FAILURES_MAX;
+		s->banned += is_banned;
+		s->hopeful += runs || (!is_banned && failures < before + FAILURES_MAX);
 		fsd_client_text(r, "address", address);
 		if (runs && elsewhere && lacks_address(status, r)) {
 			snprintf(s->why, sizeof(s->why), "%.300s lacks the floating address",
@@ -68,14 +72,15 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 {
 	const uint64_t begin_ms = rlog_clock_ms();
 	uint64_t changed_ms = 0; /* since `begin_ms` */
-	json_auto_t *first = NULL;
+	json_auto_t *first = NULL, *status = NULL;
 	struct summary now, last = {0};
 
 	for (bool is_explained = false;; usleep(LOOK_US), last = now) {
-		json_auto_t *status = fsd_query_call(q, fsd_client_brief_status());
 		const uint64_t waited_ms = rlog_clock_ms() - begin_ms;
 		bool is_steady;
 
+		json_decref(status);
+		status = fsd_query_call(q, fsd_client_brief_status());
 		if (!status)
 			return FSD_ARRIVAL_FAILED;
 		if (!json_is_string(json_object_get(status, "application_state")) ||
@@ -83,7 +88,8 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 			return FSD_ARRIVAL_NOT_WANTED;
 		first = first ? first : json_incref(status);
 		look(status, first, elsewhere, &now);
-		if (!now.running != !last.running || now.failures != last.failures)
+		if (!now.running != !last.running || now.failures != last.failures ||
+		    now.banned != last.banned)
 			changed_ms = waited_ms;
 		is_steady = waited_ms - changed_ms >= STEADY_MS &&
 			    !fsd_says_at(status, "application_state", "unknown");
@@ -100,6 +106,9 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 		     elsewhere ? " on another node" : "",
 		     now.running ? "it has only just started" : now.why,
 		     FSD_SHELL_WORD(q->mount.mountpoint));
+	fsd_conditions_judge(status, q->mount.mountpoint);
+	FSD_EACH(machine, fsd_at(fsd_conditions_find(status, "application-down", NULL), "machines"))
+		fsd_complain("%s", fsd_client_text(machine, "message", now.why));
 	return FSD_ARRIVAL_FAILED;
 }
 

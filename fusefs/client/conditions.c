@@ -142,4 +142,6 @@ void fsd_condition_print(const json_t *status, json_t *entry)
 	if (fsd_text_at(entry, "command")[0])
 		printf("         run%s: %s\n", is_elsewhere ? " there" : "",
 		       fsd_client_text(entry, "command", text));
+	FSD_EACH(machine, fsd_at(entry, "machines"))
+		printf("         %s\n", fsd_client_text(machine, "message", text));
 }

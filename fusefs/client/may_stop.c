@@ -70,7 +70,11 @@ static void complain_of_majority(const json_t *status, const struct fsd_voters *
 	const char *const *names =
 		FSD_STRV("member-gone", "port-closed", "handshake-refused", "voter-unhealthy");
 	char causes[FSD_SHOWN_SIZE] = "";
+	bool counts_drained = false;
 
+	FSD_EACH(member, fsd_at(status, "members"))
+		counts_drained |=
+			!fsd_is_same_node(status, member) && is_drained(status, member, "drained");
 	FSD_EACH(entry, fsd_at(status, "conditions")) {
 		const size_t len = strlen(causes);
 
@@ -80,8 +84,9 @@ static void complain_of_majority(const json_t *status, const struct fsd_voters *
 				 fsd_text_at(entry, "message"));
 	}
 	fsd_complain("without this node the cluster has %zu of %zu voters, and %zu are needed: "
-		     "no application could write any more; %s%s first, or use --force",
-		     v->healthy, v->count, v->needed, causes,
+		     "no application could write any more%s; %s%s first, or use --force",
+		     v->healthy, v->count, v->needed,
+		     counts_drained ? " once the drained nodes stop" : "", causes,
 		     causes[0] ? "repair that" : "add a node");
 }
 

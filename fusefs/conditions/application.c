@@ -1,8 +1,9 @@
 /* The predicates about the application: does it run, and could another node take it over? */
 #include <time.h>
 #include "conditions/predicates.h"
+#include "conditions/prospects.h"
 #include "conditions/takeover.h"
-#include "node/frozen_texts.h"
+#include "node/report_json.h"
 
 static size_t count_in_state(const json_t *status, const char *state)
 {
@@ -26,19 +27,11 @@ static bool is_down(const json_t *status)
 	return json_array_size(fsd_at(status, "application")) && !count_in_state(status, "running");
 }
 
-/* Has an operator stopped the application of this report? Release 0.6.0 and older report only the text. */
-static bool is_stopped_by_operator(const json_t *report)
-{
-	const json_t *flag = fsd_at(report, "stopped_by_operator");
-
-	return json_is_boolean(flag) ? json_is_true(flag)
-				     : fsd_says_at(report, "last_failure", FSD_TEXT_OPERATOR_STOP);
-}
-
 /* Makes `app start` the remedy of `entry` if an operator has stopped the application of `report`. */
 static void advise_start_if_stopped(struct fsd_inquiry *q, json_t *entry, const json_t *report)
 {
-	if (fsd_says_at(report, "state", "failed") && is_stopped_by_operator(report))
+	if (fsd_says_at(report, "state", "failed") &&
+	    fsd_application_report_of(report).operator_stop == FSD_OPERATOR_STOP_YES)
 		fsd_found_remedy(q, entry,
 				 "when the work is done, start it with 'dqlitefs app start {dir}'",
 				 "dqlitefs app start {dir}");
@@ -52,6 +45,7 @@ void fsd_find_application_down(struct fsd_inquiry *q)
 	if (!is_down(s))
 		return;
 	entry = fsd_found(q, NULL, "%s", q->row->summary);
+	json_object_set_new(entry, "machines", fsd_prospects_json(q));
 	FSD_EACH(report, fsd_at(s, "application"))
 		advise_start_if_stopped(q, entry, report);
 	if (count_in_state(s, "starting"))

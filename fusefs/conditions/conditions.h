@@ -6,7 +6,8 @@
  *    "machine": TEXT or null, "since": UNIX_SECONDS or null, "message": CLAUSE, "remedy": CLAUSE, "command": TEXT or null,
  *    "blocks_failover": BOOL, "disables_node": BOOL}
  *
- * "node" is the member that it is about. Nothing here waits, prints or reads a clock. [any thread]
+ * "node" is the member that it is about. `application-down` also has "machines": prospects.h.
+ * Nothing here waits, prints or reads a clock. [any thread]
  */
 #ifndef FUSEFS_CONDITIONS_CONDITIONS_H
 #define FUSEFS_CONDITIONS_CONDITIONS_H
@@ -62,7 +63,6 @@ struct fsd_condition {
 	enum fsd_health code;
 	bool warns_every_check; /* even the narrowest mentions it */
 	bool is_consequence;	/* other conditions, such as the absence of any machine, cause it */
-	bool is_last_resort; /* a planned move goes to its node only if no other node can take over */
 	bool is_private; /* the message may name a file or a process, so other members get the summary */
 	const char *same_problem_as;  /* or NULL: a row that the notifiers treat as one with this */
 	const char *summary, *remedy; /* the remedy may have the placeholders of a command */
@@ -85,10 +85,6 @@ void fsd_conditions_judge(json_t *status, const char *mountpoint);
 
 /* The first entry of a judged status with that name, about the member with the ID `node` unless that is NULL; or NULL. */
 json_t *fsd_conditions_find(const json_t *status, const char *name, const char *node);
-
-/* Should `member` get the application only if no other member can? True if a row with `is_last_resort` holds for it. `status`
- * need not be judged, and needs only "leader", "members", "facts", "application" and "tour.machines". */
-bool fsd_conditions_is_last_resort(const json_t *status, const json_t *member);
 
 /* Is the entry about the node whose status this is? */
 bool fsd_condition_is_own(const json_t *status, const json_t *entry);

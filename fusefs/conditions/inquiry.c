@@ -48,8 +48,7 @@ static bool skips(const char **text, const char *word)
 	return true;
 }
 
-/* Returns `command` with its placeholders filled in, as a new string; null if `command` is NULL. */
-static json_t *expanded(const struct fsd_inquiry *q, const json_t *entry, const char *command)
+json_t *fsd_inquiry_expand(const struct fsd_inquiry *q, const json_t *entry, const char *command)
 {
 	AUTO_FREE char *text = NULL;
 	size_t size;
@@ -78,8 +77,8 @@ void fsd_found_remedy(const struct fsd_inquiry *q, json_t *entry, const char *re
 	json_auto_t *escaped = json_string(remedy);
 	AUTO_FREE char *bytes = fsd_bytes_of(escaped);
 
-	json_object_set_new(entry, "remedy", expanded(q, entry, bytes));
-	json_object_set_new(entry, "command", expanded(q, entry, command));
+	json_object_set_new(entry, "remedy", fsd_inquiry_expand(q, entry, bytes));
+	json_object_set_new(entry, "command", fsd_inquiry_expand(q, entry, command));
 }
 
 json_t *fsd_found(struct fsd_inquiry *q, const json_t *member, const char *format, ...)

@@ -26,6 +26,9 @@ void fsd_found_if(struct fsd_inquiry *q, bool holds);
 void fsd_found_remedy(const struct fsd_inquiry *q, json_t *entry, const char *remedy,
 		      const char *command);
 
+/* Returns `command` with a row's placeholders filled in, as a new string; null for NULL. Only {node} needs an `entry`. */
+json_t *fsd_inquiry_expand(const struct fsd_inquiry *q, const json_t *entry, const char *command);
+
 /* Do both have the same "node"? */
 bool fsd_is_same_node(const json_t *a, const json_t *b);
 /* The first object of `list` with the "node" of `member`, or NULL. */

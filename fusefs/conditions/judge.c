@@ -31,17 +31,6 @@ bool fsd_condition_is_own(const json_t *status, const json_t *entry)
 	return fsd_is_same_node(status, entry);
 }
 
-bool fsd_conditions_is_last_resort(const json_t *status, const json_t *member)
-{
-	json_auto_t *found = json_array();
-	struct fsd_inquiry q = {.status = status, .mountpoint = "/", .found = found};
-
-	for (q.row = fsd_conditions; q.row->name; q.row++)
-		if (q.row->is_last_resort)
-			q.row->find(&q);
-	return fsd_entry_about(found, member);
-}
-
 /* Is `text` a valid name of a condition? It becomes a metric's label. */
 static bool is_name(const char *text)
 {

@@ -1,7 +1,8 @@
 /* See takeover.h. */
 #include "conditions/takeover.h"
 
-#include "conditions/inquiry.h"
+#include "conditions/predicates.h"
+#include "node/report_json.h"
 
 /* Does the machine with these facts supervise the unit or container `name`? */
 static bool covers(const json_t *facts, const json_t *name)
@@ -12,11 +13,9 @@ static bool covers(const json_t *facts, const json_t *name)
 	return false;
 }
 
-/* Returns what a member lacks by its own facts (daemon/facts.h), or NULL. Either argument may be NULL. */
-static const char *lack_of(const json_t *facts, const json_t *of_leader)
+/* Returns what a member's setup lacks by its own facts (daemon/facts.h), or NULL. Either argument may be NULL. */
+static const char *why_incomplete(const json_t *facts, const json_t *of_leader)
 {
-	if (json_is_string(fsd_at(facts, "application.missing")))
-		return fsd_text_at(facts, "application.missing");
 	/* Release 0.5.0 has no facts, and runs only one unit or container. */
 	FSD_EACH(name, fsd_at(of_leader, "application.members"))
 		if ((!facts || fsd_at(facts, "application")) && !covers(facts, name))
@@ -30,6 +29,47 @@ static const char *lack_of(const json_t *facts, const json_t *of_leader)
 static const json_t *facts_of(const json_t *status, const json_t *member)
 {
 	return json_object_get(fsd_at(status, "facts"), fsd_text_at(member, "node"));
+}
+
+const char *fsd_takeover_lack(const json_t *status, const json_t *member)
+{
+	const json_t *facts = facts_of(status, member);
+	const char *missing = fsd_string_at(facts, "application.missing");
+
+	return missing ? missing
+		       : why_incomplete(facts, facts_of(status, fsd_at(status, "leader")));
+}
+
+/* Does the member have a condition that makes it doubtful? */
+static bool is_doubtful(const json_t *status, const json_t *member)
+{
+	static const struct fsd_condition any = {.name = "", .summary = "", .remedy = ""};
+	json_auto_t *found = json_array();
+	struct fsd_inquiry q = {.status = status, .mountpoint = "/", .row = &any, .found = found};
+
+	fsd_find_tour_failed(&q);
+	fsd_find_standby_port_taken(&q);
+	fsd_find_standby_lacks_path(&q);
+	return fsd_entry_about(found, member);
+}
+
+struct fsd_candidate fsd_takeover_candidate(const json_t *status, const json_t *member)
+{
+	const json_t *facts = facts_of(status, member), *leader = fsd_at(status, "leader");
+
+	return (struct fsd_candidate){.is_leader = fsd_is_same_node(member, leader),
+				      .is_voter = fsd_says_at(member, "role", "voter"),
+				      .is_tiebreaker = fsd_flag_at(member, "tiebreaker"),
+				      .is_connected = fsd_member_is_present(status, member),
+				      .is_behind = fsd_string_at(facts, "application.behind"),
+				      .is_doubtful = is_doubtful(status, member),
+				      .is_unfit = fsd_string_at(facts, "application.missing"),
+				      .is_incomplete =
+					      why_incomplete(facts, facts_of(status, leader)),
+				      .has_address = json_is_boolean(fsd_at(facts, "address.held")),
+				      .report = fsd_application_report_of(
+					      fsd_entry_about(fsd_at(status, "application"),
+							      member))};
 }
 
 const json_t *fsd_takeover_disability(const json_t *status, const json_t *member,
@@ -63,8 +103,8 @@ struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *me
 	const json_t *unhealthy = fsd_entry_about(fsd_at(status, "quorum.unhealthy"), member);
 	const json_t *report = fsd_entry_about(fsd_at(status, "application"), member);
 	const json_t *facts = facts_of(status, member);
-	const char *lack = lack_of(facts, facts_of(status, fsd_at(status, "leader")));
-	const bool is_planned = purpose == FSD_TAKEOVER_DRILL || purpose == FSD_TAKEOVER_RETRY;
+	const char *lack = fsd_takeover_lack(status, member);
+	const bool is_planned = purpose != FSD_TAKEOVER_FAILOVER;
 	const bool lacks_run = !report || fsd_says_at(report, "state", "stopped");
 	struct fsd_obstacle o = {.may_end_soon = lacks_run && !fsd_flag_at(member, "tiebreaker")};
 
@@ -78,7 +118,7 @@ struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *me
 		o.why = "is a tiebreaker";
 	else if (is_planned && why_not_now(member, report))
 		o.why = why_not_now(member, report);
-	else if (lacks_run && purpose != FSD_TAKEOVER_LEADERSHIP)
+	else if (lacks_run)
 		o.why = "has no 'dqlitefs run' with --health or --failover-after (start that service there)";
 	else if (fsd_takeover_disability(status, member, purpose))
 		o = (struct fsd_obstacle){.why = "is not ready",
@@ -86,10 +126,9 @@ struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *me
 						  fsd_takeover_disability(status, member, purpose),
 					  .may_end_soon = true};
 	/* The facts of a member that has just connected are still due, which is no reason for an alarm. */
-	else if (lack && (facts || purpose != FSD_TAKEOVER_FAILOVER))
+	else if (lack && (facts || is_planned))
 		o = (struct fsd_obstacle){
 			.why = "is not set up like the leader (see 'dqlitefs status')",
-			.lack = lack,
 			.may_end_soon = true};
 	return o;
 }

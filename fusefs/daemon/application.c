@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include "conditions/inquiry.h"
 #include "conditions/takeover.h"
@@ -18,7 +19,6 @@
 #include "daemon/maintenance.h"
 #include "daemon/outdated.h"
 #include "daemon/settings.h"
-#include "daemon/tour_lease.h"
 #include "daemon/tour_results.h"
 #include "guarded.h"
 #include "monitor/monitor.h"
@@ -26,6 +26,7 @@
 #include "node/json.h"
 #include "node/owners.h"
 #include "node/parse.h"
+#include "node/report_json.h"
 #include "node/task.h"
 #include "node/values.h"
 #include "scope.h"
@@ -33,7 +34,6 @@
 #define SOURCES_MAX RLOG_MEMBERS_MAX
 #define TRANSFER_MS 2000
 #define STOPPING_MS 50	       /* between looks at an application that stops */
-#define RETRY_MS 10000	       /* for a node that did not take over */
 #define EXPECTED "application" /* the setting */
 
 static_assert(FSD_APP_CAUSE_SIZE == FSD_NOTE_TEXT, "a note has room for the cause");
@@ -46,15 +46,13 @@ struct source {
 
 static struct fsd_task task;
 static fsd_move_fn *planned_move;
-static _Atomic uint64_t pinned_until_ms;
 static _Atomic bool is_expecting;			 /* the setting is on its way */
-static _Atomic bool is_in_maintenance;			 /* as of the task's last run */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other lock is taken under it */
 static struct source supervisors[SOURCES_MAX] GUARDED_BY(lock);
 static struct source peers[SOURCES_MAX] GUARDED_BY(lock);
-static struct source unfit[SOURCES_MAX] GUARDED_BY(lock);	 /* as of the task's last run */
-static struct source last_resorts[SOURCES_MAX] GUARDED_BY(lock); /* as of the task's last run */
-static struct source avoided[SOURCES_MAX] GUARDED_BY(lock);	 /* they did not take over */
+static struct fsd_placement placement GUARDED_BY(lock);
+static struct fsd_placement_view last_view GUARDED_BY(lock); /* of the last decision */
+static uint64_t last_leader GUARDED_BY(lock), previous_leader GUARDED_BY(lock);
 static bool was_supervised GUARDED_BY(lock);
 
 /* ---- reports ------------------------------------------------------------------------------------ */
@@ -85,30 +83,14 @@ static struct source *find_or_add(struct source *all, uint64_t id) REQUIRES(lock
 	return found;
 }
 
-/* Keeps `id` in the list `all` for `duration_ms` from now. 0 removes it. */
-static void list_for(struct source *all, uint64_t id, uint64_t duration_ms)
-{
-	LOCK_SCOPE(lock);
-	struct source *s = find_or_add(all, id);
-
-	if (s)
-		s->until_ms = rlog_clock_ms() + duration_ms;
-}
-
-static bool is_listed(struct source *all, uint64_t id)
-{
-	LOCK_SCOPE(lock);
-
-	return find(all, id);
-}
-
 /* Merges the reports of this node's supervisors. Returns whether it has one, or should have one. */
 static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 {
 	const bool remembers = wrep_has_settings(fs->wrep);
 	bool is_known = fsd_application_is_expected(fs);
 
-	*own = (struct fsd_application_report){.yielded_ago_s = UINT32_MAX};
+	*own = (struct fsd_application_report){.is_drained = fs->daemon->drained,
+					       .yielded_ago_s = UINT32_MAX};
 	pthread_mutex_lock(&lock);
 	for (unsigned i = 0; i < SOURCES_MAX; i++) {
 		const struct fsd_application_report *r = &supervisors[i].report;
@@ -121,6 +103,10 @@ static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 		}
 		if (r->state > own->state)
 			own->state = r->state;
+		/* A `run` with --failover-after outweighs those without. */
+		if (!r->failover == !own->failover ? r->hindrance > own->hindrance : !own->failover)
+			own->hindrance = r->hindrance;
+		own->turns = MAX(own->turns, r->turns);
 		if (r->failover > own->failover)
 			own->failover = r->failover;
 		if (r->yielded_ago_s < own->yielded_ago_s)
@@ -129,6 +115,9 @@ static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 	}
 	is_known |= remembers ? own->state != FSD_APP_STOPPED : was_supervised;
 	pthread_mutex_unlock(&lock);
+	/* A leader of release 0.7.0 or older reads the drain only from this. */
+	if (own->failover == FSD_FAILOVER_ACCEPTS && own->is_drained)
+		own->failover = FSD_FAILOVER_DECLINES;
 	return is_known && !fs->daemon->identity.is_tiebreaker;
 }
 
@@ -167,12 +156,14 @@ static struct source peer_of(uint64_t node)
 	return copy;
 }
 
-/* Sends this node's report to all other members. */
+/* Sends this node's report to all other members. Release 0.7.0 and older ignore the highest byte of `a`, and send 0 there. */
 static void tell_members(struct fsd *fs, const struct rlog_status *status,
 			 const struct fsd_application_report *own)
 {
 	struct fsd_note note = {.kind = FSD_NOTE_APPLICATION,
-				.a = own->state | own->failover << 8 | own->operator_stop << 16,
+				.a = own->state | own->failover << 8 | own->operator_stop << 16 |
+				     own->hindrance << 24 | (unsigned)own->is_drained << 28 |
+				     own->turns << 29,
 				.b = own->failures,
 				.c = own->yielded_ago_s};
 
@@ -182,11 +173,19 @@ static void tell_members(struct fsd *fs, const struct rlog_status *status,
 			fsd_note_post(wrep_log(fs->wrep), status->members[i].id, &note, note.text);
 }
 
+static enum fsd_hindrance known_hindrance(uint64_t number)
+{
+	return number < FSD_HINDRANCES ? (enum fsd_hindrance)number : FSD_HINDRANCE_UNKNOWN;
+}
+
 void fsd_application_told(uint64_t from, const struct fsd_note *note)
 {
 	struct fsd_application_report report = {.state = note->a & 0xff,
 						.failover = note->a >> 8 & 0xff,
 						.operator_stop = note->a >> 16 & 0xff,
+						.hindrance = known_hindrance(note->a >> 24 & 0xf),
+						.is_drained = note->a >> 28 & 1,
+						.turns = note->a >> 29,
 						.failures = note->b,
 						.yielded_ago_s = note->c};
 	struct source *peer;
@@ -264,23 +263,58 @@ void fsd_application_review(void)
 
 void fsd_application_pin(uint64_t until_ms)
 {
-	pinned_until_ms = until_ms;
+	LOCK_SCOPE(lock);
+
+	placement.pinned_until_ms = until_ms;
+}
+
+/* Remembers the last two leaders. Returns whether `id` is a new one. */
+static bool note_leader(uint64_t id) REQUIRES(lock)
+{
+	if (!id || id == last_leader)
+		return false;
+	previous_leader = last_leader;
+	last_leader = id;
+	return true;
+}
+
+void fsd_application_viewed(const struct rlog_view *view)
+{
+	bool is_new;
+
+	pthread_mutex_lock(&lock);
+	is_new = note_leader(view->leader_id);
+	pthread_mutex_unlock(&lock);
+	if (is_new)
+		fsd_application_review();
+}
+
+json_t *fsd_application_lease(const json_t *call)
+{
+	LOCK_SCOPE(lock);
+
+	return json_pack("{s:b}", "granted",
+			 (int)fsd_placement_lease(&placement, fsd_number_at(call, "tour"),
+						  last_leader, fsd_number_at(call, "ms"),
+						  rlog_clock_ms()));
+}
+
+/* Gives the other members of `v` their current reports. */
+static void add_reports(struct fsd_placement_view *v) REQUIRES(lock)
+{
+	for (struct fsd_candidate *c = v->others; c < v->others + v->other_count; c++) {
+		const struct source *peer = find(peers, c->id);
+
+		c->report = peer ? peer->report : (struct fsd_application_report){0};
+	}
 }
 
 bool fsd_application_may_move_to(uint64_t node)
 {
-	const struct fsd_application_report its = peer_of(node).report;
-	bool fails_over = false;
+	LOCK_SCOPE(lock);
 
-	if (!is_in_maintenance && (is_listed(unfit, node) || is_listed(last_resorts, node)))
-		return false;
-	pthread_mutex_lock(&lock);
-	for (unsigned i = 0; i < SOURCES_MAX; i++)
-		fails_over |= (supervisors[i].report.failover && is_valid(&supervisors[i])) ||
-			      (peers[i].report.failover && is_valid(&peers[i]));
-	pthread_mutex_unlock(&lock);
-	return !fails_over || is_in_maintenance ||
-	       (its.failover == FSD_FAILOVER_ACCEPTS && its.yielded_ago_s == UINT32_MAX);
+	add_reports(&last_view);
+	return fsd_placement_suits(&last_view, node);
 }
 
 json_t *fsd_application_candidates(const struct fsd *fs, const struct rlog_status *status)
@@ -298,33 +332,6 @@ json_t *fsd_application_candidates(const struct fsd *fs, const struct rlog_statu
 	return json_pack("{s:o, s:O, s:{s:O}, s:o, s:o}", "leader", fsd_status_leader(status),
 			 "members", members, "tour", "machines", members, "facts",
 			 fsd_facts_json(status), "application", fsd_application_json(fs, status));
-}
-
-/* Returns the entry of member `m` among the `candidates`, borrowed. */
-static const json_t *candidate(const json_t *candidates, const struct rlog_member *m)
-{
-	json_auto_t *wanted = json_pack("{s:o}", "node", fsd_hex_json(8, m->id));
-
-	return fsd_entry_about(fsd_at(candidates, "members"), wanted);
-}
-
-const char *fsd_application_lack_on(const json_t *candidates, const struct rlog_member *m)
-{
-	return fsd_takeover_obstacle(candidates, candidate(candidates, m), FSD_TAKEOVER_LEADERSHIP)
-		.lack;
-}
-
-/* Could member `m` take over now? Only the leader knows `missing`, which is 1 for a member that is drained or cannot serve. */
-static bool can_take_over(const json_t *candidates, const struct rlog_member *m,
-			  enum fsd_takeover purpose)
-{
-	return m->connected && m->missing != 1 &&
-	       !fsd_takeover_obstacle(candidates, candidate(candidates, m), purpose).why;
-}
-
-bool fsd_application_can_start_on(const json_t *candidates, const struct rlog_member *m)
-{
-	return can_take_over(candidates, m, FSD_TAKEOVER_HANDOVER);
 }
 
 /* Returns the report of any member, including this node. */
@@ -348,182 +355,121 @@ bool fsd_application_needs_run_on(const struct fsd *fs, const struct rlog_status
 	       (m->is_self || m->connected) && report_of(fs, m->id).state == FSD_APP_STOPPED;
 }
 
-bool fsd_application_has_standby(const struct rlog_status *status, const json_t *candidates)
+void fsd_application_view(const struct fsd *fs, const struct rlog_status *status,
+			  struct fsd_placement_view *out)
 {
-	for (unsigned i = 0; i < status->member_count; i++)
-		if (fsd_application_can_start_on(candidates, &status->members[i]))
-			return true;
-	return false;
-}
+	/* A drained node or a tiebreaker hands over right after its election, so it needs the facts as a follower too. */
+	json_auto_t *candidates = status->view.role == RLOG_LEADER || fs->daemon->drained
+					  ? fsd_application_candidates(fs, status)
+					  : NULL;
+	const bool is_tiebreaker = fs->daemon->identity.is_tiebreaker;
 
-bool fsd_application_would_be_stranded(const struct fsd *fs, const struct rlog_status *status,
-				       const json_t *candidates)
-{
-	struct fsd_application_report own;
-
-	own_report(fs, &own);
-	return own.failover && !fsd_maintenance_reason(fs) &&
-	       !fsd_application_has_standby(status, candidates);
-}
-
-/* Would member `m` accept the handover? A floating address also moves in a cluster without --failover-after, or without any `run`. */
-static bool accepts(const json_t *candidates, const struct rlog_member *m,
-		    const struct fsd_application_report *own, bool needs_address)
-{
-	const struct fsd_application_report its = peer_of(m->id).report;
-	const json_t *address = fsd_member_facts(candidates, candidate(candidates, m), "address");
-
-	if (needs_address && !json_is_boolean(fsd_at(address, "held")))
-		return false;
-	return its.failover == FSD_FAILOVER_ACCEPTS ||
-	       (needs_address && !own->failover && !its.failover && its.state != FSD_APP_FAILED &&
-		(its.state != FSD_APP_STOPPED || own->state == FSD_APP_STOPPED));
-}
-
-/* Chooses the next leader: the voter that yielded longest ago, so that each node gets a turn before any gets a second one. Among
- * equals, a last resort comes last. Returns 0 if none can take over. */
-static uint64_t successor(const struct rlog_status *status, const json_t *candidates,
-			  const struct fsd_application_report *own, bool needs_address)
-{
-	struct source best = {0};
-
-	if (status->view.role != RLOG_LEADER || rlog_clock_ms() < pinned_until_ms ||
-	    is_in_maintenance || fsd_tour_lease_is_held())
-		return 0;
+	*out = (struct fsd_placement_view){.is_in_maintenance = fsd_maintenance_reason(fs)};
 	for (unsigned i = 0; i < status->member_count; i++) {
 		const struct rlog_member *m = &status->members[i];
-		const struct source peer = peer_of(m->id);
+		struct fsd_candidate *c =
+			m->is_self ? &out->self : &out->others[out->other_count++];
 
-		if (!can_take_over(candidates, m, FSD_TAKEOVER_LEADERSHIP) ||
-		    is_listed(avoided, m->id) || !accepts(candidates, m, own, needs_address))
-			continue;
-		if (!best.id || peer.report.yielded_ago_s > best.report.yielded_ago_s ||
-		    (peer.report.yielded_ago_s == best.report.yielded_ago_s &&
-		     is_listed(last_resorts, best.id)))
-			best = (struct source){.id = m->id, .report = peer.report};
+		if (candidates)
+			*c = fsd_takeover_candidate(candidates,
+						    json_array_get(fsd_at(candidates, "members"),
+								   i));
+		c->id = m->id;
+		c->is_leader = m->id == status->view.leader_id;
+		c->report = report_of(fs, m->id);
+		/* `missing` is also 1 for a drained member. A tiebreaker may get no reports, and lets fsd_move() ask instead. */
+		c->cannot_serve =
+			m->missing == 1 && !m->is_self && !c->report.is_drained && !is_tiebreaker;
 	}
-	return best.id;
+	out->self.is_tiebreaker = is_tiebreaker;
+	pthread_mutex_lock(&lock);
+	if (status->view.is_by_transfer)
+		out->handed_by = last_leader == out->self.id ? previous_leader : last_leader;
+	pthread_mutex_unlock(&lock);
 }
 
-/* As fsd_move(), but an application that never ends does not prevent its failover. [the task] */
-static int move_in_time(struct fsd *fs, uint64_t node, const char *why)
+/* Asks the policy what this node should do now. */
+static struct fsd_placement_action decide(const struct fsd *fs, const struct rlog_status *status)
 {
-	static uint64_t began_ms, last_ms;
-	const int rv = planned_move(fs, node, TRANSFER_MS, why);
+	struct fsd_placement_view view;
+	struct fsd_placement_action action;
 
-	if (rlog_clock_ms() - last_ms >= RETRY_MS)
-		began_ms = rlog_clock_ms();
-	last_ms = rv == -EINPROGRESS ? rlog_clock_ms() : 0;
-	if (rv == -EINPROGRESS && rlog_clock_ms() - began_ms >= FSD_MOVE_PATIENCE_MS)
-		return fsd_transfer(fs, node, TRANSFER_MS, why);
-	return rv;
+	fsd_application_view(fs, status, &view);
+	pthread_mutex_lock(&lock);
+	if (status->view.leader_id) /* some facts are comparisons with the leader */
+		last_view = view;
+	action = fsd_placement_step(&placement, &view, rlog_clock_ms());
+	pthread_mutex_unlock(&lock);
+	return action;
 }
 
-/* Begins or continues a move to `node`, unless that is 0. A node that fails to take over is avoided for RETRY_MS. [the task] */
-static void hand_over(struct fsd *fs, uint64_t node, const char *why)
+/* Begins or continues the handover of `action`. [the task] */
+static void hand_over(struct fsd *fs, const struct fsd_placement_action *action)
 {
-	const int rv = node ? move_in_time(fs, node, why) : -EALREADY;
+	static const char *const reasons[] =
+		{[FSD_LEAVE_TIEBREAKER] = "handed over because this node is a tiebreaker",
+		 [FSD_LEAVE_FAILING] = "handed over because the application fails on this node",
+		 [FSD_LEAVE_NO_RUN] = "handed over because this node has no 'run --failover-after'",
+		 [FSD_LEAVE_NO_ADDRESS] =
+			 "handed over because this node cannot hold the floating address",
+		 [FSD_LEAVE_DRAINED] = "handed over because this node is drained",
+		 [FSD_LEAVE_DOUBTFUL] =
+			 "handed over because this node has failed its visit of a tour",
+		 [FSD_LEAVE_TOUR_DIED] =
+			 "handed over because a tour has left the application here"};
+	const char *why = reasons[action->reason];
+	const int rv =
+		(action->is_forced ? fsd_transfer : planned_move)(fs, action->to, TRANSFER_MS, why);
+	bool has_failed;
 
-	if (!rv)
-		fsd_log('W', "leadership was %s to=%08" PRIx64, why, node);
-	if (rv == -EINPROGRESS)
-		fsd_task_schedule(&task, STOPPING_MS);
-	if (!rv || rv == -EALREADY || rv == -EINPROGRESS)
+	pthread_mutex_lock(&lock);
+	has_failed = fsd_placement_moved(&placement, action->to, rv, rlog_clock_ms());
+	pthread_mutex_unlock(&lock);
+	if (has_failed || rv == -EINPROGRESS)
+		fsd_task_schedule(&task, has_failed ? 0 : STOPPING_MS);
+	if (action->reason == FSD_LEAVE_TIEBREAKER) /* it also asks servers that still catch up */
 		return;
-	fsd_log('W', "a node did not take over the application node=%08" PRIx64 " error=\"%s\"",
-		node, strerror(-rv));
-	list_for(avoided, node, RETRY_MS);
-	fsd_task_schedule(&task, 0);
+	if (!rv)
+		fsd_log('W', "leadership was %s to=%08" PRIx64, why, action->to);
+	else if (has_failed)
+		fsd_log('W',
+			"a node did not take over the application node=%08" PRIx64 " error=\"%s\"",
+			action->to, strerror(-rv));
 }
 
-/* Does this node lead although it is drained, and have to hand over by a planned move? A drained node is elected if no other
- * can be. Meanwhile this keeps raftlog from taking leadership away at the first chance. [the task] */
-static bool leads_while_drained(struct fsd *fs, const struct rlog_status *status, bool fails_over)
+static bool has_full_disk(const struct fsd *fs)
 {
-	static bool has_followed, had_duty; /* since the drain; at the last call */
-	const bool is_drained = fs->daemon->drained, leads = status->view.role == RLOG_LEADER;
-	bool has_duty;
+	struct wrep_health health;
 
-	has_followed = is_drained && (has_followed || !leads);
-	has_duty = has_followed && leads && fails_over &&
-		   (!is_in_maintenance || fsd_application_runs_here());
-	if (has_duty != had_duty)
-		wrep_leads_last(fs->wrep, is_drained && !has_duty);
-	had_duty = has_duty;
-	return has_duty;
+	wrep_health(fs->wrep, &health);
+	return health.disk_full;
 }
 
-/* Lists the members that are unfit or a last resort, for Raft's thread, which should not parse facts. */
-static void rate_members(const struct rlog_status *status, const json_t *candidates)
-{
-	for (unsigned i = 0; i < status->member_count; i++) {
-		const struct rlog_member *m = &status->members[i];
-		const bool is_last_resort =
-			fsd_conditions_is_last_resort(candidates, candidate(candidates, m));
-
-		list_for(unfit, m->id,
-			 fsd_application_lack_on(candidates, m) ? FSD_APP_VALID_MS : 0);
-		list_for(last_resorts, m->id, is_last_resort ? FSD_APP_VALID_MS : 0);
-	}
-}
-
-/* Is the leader unable to hold the floating address? */
-static bool lacks_address(const json_t *candidates)
-{
-	return fsd_string_at(fsd_member_facts(candidates, fsd_at(candidates, "leader"), "address"),
-			     "problem");
-}
-
-/* Has an election made a last resort the leader, although `next` is a better choice? After a transfer it keeps the application,
- * because an operator has chosen it, or no other node could take over. */
-static bool is_elected_last_resort(const struct rlog_status *status, uint64_t next)
-{
-	return next && !status->view.is_by_transfer &&
-	       is_listed(last_resorts, status->view.leader_id) && fsd_application_may_move_to(next);
-}
-
-/* The task: sends this node's report, and hands leadership over if the application cannot stay here. */
+/* The task: sends this node's report, and carries out the policy's action. */
 static int tell_and_decide(void *arg)
 {
-	static uint64_t absent_since_ms; /* this node leads without `run --failover-after`; or 0 */
+	static bool held_drain; /* at the last call */
 	struct fsd *fs = arg;
 	struct fsd_application_report own;
 	const bool is_known = own_report(fs, &own);
+	struct fsd_placement_action action;
 	struct rlog_status status;
-	json_auto_t *candidates = NULL;
-	uint64_t next;
 
 	rlog_status(wrep_log(fs->wrep), &status);
-	/* A drained node or a tiebreaker hands over right after its election, so it keeps the lists as a follower too. */
-	if (status.view.role == RLOG_LEADER || (fs->daemon->drained && status.view.leader_id)) {
-		candidates = fsd_application_candidates(fs, &status);
-		rate_members(&status, candidates);
-	}
-	is_in_maintenance = fsd_maintenance_reason(fs);
-	if (!is_in_maintenance)
+	action = decide(fs, &status);
+	if (action.holds_drain || held_drain)
+		wrep_leads_last(fs->wrep, fs->daemon->drained && !action.holds_drain);
+	held_drain = action.holds_drain;
+	if (!fsd_maintenance_reason(fs))
 		fsd_outdated_review(fs, &status);
 	if (own.state != FSD_APP_STOPPED)
 		expect(fs);
-	if (own.failover == FSD_FAILOVER_ACCEPTS && fs->daemon->drained)
-		own.failover = FSD_FAILOVER_DECLINES;
+	if (is_known && own.is_drained && has_full_disk(fs)) /* to raftlog, both look alike */
+		own.hindrance = FSD_HINDRANCE_NODE_DOWN;
 	if (is_known)
 		tell_members(fs, &status, &own);
-	next = successor(&status, candidates, &own, false);
-	if (own.failover || !next)
-		absent_since_ms = 0;
-	else if (!absent_since_ms)
-		absent_since_ms = rlog_clock_ms();
-	if (leads_while_drained(fs, &status, own.failover))
-		hand_over(fs, next, "handed over because this node is drained");
-	else if (own.failover == FSD_FAILOVER_YIELDS)
-		hand_over(fs, next, "handed over because the application fails on this node");
-	else if (absent_since_ms && rlog_clock_ms() - absent_since_ms >= FSD_APP_ABSENT_MS)
-		hand_over(fs, next, "handed over because this node has no 'run --failover-after'");
-	else if (is_elected_last_resort(&status, next))
-		hand_over(fs, next, "handed over because this node has failed its visit of a tour");
-	else if (lacks_address(candidates))
-		hand_over(fs, successor(&status, candidates, &own, true),
-			  "handed over because this node cannot hold the floating address");
+	if (action.to)
+		hand_over(fs, &action);
 	return FSD_APP_REPORT_MS;
 }
 
@@ -557,6 +503,10 @@ static bool parse_request(const json_t *request, struct source *out)
 					  .failover = (enum fsd_failover)failover,
 					  .operator_stop =
 						  (uint8_t)fsd_number_at(request, "operator_stop"),
+					  .hindrance = known_hindrance(
+						  fsd_number_at(request, "hindrance")),
+					  .turns = (unsigned)MIN(fsd_number_at(request, "turns"),
+								 FSD_APP_TURNS_MAX),
 					  .failures = (uint32_t)failures,
 					  .yielded_ago_s = (uint32_t)ago_s}};
 	snprintf(out->report.cause, sizeof(out->report.cause), "%s", cause);
@@ -581,7 +531,8 @@ static bool store(struct fsd *fs, const struct source *new)
 	if (old.until_ms && new->report.failures > old.report.failures)
 		fsd_events_add(fs->daemon->events, &(struct fsd_event){.kind = "application-fail"},
 			       "the application failed on this node: %s", new->report.cause);
-	if (new->report.state != old.report.state || new->report.failover != old.report.failover)
+	if (new->report.state != old.report.state || new->report.failover != old.report.failover ||
+	    new->report.hindrance != old.report.hindrance)
 		fsd_task_schedule(&task, 0);
 	return slot;
 }
@@ -612,7 +563,6 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 {
 	struct rlog_status status;
 	struct source source;
-	json_auto_t *candidates = NULL;
 	bool hands_over;
 
 	/* The mount point's owner may not set facts, so it gets one topic for what its `run` observes: supervise/uses.h. */
@@ -627,29 +577,11 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 	fsd_fitness_take_proof(source.id, json_object_get(request, "proof"),
 			       source.until_ms ? FSD_APP_VALID_MS : 0);
 	rlog_status(wrep_log(fs->wrep), &status);
-	if (source.report.failover == FSD_FAILOVER_YIELDS)
-		candidates = fsd_application_candidates(fs, &status);
-	hands_over = candidates && successor(&status, candidates, &source.report, false);
+	hands_over = source.report.failover == FSD_FAILOVER_YIELDS && decide(fs, &status).to;
 	if (hands_over)
 		fsd_task_schedule(&task, 0);
 	return json_pack("{s:b, s:o}", "hands_over", hands_over, "ticket",
 			 fsd_number_json(fsd_fitness_ticket()));
-}
-
-/* Returns a member's entry of the status' "application", as a new object. */
-static json_t *member_json(const struct rlog_member *m, const struct fsd_application_report *r)
-{
-	static const char *const states[FSD_APP_STATES] = {"stopped",  "standby",  "running",
-							   "starting", "stopping", "failed"};
-	const bool is_unknown = r->cause[0] && r->operator_stop == FSD_OPERATOR_STOP_UNKNOWN;
-
-	return json_pack("{s:o, s:o, s:s, s:o, s:o, s:o}", "node", fsd_hex_json(8, m->id),
-			 "address", fsd_bytes_json(m->address), "state", states[r->state],
-			 "failures", fsd_number_json(r->failures), "last_failure",
-			 r->cause[0] ? fsd_bytes_json(r->cause) : json_null(),
-			 "stopped_by_operator",
-			 is_unknown ? json_null()
-				    : json_boolean(r->operator_stop == FSD_OPERATOR_STOP_YES));
 }
 
 json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *status)
@@ -662,7 +594,8 @@ json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *sta
 
 		if (m->id == fs->daemon->identity.node ? own_report(fs, &s.report)
 						       : s.id && m->connected)
-			json_array_append_new(list, member_json(m, &s.report));
+			json_array_append_new(list, fsd_application_report_json(&s.report, m->id,
+										m->address));
 	}
 	return list;
 }

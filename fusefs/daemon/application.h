@@ -1,10 +1,8 @@
 /* The application's state on every node, and the failover that its failures cause.
  *
  * `dqlitefs run` with --health or --failover-after reports to its daemon, and each daemon tells all members. Reports expire, and
- * the cluster remembers only that an application is expected. A leader hands over if its `run` yields, or if it has no `run --failover-after`. It hands over only to a
- * node whose `run` accepts, so a cluster without that option is not affected. `run` decides on back-off: placement/backoff.h.
- * A leader that cannot hold its floating address hands over too, and so does an elected one that has failed its visit of a tour.
- * conditions/takeover.h decides which members can take over.
+ * the cluster remembers only that an application is expected. A task shows the reports and the members' facts to the placement
+ * policy (placement/leader.h), and carries out its handovers.
  *
  * No function waits for a peer or a disk. Any thread may call, unless a comment names one.
  */
@@ -15,8 +13,7 @@
 #include "daemon/move.h"
 #include "daemon/notes.h"
 #include "mount/mount.h"
-
-#define FSD_APP_ABSENT_MS 5000 /* for `run` to start or restart on a leader */
+#include "placement/leader.h"
 
 /* Start and stop the task that watches the application. Stopping waits for a transfer under way. [main thread] */
 void fsd_application_start(struct fsd *fs, fsd_move_fn *move);
@@ -57,29 +54,26 @@ void fsd_application_told(uint64_t from, const struct fsd_note *note);
 /* Suspends the application's failovers until that time of rlog_clock_ms(). [under any lock] */
 void fsd_application_pin(uint64_t until_ms);
 
-/* Is `node` a good choice as the next leader? Not if it lacks something or is a last resort (conditions/conditions.h). Where any node
- * has `run --failover-after`, `node` must also accept the application, and have run it well since it last gave it up. In
- * maintenance, every node is a good choice. [under any lock] */
+/* Notes a change of Raft's view, and wakes the task if the leader is new. [under any lock] */
+void fsd_application_viewed(const struct rlog_view *view);
+
+/* Performs the call {"name": "lease", "tour": ID, "ms": N} (peer_calls.h) by fsd_placement_lease(). Returns {"granted": B}. */
+json_t *fsd_application_lease(const json_t *call);
+
+/* As fsd_placement_suits(), with the members' facts as of the task's last run. [under any lock] */
 bool fsd_application_may_move_to(uint64_t node);
 
-/* Returns the current parts of the status that conditions/takeover.h reads, as a new object. It has no "conditions", because the
- * daemon prefers a doubtful standby to none. The functions below take it as `candidates`. */
+/* Returns the current parts of the status that fsd_takeover_candidate() reads, as a new object. Its "members" are in the order of
+ * `status`. */
 json_t *fsd_application_candidates(const struct fsd *fs, const struct rlog_status *status);
 
-/* Returns what this follower lacks for the application or its floating address, borrowed from `candidates`; or NULL. */
-const char *fsd_application_lack_on(const json_t *candidates, const struct rlog_member *member);
-
-/* On the leader: could this member, or any, start the application? That needs another voter with a `run` that is not drained. */
-bool fsd_application_can_start_on(const json_t *candidates, const struct rlog_member *member);
-bool fsd_application_has_standby(const struct rlog_status *status, const json_t *candidates);
+/* Fills `out` for the placement policy. It has the members' facts only if this node leads or is drained. */
+void fsd_application_view(const struct fsd *fs, const struct rlog_status *status,
+			  struct fsd_placement_view *out);
 
 /* Does the application run on the leader with --failover-after, while this connected voter is known to have no `run`? */
 bool fsd_application_needs_run_on(const struct fsd *fs, const struct rlog_status *status,
 				  const struct rlog_member *member);
-
-/* Has this node a `run --failover-after`, while no other voter could start the application? False in maintenance. */
-bool fsd_application_would_be_stranded(const struct fsd *fs, const struct rlog_status *status,
-				       const json_t *candidates);
 
 /* The status' "application", as a new reference. */
 json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *status);

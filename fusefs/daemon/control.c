@@ -300,7 +300,7 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 		const struct rlog_member *m = &status.members[i];
 
 		tiebreakers += m->role == RLOG_VOTER && m->profile.is_tiebreaker;
-		healthy_servers += fsd_member_is_voting_server(m) && !why[i];
+		healthy_servers += m->role == RLOG_VOTER && !m->profile.is_tiebreaker && !why[i];
 		if (why[i])
 			json_array_append_new(unhealthy,
 					      json_pack("{s:o, s:o, s:b, s:s, s:s}", "node",
@@ -525,8 +525,8 @@ static json_t *transfer(struct fsd *fs, const json_t *request, const char *to, c
 			return json_pack("{s:o}", "leader", fsd_status_leader(&status));
 		if (is_drained(fs, member))
 			return error_answer(
-				"%s is drained: run 'dqlitefs drain --undo MOUNTPOINT' there first",
-				to);
+				"%s is drained: run 'dqlitefs drain --undo %s' there first", to,
+				FSD_SHELL_WORD(fs->mountpoint));
 		if (!json_object_get(request, "stopping"))
 			refusal = fsd_move_refusal(fs, &status, member,
 						   fsd_number_at(request, "keep_ms"));
@@ -547,6 +547,9 @@ static json_t *transfer(struct fsd *fs, const json_t *request, const char *to, c
 	rv = await_transfer(fs, request, id, why, &status);
 	if (rv == -EINPROGRESS && repeats(request))
 		return json_pack("{s:o}", "stopping", fsd_number_json(status.view.term));
+	if (rv == -EALREADY && fsd_says_at(request, "command", "drain") && status.view.leader_id &&
+	    status.view.role != RLOG_LEADER)
+		rv = 0; /* leadership has left by itself */
 	if (rv)
 		return transfer_error(fs, rv, to, &status);
 	rlog_status(log, &status);

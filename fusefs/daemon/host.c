@@ -29,7 +29,6 @@
 #include "daemon/mountless.h"
 #include "daemon/peer_calls.h"
 #include "daemon/questions.h"
-#include "daemon/tiebreaker.h"
 #include "daemon/wish.h"
 #include "locals.h"
 #include "locks.h"
@@ -444,10 +443,7 @@ static void view(void *ctx, const struct rlog_view *view)
 	fsd_follow_viewed(fs->daemon->follow, view, expects_ms);
 	if (view->role != last->role)
 		fsd_stop_wake(fs->stop); /* leadership may have to go: handover.c */
-	if (view->role == RLOG_LEADER)
-		fsd_tiebreaker_look();
-	if (view->role == RLOG_LEADER && last->role != RLOG_LEADER)
-		fsd_application_review(); /* rates the successors */
+	fsd_application_viewed(view);
 	*last = *view;
 }
 

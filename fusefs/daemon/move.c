@@ -3,13 +3,16 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
+#include "conditions/inquiry.h"
+#include "conditions/takeover.h"
 #include "daemon/application.h"
+#include "daemon/daemon.h"
 #include "daemon/handover.h"
 #include "daemon/maintenance.h"
 #include "daemon/questions.h"
 #include "daemon/runs.h"
-#include "daemon/tiebreaker.h"
 #include "node/escape.h"
 #include "node/log.h"
 #include "node/values.h"
@@ -34,15 +37,65 @@ static json_t *refusal(const struct fsd *fs, const struct rlog_member *m, const 
 	return fsd_bytes_json(text);
 }
 
+static bool is_other_server(const struct rlog_member *m)
+{
+	return !m->is_self && m->role == RLOG_VOTER && !m->profile.is_tiebreaker;
+}
+
+/* Has this leader a `run --failover-after`, while no other voter could start the application? False in maintenance. */
+static bool lacks_standby(const struct fsd *fs, const struct rlog_status *status)
+{
+	struct fsd_placement_view view;
+
+	fsd_application_view(fs, status, &view);
+	return view.self.report.failover && !view.is_in_maintenance &&
+	       !fsd_placement_standby(&view);
+}
+
+/* Has this leader no standby yet, although a member's `run` accepts the application? */
+static bool expects_standby(const struct fsd *fs, const struct rlog_status *status)
+{
+	struct fsd_placement_view view;
+	bool accepts = false;
+
+	fsd_application_view(fs, status, &view);
+	for (const struct fsd_candidate *c = view.others; c < view.others + view.other_count; c++)
+		accepts |= c->is_connected && c->report.failover == FSD_FAILOVER_ACCEPTS;
+	return accepts && !fsd_placement_standby(&view);
+}
+
+/* Returns the refusal of a move for which no server is ready, with the reason of each. */
+static json_t *refusal_of_all(const struct fsd *fs, const struct rlog_status *status,
+			      const json_t *candidates)
+{
+	char why[FSD_ERRMSG_SIZE] =
+		"that needs a server that has its 'dqlitefs run' and is not drained "
+		"('dqlitefs drain --undo' there ends a drain)";
+
+	for (unsigned i = 0; i < status->member_count; i++) {
+		const struct rlog_member *m = &status->members[i];
+		const struct fsd_candidate c =
+			fsd_takeover_candidate(candidates,
+					       json_array_get(fsd_at(candidates, "members"), i));
+
+		if (is_other_server(m))
+			snprintf(why + strlen(why), sizeof(why) - strlen(why), "; %s %s",
+				 m->address,
+				 !c.is_connected		     ? "is not connected"
+				 : c.report.is_drained		     ? "is drained"
+				 : c.report.state == FSD_APP_STOPPED ? "has no 'dqlitefs run'"
+								     : "cannot serve now");
+	}
+	return refusal(fs, NULL, why, true);
+}
+
 void fsd_move_await_standby(const struct fsd *fs, struct rlog_status *status)
 {
 	const uint64_t until_ms = rlog_clock_ms() + STANDBY_WAIT_MS;
 
-	while (status->view.role == RLOG_LEADER && rlog_clock_ms() < until_ms) {
-		json_auto_t *candidates = fsd_application_candidates(fs, status);
-
-		if (!fsd_application_would_be_stranded(fs, status, candidates))
-			return;
+	while (status->view.role == RLOG_LEADER && rlog_clock_ms() < until_ms &&
+	       (fs->daemon->leaves_until_ms == UINT64_MAX ? expects_standby(fs, status)
+							  : lacks_standby(fs, status))) {
 		usleep(FSD_MOVE_LOOK_MS * 1000);
 		rlog_status(wrep_log(fs->wrep), status);
 	}
@@ -56,21 +109,19 @@ json_t *fsd_move_refusal(const struct fsd *fs, const struct rlog_status *status,
 
 	if (busy)
 		return busy;
-	if (to ? fsd_maintenance_reason(fs) != NULL
-	       : !fsd_application_would_be_stranded(fs, status, candidates))
+	if (to ? fsd_maintenance_reason(fs) != NULL : !lacks_standby(fs, status))
 		return NULL;
 	for (unsigned i = 0; i < status->member_count; i++) {
 		const struct rlog_member *m = &status->members[i];
-		const char *lack = fsd_application_lack_on(candidates, m);
+		const char *lack =
+			fsd_takeover_lack(candidates,
+					  json_array_get(fsd_at(candidates, "members"), i));
 
-		if (lack && (!to || m->id == to->id))
+		if (lack && m->connected && (to ? m->id == to->id : is_other_server(m)))
 			return refusal(fs, m, lack, !to);
 	}
 	if (!to)
-		return refusal(fs, NULL,
-			       "that needs a server that has its 'dqlitefs run' and is not drained "
-			       "('dqlitefs drain --undo' there ends a drain)",
-			       true);
+		return refusal_of_all(fs, status, candidates);
 	if (keep_ms <= FSD_APP_ABSENT_MS && fsd_application_needs_run_on(fs, status, to))
 		return refusal(fs, to, "it has no 'dqlitefs run': start that service there", false);
 	return NULL;
@@ -89,26 +140,35 @@ static int check_target(struct fsd *fs, const struct rlog_member *m, bool may_be
 	return state.bits & unfit ? -EAGAIN : 0;
 }
 
-/* Checks node `to`, or looks for a target if that is 0. Sets `chosen`, which stays 0 if any voter will do. */
-static int find_target(struct fsd *fs, const struct rlog_status *status, uint64_t to)
+/* Checks node `to`, or the other servers if that is 0, until one could lead. Returns as check_target(), or -ENOENT. */
+static int check_servers(struct fsd *fs, const struct rlog_status *status, uint64_t to,
+			 bool may_be_drained)
 {
-	json_auto_t *candidates = fsd_application_candidates(fs, status);
-	const bool needs_run = !to && fsd_application_has_standby(status, candidates);
 	int rv = -ENOENT;
 
-	for (unsigned i = 0; i < status->member_count; i++) {
-		const struct rlog_member *m = &status->members[i];
+	for (const struct rlog_member *m = status->members;
+	     rv && m < status->members + status->member_count; m++)
+		if (is_other_server(m) && (!to || m->id == to))
+			rv = check_target(fs, m, may_be_drained);
+	return rv;
+}
 
-		if (m->is_self || !fsd_member_is_voting_server(m) || (to && m->id != to) ||
-		    (needs_run && !fsd_application_can_start_on(candidates, m)))
-			continue;
-		rv = check_target(fs, m, !needs_run);
-		if (!rv && needs_run)
-			chosen = m->id;
-		if (!rv && (!needs_run || fsd_application_may_move_to(m->id)))
-			break;
+/* Checks node `to`, or if that is 0, the policy's standbys from the best on. Sets `chosen`, which stays 0 if any voter will do. */
+static int find_target(struct fsd *fs, const struct rlog_status *status, uint64_t to)
+{
+	struct fsd_placement_view view;
+	const struct fsd_candidate *best;
+	int rv = -ENOENT;
+
+	fsd_application_view(fs, status, &view);
+	if (to || !fsd_placement_standby(&view))
+		return check_servers(fs, status, to, true);
+	while (rv && (best = fsd_placement_standby(&view))) {
+		rv = check_servers(fs, status, best->id, false);
+		chosen = rv ? 0 : best->id;
+		view.others[best - view.others].cannot_serve = true;
 	}
-	return chosen ? 0 : rv;
+	return rv;
 }
 
 int fsd_move(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
@@ -121,7 +181,10 @@ int fsd_move(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
 		return -EALREADY;
 	if (!fsd_runs_are_moving(status.view.term)) {
 		chosen = 0;
-		rv = fsd_runs_state().runs_moving_command ? find_target(fs, &status, to) : 0;
+		rv = fsd_runs_state().runs_moving_command ||
+				     (to && fs->daemon->identity.is_tiebreaker)
+			     ? find_target(fs, &status, to)
+			     : 0;
 		if (rv)
 			return rv;
 	}

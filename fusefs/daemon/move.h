@@ -16,15 +16,14 @@
 #include <stdint.h>
 
 #define FSD_MOVE_LOOK_MS 10 /* a good pause between calls */
-/* How long the daemon waits for a stop that no operator watches. */
-#define FSD_MOVE_PATIENCE_MS 300000
 
 struct fsd;
 struct rlog_member;
 struct rlog_status;
 
 /* Waits up to a second while this node leads and its application has no standby, and updates `status`. A leader learns only from
- * its heartbeats that a member can serve again, as after that member's start or 'drain --undo'. [any thread that may wait] */
+ * its heartbeats that a member can serve again, as after that member's start or 'drain --undo'. A node that is stopping
+ * waits only for a member whose `run` accepts. [any thread that may wait] */
 void fsd_move_await_standby(const struct fsd *fs, struct rlog_status *status);
 
 /* Why an operator's move to `to`, or to any voter if that is NULL, would leave the application down: a new string, or NULL.

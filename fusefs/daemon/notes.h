@@ -24,7 +24,7 @@ enum fsd_note_kind {
 	FSD_NOTE_PIN,	   /* a: whoever leads keeps the lead for so many ms */
 	FSD_NOTE_QUESTION, /* questions.c; a: its number; b: what; c: about whom */
 	FSD_NOTE_REPLY,	   /* a: the question's number; b, c: what it says */
-	FSD_NOTE_APPLICATION, /* application.c; a: state | failover << 8; b: failures; c: yielded_ago_s */
+	FSD_NOTE_APPLICATION, /* application.c; a: see tell_members(); b: failures; c: yielded_ago_s */
 	FSD_NOTE_ARCHIVER, /* monitor/archivers.c; a: the hash of its directory; b: its state */
 	FSD_NOTE_FACTS, /* facts.c; a: the round; b: this piece's offset; c: the whole length, or 0 to ask */
 	FSD_NOTE_PROVE, /* fitness.c; a: the ticket that the next proof is to have */

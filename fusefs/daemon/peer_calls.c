@@ -5,10 +5,10 @@
 #include <string.h>
 #include <sys/param.h>
 #include "conditions/inquiry.h"
+#include "daemon/application.h"
 #include "daemon/facts.h"
 #include "daemon/last_lines.h"
 #include "daemon/reach.h"
-#include "daemon/tour_lease.h"
 #include "guarded.h"
 #include "node/identity.h"
 #include "node/task.h"
@@ -117,7 +117,7 @@ static json_t *perform(struct fsd *fs, const json_t *call)
 	if (fsd_says_at(call, "name", "last_lines"))
 		return fsd_last_lines_perform(call);
 	if (fsd_says_at(call, "name", "lease"))
-		return fsd_tour_lease_perform(call);
+		return fsd_application_lease(call);
 	return json_pack("{s:s}", "error", "unknown call");
 }
 

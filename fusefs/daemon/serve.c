@@ -51,7 +51,6 @@
 #include "daemon/runs.h"
 #include "daemon/self_check.h"
 #include "daemon/shared_options.h"
-#include "daemon/tiebreaker.h"
 #include "daemon/wish.h"
 #include "mount/guard.h"
 #include "mount/place.h"
@@ -157,9 +156,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 {
 	fsd_handover_start(fs);
 	fsd_lock_mode_start(fs);
-	if (fs->daemon->identity.is_tiebreaker)
-		fsd_tiebreaker_start(fs);
-	else
+	if (!fs->daemon->identity.is_tiebreaker)
 		fsd_wish_start(fs->daemon->wish);
 	fsd_follow_start(fs->daemon->follow);
 	fsd_questions_start(fs->daemon->questions, fsd_move);
@@ -180,12 +177,16 @@ static void start_threads(struct fsd *fs, struct serving *s)
 
 static void shut_down(struct fsd *fs, const struct serving *s)
 {
+	struct rlog_status status;
+
 	fsd_log('I', "shutting down");
 	deadline_set(fs);
 	/* From here on the node neither asks for leadership nor passes it on, except in the handover below. */
 	fsd_wish_stop(fs->daemon->wish);
-	fsd_tiebreaker_stop();
 	fsd_application_stop();
+	rlog_status(wrep_log(fs->wrep), &status);
+	if (!fsd_stop_exit_code(fs->stop))
+		fsd_move_await_standby(fs, &status);
 	fsd_address_facts_stop();
 	fsd_peer_calls_stop();
 	fsd_facts_stop();

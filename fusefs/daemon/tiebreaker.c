@@ -7,16 +7,10 @@
 #include <string.h>
 #include <sys/stat.h>
 #include "daemon/data_disk.h"
-#include "daemon/handover.h"
-#include "daemon/questions.h"
 #include "node/log.h"
 #include "node/paths.h"
-#include "node/task.h"
 #include "node/values.h"
 #include "scope.h"
-
-#define LOOK_MS 1000
-#define TRANSFER_MS 2000
 
 /* ---- options ------------------------------------------------------------------------------------ */
 
@@ -51,66 +45,6 @@ void fsd_tiebreaker_settle_options(struct fsd_options *options)
 	/* While it leads, each server writes as its own mode allows. */
 	options->lead = FSD_LEAD_FOLLOWS;
 	options->xattrs = true;
-}
-
-/* ---- leadership --------------------------------------------------------------------------------- */
-
-static struct fsd_task task;
-
-bool fsd_member_is_voting_server(const struct rlog_member *member)
-{
-	return member->role == RLOG_VOTER && !member->profile.is_tiebreaker;
-}
-
-/* Returns a voter that could lead but for its drain; 0 if there is none, or if one that is not drained could. */
-static uint64_t drained_successor(struct fsd *fs, const struct rlog_status *status)
-{
-	const uint32_t unfit = FSD_IS_FULL | FSD_IS_STUCK | FSD_IS_CATCHING_UP | FSD_HAS_NO_LEADER;
-	struct fsd_member_state states[RLOG_MEMBERS_MAX];
-	uint64_t found = 0;
-
-	fsd_ask_states(fs->daemon->questions, status->members, status->member_count, states);
-	for (unsigned i = 0; i < status->member_count; i++) {
-		if (!fsd_member_is_voting_server(&status->members[i]) || !states[i].replied ||
-		    (states[i].bits & unfit))
-			continue;
-		if (!(states[i].bits & FSD_IS_DRAINED))
-			return 0;
-		found = status->members[i].id;
-	}
-	return found;
-}
-
-/* Hands over to a drained server if no other server can lead. To raftlog, it looks like one without files. */
-static int yield_to_drained(void *arg)
-{
-	struct fsd *fs = arg;
-	struct rlog_status status;
-	uint64_t to;
-
-	rlog_status(wrep_log(fs->wrep), &status);
-	if (status.view.role != RLOG_LEADER)
-		return FSD_TASK_IDLE;
-	to = drained_successor(fs, &status);
-	if (to)
-		fsd_transfer_now(fs, to, TRANSFER_MS,
-				 "handed over because this node is a tiebreaker");
-	return LOOK_MS;
-}
-
-void fsd_tiebreaker_start(struct fsd *fs)
-{
-	fsd_task_start(&task, FSD_ON_WORKER, yield_to_drained, fs, LOOK_MS);
-}
-
-void fsd_tiebreaker_stop(void)
-{
-	fsd_task_stop(&task);
-}
-
-void fsd_tiebreaker_look(void)
-{
-	fsd_task_schedule(&task, LOOK_MS);
 }
 
 /* ---- listing ------------------------------------------------------------------------------------ */

@@ -2,7 +2,8 @@
  *
  * It is the same daemon without its FUSE session. The mount point only names it (data_disk.h), and the applier opens the backing
  * files directly (mountless.h). It is drained for life, so the other members avoid it as the leader. It must still be able to win
- * an election, because it may be the only voter with the last commits. Raftlog then hands over at once.
+ * an election, because it may be the only voter with the last commits. Raftlog then hands over at once. If only a drained
+ * server is left, the placement policy hands over to that.
  */
 #ifndef FUSEFS_DAEMON_TIEBREAKER_H
 #define FUSEFS_DAEMON_TIEBREAKER_H
@@ -13,17 +14,6 @@
 /* Decides the role if the options leave it open. For a tiebreaker, it then replaces the options that concern applications, so
  * that it may have the configuration of a server. [main thread, before the start] */
 void fsd_tiebreaker_settle_options(struct fsd_options *options);
-
-/* Is this member a voter that could run the application, as far as this node has heard? */
-bool fsd_member_is_voting_server(const struct rlog_member *member);
-
-/* The task that passes leadership to a drained server if no other takes it. Stopping waits for a transfer under way, and may be
- * called without a start. [main thread] */
-void fsd_tiebreaker_start(struct fsd *fs);
-void fsd_tiebreaker_stop(void);
-
-/* Wakes the task, because this node's role may have changed. [any thread] */
-void fsd_tiebreaker_look(void);
 
 /* Answers the request "list", in the place of a listing through the mount: {"files": [{"path": "a/b", "bytes": 4096}, ...],
  * "directories": ["a/c", ...]} for the replicated content of the directory `path` ("": the top). NULL when out of memory.

@@ -35,6 +35,7 @@ enum fsd_operator_stop {
 enum fsd_hindrance {
 	FSD_HINDRANCE_UNKNOWN, /* the report has passed through a process of release 0.7.0 or older */
 	FSD_HINDRANCE_NONE,
+	FSD_HINDRANCE_UNPROVEN, /* it would, but its first proof has not ended */
 	FSD_HINDRANCE_HAS_TURN, /* its node leads already, as far as `run` knows */
 	FSD_HINDRANCE_RESTING,
 	FSD_HINDRANCE_NODE_DOWN,

@@ -54,6 +54,8 @@ static void print_condition(FILE *out, json_t *c)
 	fprintf(out, "\n  %s\n  %s\n", SHOWN(c, "message"), SHOWN(c, "remedy"));
 	if (json_is_string(json_object_get(c, "command")))
 		print_command(out, SHOWN(c, "command"));
+	FSD_EACH(machine, fsd_at(c, "machines"))
+		fprintf(out, "  - %s\n", SHOWN(machine, "message"));
 }
 
 static json_t *text_json(const char *subject, const char *host, const json_t *list, size_t count)

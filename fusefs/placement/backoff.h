@@ -20,7 +20,9 @@ struct fsd_backoff {
 	uint64_t restart_ms;	    /* the command does not start before */
 	uint64_t yielded_ms;	    /* the last failure at or above the limit, or 0 */
 	uint64_t declines_until_ms; /* leadership should not come before */
-	uint64_t calm_since_ms;	    /* or 0 */
+	uint64_t
+		handover_ms; /* since when `run` has waited for a handover without an instance, or 0 */
+	uint64_t calm_since_ms; /* or 0 */
 };
 
 /* How long a node declines leadership after so many turns that reached the limit. */

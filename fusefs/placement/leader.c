@@ -59,14 +59,6 @@ static enum fsd_placement_reason why_stay(const struct fsd_placement *p,
 								  : FSD_STAY_CONTENT;
 }
 
-static bool has_undrained_server(const struct fsd_placement_view *v)
-{
-	EACH_OTHER(c, v)
-		if (fsd_rank_can_lead(c) && !c->report.is_drained)
-			return true;
-	return false;
-}
-
 /* Does `reason` hold on this leader, and would a handover to `c` help? */
 static bool helps(const struct fsd_placement *p, const struct fsd_placement_view *v,
 		  enum fsd_placement_reason reason, const struct fsd_candidate *c,
@@ -76,7 +68,7 @@ static bool helps(const struct fsd_placement *p, const struct fsd_placement_view
 	const bool has_turn = its->failover && fsd_rank_of(c) <= FSD_RANK_RESTING;
 
 	if (v->self.is_tiebreaker)
-		return reason == FSD_LEAVE_TIEBREAKER && !has_undrained_server(v);
+		return reason == FSD_LEAVE_TIEBREAKER;
 	switch (reason) {
 	case FSD_LEAVE_FAILING:
 		return own->failover == FSD_FAILOVER_YIELDS && has_turn &&

@@ -27,6 +27,7 @@ enum fsd_rank {
 	/* These get a turn while the application is down. */
 	FSD_RANK_READY,
 	FSD_RANK_BEHIND,
+	FSD_RANK_UNPROVEN,
 	FSD_RANK_DOUBTFUL,
 	FSD_RANK_GAVE_UP, /* and the application has not been healthy there since */
 	FSD_RANK_DRAINED,

@@ -22,14 +22,18 @@ static enum fsd_hindrance hindrance_of(const struct fsd_turn *t, const struct fs
 	if (state == FSD_APP_FAILED &&
 	    (fsd_backoff_is_at_limit(b) || t->now_ms < b->declines_until_ms))
 		return FSD_HINDRANCE_RESTING;
-	return t->is_in_place ? FSD_HINDRANCE_HAS_TURN : FSD_HINDRANCE_NONE;
+	if (t->is_in_place)
+		return FSD_HINDRANCE_HAS_TURN;
+	return t->awaits_proof ? FSD_HINDRANCE_UNPROVEN : FSD_HINDRANCE_NONE;
 }
 
 static enum fsd_failover failover_of(const struct fsd_turn *t, const struct fsd_backoff *b,
 				     const struct fsd_application_report *r)
 {
-	const bool is_idle =
-		r->state == FSD_APP_FAILED || (r->state != FSD_APP_STOPPING && !t->has_processes);
+	/* The stop for a handover must not withdraw its cause. That for an operator's move must not begin another. */
+	const bool is_idle = r->state == FSD_APP_STOPPING
+				     ? t->hands_over
+				     : r->state == FSD_APP_FAILED || !t->has_processes;
 
 	if (!b->limit)
 		return FSD_FAILOVER_OFF;
@@ -38,7 +42,7 @@ static enum fsd_failover failover_of(const struct fsd_turn *t, const struct fsd_
 	/* An unfit node still tries if no other node's turn comes first: its proof may be wrong. */
 	if (r->hindrance == FSD_HINDRANCE_RESTING || (is_idle && (t->is_unfit || t->is_unbound)))
 		return FSD_FAILOVER_YIELDS;
-	return r->state == FSD_APP_STANDBY && r->hindrance == FSD_HINDRANCE_NONE
+	return r->state == FSD_APP_STANDBY && r->hindrance <= FSD_HINDRANCE_UNPROVEN
 		       ? FSD_FAILOVER_ACCEPTS
 		       : FSD_FAILOVER_DECLINES;
 }
@@ -49,6 +53,10 @@ void fsd_turn_report(const struct fsd_turn *t, struct fsd_backoff *b,
 	fsd_backoff_observe(b, state == FSD_APP_RUNNING || state == FSD_APP_STANDBY, t->now_ms);
 	if (state == FSD_APP_RUNNING) /* only a healthy run proves a repair, standing by does not */
 		b->declines_until_ms = b->yielded_ms = 0;
+	if (!t->hands_over || t->has_processes)
+		b->handover_ms = 0;
+	else if (!b->handover_ms)
+		b->handover_ms = t->now_ms;
 	report->state = state;
 	report->hindrance = hindrance_of(t, b, state);
 	report->failover = failover_of(t, b, report);
@@ -66,7 +74,11 @@ const char *fsd_turn_refusal(const struct fsd_turn *t, const struct fsd_backoff 
 
 bool fsd_turn_may_start(const struct fsd_turn *t, const struct fsd_backoff *b)
 {
-	return t->is_in_place && !t->is_replaced && !t->awaits_proof && !t->is_unbound &&
-	       !t->is_missing &&
-	       t->now_ms >= MAX(b->restart_ms, t->since_ms) + (t->hands_over ? HANDOVER_MS : 0);
+	const uint64_t due_ms = MAX(b->restart_ms, t->since_ms);
+
+	if (!t->is_in_place || t->is_replaced || t->awaits_proof || t->is_unbound || t->is_missing)
+		return false;
+	if (t->hands_over)
+		return b->handover_ms && t->now_ms >= MAX(due_ms, b->handover_ms) + HANDOVER_MS;
+	return t->now_ms >= due_ms;
 }

@@ -19,7 +19,7 @@ struct fsd_turn {
 	bool is_unbound;    /* the directory does not show the cluster's files */
 	bool is_unfit;	    /* the last proof has failed */
 	bool is_replaced;   /* that proof has found a version that `app exec` has replaced */
-	bool awaits_proof;  /* which may find one */
+	bool awaits_proof;  /* which may find one; on a standby, its first proof */
 };
 
 /* Sets all of `report` but for its failures, their cause and the drain. A healthy `state` also relaxes the back-off. */

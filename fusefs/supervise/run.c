@@ -180,21 +180,21 @@ static struct fsd_turn turn_of(struct run *r)
 	const bool is_in_place = r->seen >= r->lowest_place;
 	const bool may_be_banned = r->prover.is_unfit || (is_in_place && !has_instance(r));
 
-	return (struct fsd_turn){.now_ms = rlog_clock_ms(),
-				 .is_down = r->seen == FSD_RUN_DOWN,
-				 .is_in_place = is_in_place,
-				 .since_ms = r->seen_since_ms,
-				 .hands_over = r->reporter.reply == FSD_RUN_HANDS_OVER,
-				 .has_processes = r->processes.command.group,
-				 .is_stuck = r->state == STUCK,
-				 .is_paused = is_paused(r),
-				 .is_missing = r->state == MISSING,
-				 .is_unbound =
-					 may_be_banned && !fsd_query_is_mounted(&r->node.query),
-				 .is_unfit = r->prover.is_unfit,
-				 .is_replaced = r->prover.is_banned,
-				 .awaits_proof =
-					 may_be_banned && fsd_prover_forbids_start(&r->prover)};
+	return (struct fsd_turn){
+		.now_ms = rlog_clock_ms(),
+		.is_down = r->seen == FSD_RUN_DOWN,
+		.is_in_place = is_in_place,
+		.since_ms = r->seen_since_ms,
+		.hands_over = r->reporter.reply == FSD_RUN_HANDS_OVER,
+		.has_processes = r->processes.command.group,
+		.is_stuck = r->state == STUCK,
+		.is_paused = is_paused(r),
+		.is_missing = r->state == MISSING,
+		.is_unbound = may_be_banned && !fsd_query_is_mounted(&r->node.query),
+		.is_unfit = r->prover.is_unfit,
+		.is_replaced = r->prover.is_banned,
+		.awaits_proof = is_in_place ? may_be_banned && fsd_prover_forbids_start(&r->prover)
+					    : json_is_false(fsd_at(r->prover.fact, "checked"))};
 }
 
 /* The state that `status` shows. A start that is due counts as starting, and a planned move as stopping. */

@@ -808,8 +808,8 @@ static bool can_lead(const struct wrep *w, const struct rlog_member *m, bool any
 	       (any || (m->connected && m->missing != 1));
 }
 
-/* The voter to hand leadership to at the n-th attempt: each in turn, since the one whose log is the
- * newest may be fetching, too. */
+/* The voter to hand leadership to at the n-th attempt: first raftlog's choice (0), which follows the host's
+ * ranking. Then each in turn, since that voter may be fetching, too. */
 static uint64_t successor(const struct wrep *w, const struct rlog_status *status, unsigned n)
 {
 	uint64_t others[RLOG_MEMBERS_MAX];
@@ -819,7 +819,7 @@ static uint64_t successor(const struct wrep *w, const struct rlog_status *status
 		for (unsigned i = 0; i < status->member_count; i++)
 			if (can_lead(w, &status->members[i], any))
 				others[count++] = status->members[i].id;
-	return count ? others[n % count] : 0;
+	return count && n ? others[n % count] : 0;
 }
 
 static int sync_dirs(struct wrep *w, const struct wrep_manifest *m)

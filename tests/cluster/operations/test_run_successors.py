@@ -62,6 +62,62 @@ def test_node_that_has_just_failed_hands_leadership_on_without_a_turn(single):
     assert len(pids(broken)) == 1
 
 
+def break_application(node):
+    (node.dir / "broken").touch()
+    os.kill(pids(node)[-1], signal.SIGKILL)
+
+
+def prospects(node):
+    """What `application-down` says of each machine, by address."""
+    down = [entry for entry in node.status()["conditions"] if entry["name"] == "application-down"]
+    return dict(machine["message"].split(" ", 1) for entry in down for machine in entry["machines"])
+
+
+def test_drained_server_gets_its_turn_last_and_keeps_the_application(single):
+    leader, (drained, other) = single.wait_leader(), single.followers()
+    for node in single.nodes:
+        supervise(node)
+    wait_states(leader, {drained: "standby", other: "standby"})
+    assert run([PROGRAM, "drain", drained.mnt]).code == 0
+    until("the check warns", lambda: "is drained" in run([PROGRAM, "status", other.mnt, "--check=cluster"]).out)
+    assert "once the drained nodes stop" in run([PROGRAM, "drain", other.mnt]).err
+    assert f"--undo {leader.mnt}'" in run([PROGRAM, "transfer", leader.mnt, "--to", drained.address]).err
+    (other.dir / "broken").touch()
+    break_application(leader)
+    until("the drained server tries", lambda: pids(drained))
+    wait_states(drained, {leader: "standby", other: "standby"})  # both have rested
+    assert [len(pids(node)) for node in (leader, other, drained)] == [1, 1, 1]
+
+
+def test_status_and_app_start_give_the_reason_of_each_machine(single):
+    leader, (without, gone) = single.wait_leader(), single.followers()
+    supervise(leader, "--health=[ ! -e broken ]")
+    wait_states(leader, {without: "stopped", gone: "stopped"})
+    gone.stop()
+    until("the leader misses it", lambda: gone.address not in states(leader))
+    refusal = run([PROGRAM, "transfer", leader.mnt]).err
+    assert f"{gone.address} is not connected" in refusal and f"{without.address} has no 'dqlitefs run'" in refusal
+    break_application(leader)
+    until("the leader says when it tries", lambda: "tries again" in prospects(leader).get(leader.address, ""))
+    reasons = prospects(leader)
+    assert "has no 'dqlitefs run'" in reasons[without.address] and "is not connected" in reasons[gone.address]
+    for text in run([PROGRAM, "status", leader.mnt]).out, run([PROGRAM, "app", "start", leader.mnt, "--timeout=1"]).err:
+        assert all(f"{node.address} {reasons[node.address][:30]}" in text for node in (without, gone)), text
+
+
+def test_app_start_reports_a_ban_without_waiting_for_its_timeout(single):
+    leader, other = single.wait_leader(), single.followers()[0]
+    supervise(leader)
+    wait_states(leader, dict.fromkeys(single.followers(), "stopped"))
+    assert run([PROGRAM, "app", "stop", other.mnt]).code == 0
+    assert run(["mount", "-t", "tmpfs", "cover", leader.mnt]).code == 0
+    try:
+        result = run([PROGRAM, "app", "start", other.mnt, "--timeout=3600"])
+    finally:
+        run(["umount", leader.mnt])
+    assert result.code == 1 and "is banned until" in result.err and len(pids(leader)) == 1, result
+
+
 def test_node_on_which_the_application_has_run_again_is_a_standby_at_once(single):
     """A failure alone makes the node decline leadership for ten seconds, and be avoided for ten minutes."""
     repaired, other = single.wait_leader(), single.followers()[0]

@@ -330,6 +330,16 @@ def test_killed_tour_takes_the_application_home(trio, number):
 
 
 @pytest.mark.soak
+def test_application_returns_after_all_processes_of_a_tour_were_killed(trio):
+    with trio.start_tour() as process:
+        os.kill(worker_of(process), signal.SIGKILL)
+        process.communicate()
+    (trio.first.dir / "sick").unlink()
+    trio.wait_runs_on(trio.home)
+    assert trio.starts() == [trio.first, trio.home]
+
+
+@pytest.mark.soak
 def test_failover_resumes_after_all_processes_of_a_tour_were_killed(trio):
     with trio.start_tour() as process:
         os.kill(worker_of(process), signal.SIGKILL)

@@ -9,8 +9,8 @@ SCRIPT = """echo $$ >>starts; [ ! -e broken ] || exit 1; [ ! -e brief ] || { sle
 trap '' TERM; sleep 200 & echo $! >worker; wait"""
 
 
-def supervise(node):
-    options = ["--on-leader", "--settle=0", "--grace=0.1", "--failover-after=1"]
+def supervise(node, *more):
+    options = ["--on-leader", "--settle=0", "--grace=0.1", "--failover-after=1", *more]
     process = subprocess.Popen([PROGRAM, "run", node.mnt, *options, "--", "sh", "-c", SCRIPT], cwd=node.dir)
     node.workspace.children.append(process)
     return process
