@@ -266,6 +266,7 @@ fusefs_sources = files(
   'node/split.c',
   'node/stop.c',
   'node/strv.c',
+  'node/systemd.c',
   'node/task.c',
   'node/text.c',
   'node/values.c',

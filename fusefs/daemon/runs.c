@@ -26,7 +26,7 @@
 #define SLEEPERS_MAX 4 /* each occupies a worker of the control socket */
 #define SLEEPER_LOOK_MS 1000
 
-/* Its slot is free from `until_ms` on. The control socket may end a connection after each request, so there the process counts. */
+/* It counts as silent from `until_ms` on. The control socket may end a connection after each request, so there the process counts. */
 struct run {
 	uint64_t id, until_ms;
 	int fd;	   /* its connection to the status socket, or -1 */
@@ -73,7 +73,7 @@ static void forget(struct run *r) REQUIRES(lock)
 
 static bool is_connected(struct run *r, uint64_t now_ms) REQUIRES(lock)
 {
-	if (now_ms < r->until_ms && r->pid && kill(r->pid, 0) && errno == ESRCH)
+	if (r->until_ms && r->pid && kill(r->pid, 0) && errno == ESRCH)
 		forget(r);
 	return now_ms < r->until_ms;
 }
@@ -103,9 +103,21 @@ struct fsd_runs_state fsd_runs_state(void)
 	return state;
 }
 
-bool fsd_runs_have_moving_command(void)
+static bool may_have_instance(struct run *r, uint64_t now_ms) REQUIRES(lock)
 {
-	return fsd_runs_state().runs_moving_command;
+	return r->moves && r->may_run &&
+	       (is_connected(r, now_ms) || (r->until_ms && (r->pid || r->fd >= 0)));
+}
+
+bool fsd_runs_may_have_instance(void)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+	LOCK_SCOPE(lock);
+
+	for (struct run *r = runs; r < runs + RUNS_MAX; r++)
+		if (may_have_instance(r, now_ms))
+			return true;
+	return false;
 }
 
 static bool runs_earlier_command(void) REQUIRES(lock)
@@ -126,7 +138,7 @@ static struct run *slot_of(uint64_t id, uint64_t now_ms) REQUIRES(lock)
 	for (struct run *r = runs; r < runs + RUNS_MAX; r++) {
 		if (r->id == id)
 			return r;
-		if (!spare && r->until_ms <= now_ms)
+		if (!spare && r->until_ms <= now_ms && !may_have_instance(r, now_ms))
 			spare = r;
 	}
 	return spare;

@@ -48,6 +48,8 @@ struct fsd_runs_state {
 
 /* What this node's `run`s may be doing now. A caller that has given an order misses no permission that preceded the order. */
 struct fsd_runs_state fsd_runs_state(void);
-bool fsd_runs_have_moving_command(void); /* that field of it */
+
+/* As `runs_moving_command`, but a `run` that hangs counts until its process or its connection ends. */
+bool fsd_runs_may_have_instance(void);
 
 #endif

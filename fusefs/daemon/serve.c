@@ -27,8 +27,6 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
-#include <sys/socket.h>
-#include <sys/un.h>
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/handle.h"
@@ -57,29 +55,9 @@
 #include "mount/status_socket.h"
 #include "node/log.h"
 #include "node/stop.h"
+#include "node/systemd.h"
 #include "node/task.h"
 #include "requests.h"
-
-/* Tells systemd a state such as "READY=1", by the protocol of sd_notify(3). Does nothing without Type=notify. */
-static void notify(const char *state)
-{
-	const char *path = getenv("NOTIFY_SOCKET");
-	struct sockaddr_un to = {.sun_family = AF_UNIX};
-	size_t len = path ? strlen(path) : 0;
-	int fd;
-
-	if (!len || len >= sizeof(to.sun_path) || (path[0] != '/' && path[0] != '@'))
-		return;
-	memcpy(to.sun_path, path, len);
-	if (path[0] == '@') /* an abstract name */
-		to.sun_path[0] = '\0';
-	fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-	if (fd < 0)
-		return;
-	sendto(fd, state, strlen(state), MSG_NOSIGNAL, (struct sockaddr *)&to,
-	       (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len));
-	close(fd);
-}
 
 /* ---- the deadline for stopping ------------------------------------------------------------------ */
 
@@ -161,7 +139,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_follow_start(fs->daemon->follow);
 	fsd_questions_start(fs->daemon->questions, fsd_move);
 	fsd_monitor_start(&fs->daemon->monitor, fs->daemon->tls, fs->daemon->state_fd);
-	fsd_deposed_start(fs, fsd_runs_have_moving_command);
+	fsd_deposed_start(fs, fsd_runs_may_have_instance);
 	fsd_machine_names_start();
 	fsd_facts_start(fs);
 	fsd_peer_calls_start(fs);
@@ -303,7 +281,7 @@ int fsd_serve(struct fsd *fs, int control_fd)
 	if (fs->daemon->identity.is_tiebreaker)
 		fsd_guard_log_crashes();
 	start_threads(fs, &serving);
-	notify("READY=1");
+	fsd_systemd_notify("READY=1");
 	while (!fsd_stop_is_asked(fs->stop)) {
 		fsd_wish_wake(fs->daemon->wish);
 		if (!visible && !fsd_app_opens_watch(fs)) {
@@ -327,7 +305,7 @@ int fsd_serve(struct fsd *fs, int control_fd)
 		if ((fds[MOUNTS].revents & (POLLPRI | POLLERR)) && visible)
 			visible = look_at_mount(fs);
 	}
-	notify("STOPPING=1");
+	fsd_systemd_notify("STOPPING=1");
 	if (visible)
 		stop_application(fs);
 	shut_down(fs, &serving);

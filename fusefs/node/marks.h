@@ -18,7 +18,7 @@
 #define FSD_MARKS FSD_RUNTIME_DIR "/marks"
 #define FSD_NAMESPACE_SIZE 32
 
-/* Makes `name` in `directory`, a child of FSD_RUNTIME_DIR, a link to this process. Creates both directories. 0 or -errno. */
+/* Makes `name` in `directory` a link to this process. Creates FSD_RUNTIME_DIR and `directory`. 0 or -errno. */
 int fsd_mark_set(const char *directory, const char *name);
 
 /* Removes the links in `directory` that lead to this process, or to none. */

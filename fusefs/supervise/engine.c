@@ -337,6 +337,14 @@ void fsd_engine_begin(struct fsd_workload *w)
 			note(w, "before", json_array_get(containers, i));
 }
 
+static bool lacks_stop_timeout(const struct fsd_workload *w)
+{
+	FSD_EACH(container, fsd_engine_containers(w))
+		if (number(container, "Config.StopTimeout") < 0 && !w->grace_ms)
+			return true;
+	return false;
+}
+
 uint64_t fsd_engine_stop_ms(const struct fsd_workload *w)
 {
 	const json_t *containers = fsd_engine_containers(w);
@@ -346,8 +354,10 @@ uint64_t fsd_engine_stop_ms(const struct fsd_workload *w)
 		const int own_s = number(json_array_get(containers, i), "Config.StopTimeout");
 
 		if (own_s < 0 && !w->grace_ms)
-			return FSD_STEP_NO_LIMIT;
-		ms += w->grace_ms ? w->grace_ms : 1000 * (uint64_t)(own_s ? own_s : DEFAULT_STOP_S);
+			ms += FSD_STOP_MS;
+		else
+			ms += w->grace_ms ? w->grace_ms
+					  : 1000 * (uint64_t)(own_s ? own_s : DEFAULT_STOP_S);
 	}
 	return ms;
 }
@@ -370,9 +380,11 @@ static int act_on_all(struct fsd_workload *w, const char *const *command, bool i
 int fsd_engine_stop(struct fsd_workload *w)
 {
 	char seconds[32];
+	int rv;
 
 	snprintf(seconds, sizeof(seconds), "%" PRIu64, (w->grace_ms + 999) / 1000);
-	return act_on_all(w, FSD_STRV(w->engine, "stop", w->grace_ms ? "-t" : NULL, seconds), true);
+	rv = act_on_all(w, FSD_STRV(w->engine, "stop", w->grace_ms ? "-t" : NULL, seconds), true);
+	return rv == -ETIMEDOUT && lacks_stop_timeout(w) ? -EINPROGRESS : rv;
 }
 
 int fsd_engine_kill(struct fsd_workload *w)

@@ -196,6 +196,7 @@ static void add_sight(struct fsd_instance_state *all, const struct fsd_instance_
 	}
 	all->is_gone &= one->is_gone;
 	all->is_held &= one->is_held;
+	all->is_timed |= one->is_timed;
 	all->instance += one->instance;
 	for (unsigned i = 0; i < one->pid_count && all->pid_count < FSD_INSTANCE_PIDS; i++)
 		all->pids[all->pid_count++] = one->pids[i];

@@ -58,11 +58,31 @@ int fsd_workload_is_running(struct fsd_workload *w)
 	return rv ? rv : !observed.is_gone;
 }
 
+bool fsd_workload_is_timed(struct fsd_workload *w)
+{
+	struct fsd_instance_state observed;
+
+	return !fsd_workload_look(w, &observed) && observed.is_timed;
+}
+
+/* May a stop continue that has outlasted FSD_STOP_MS? In setup, the operator decides. */
+static bool may_stop_longer(struct fsd_workload *w)
+{
+	return !w->grace_ms &&
+	       (w->is_in_setup ||
+		(w->progress_ms && rlog_clock_ms() < *w->progress_ms + FSD_STALL_MS) ||
+		fsd_workload_is_timed(w));
+}
+
 int fsd_workload_stop(struct fsd_workload *w)
 {
-	int rv = w->kind->stop(w);
-	const uint64_t until_ms = rlog_clock_ms() + DEATH_MS;
+	uint64_t until_ms;
+	int rv;
 
+	do
+		rv = w->kind->stop(w);
+	while (rv == -EINPROGRESS && may_stop_longer(w));
+	until_ms = rlog_clock_ms() + DEATH_MS;
 	if (w->is_dry_run)
 		return rv;
 	/* Podman can restart a crashed container just after a stop that found nothing to do. */

@@ -11,6 +11,10 @@
 #define FSD_PERMITS FSD_RUNTIME_DIR "/permits"
 #define FSD_INSTANCE_PIDS 64
 
+/* The deadlines of a workload that has no timeout of its own. */
+#define FSD_STOP_MS 90000   /* for the stop of a failed instance, as systemd's default */
+#define FSD_STALL_MS 300000 /* without progress, for a start or a planned stop */
+
 /* Of several containers, the highest counts. */
 enum fsd_phase {
 	FSD_PHASE_UP,
@@ -25,7 +29,8 @@ struct fsd_instance_state {
 	enum fsd_phase phase;
 	bool is_gone; /* nothing of it runs, or is about to */
 	bool is_held;
-	uint64_t instance;		/* differs after each start */
+	bool is_timed;	   /* the manager is starting or stopping it, and has a timeout for that */
+	uint64_t instance; /* differs after each start */
 	char cause[FSD_APP_CAUSE_SIZE]; /* of FSD_PHASE_ENDED */
 	pid_t pids[FSD_INSTANCE_PIDS];	/* main processes, whose end is worth another look */
 	unsigned pid_count;
@@ -42,7 +47,8 @@ struct fsd_workload_kind {
 		    struct fsd_instance_state *out);	      /* `out` is all zeros */
 	int (*places)(struct fsd_workload *w, json_t *state); /* state.h */
 	int (*start)(struct fsd_workload *w);
-	/* The success of these two is no proof that the workload has ended. Only a look is. */
+	/* The success of these two is no proof that the workload has ended. Only a look is.
+	 * `stop` gives -EINPROGRESS if it has ceased to wait before any timeout of the workload, and can then be repeated. */
 	int (*stop)(struct fsd_workload *w);
 	int (*kill)(struct fsd_workload *w);
 	int (*hold)(struct fsd_workload *w);
@@ -56,6 +62,9 @@ void fsd_kind_forget(struct fsd_workload *w);
 
 /* Asks the manager for the workload's state. */
 int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out);
+
+/* Asks for `is_timed`. False if the manager does not answer. */
+bool fsd_workload_is_timed(struct fsd_workload *w);
 
 /* Does the manager say that it stops `instance`, has stopped it, or runs another one? False if it does not answer. */
 bool fsd_workload_is_replacing(struct fsd_workload *w, uint64_t instance);

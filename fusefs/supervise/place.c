@@ -7,6 +7,7 @@
 #include <unistd.h>
 #include "client/health.h"
 #include "conditions/inquiry.h"
+#include "node/systemd.h"
 #include "raftlog.h"
 
 #define SILENT_ELECTIONS 2
@@ -38,15 +39,20 @@ static bool holds_address(const struct fsd_run_options *o)
 static json_t *ask_role(struct fsd_run_node *n, enum fsd_run_activity activity, bool ends)
 {
 	const struct fsd_run_options *o = n->options;
+	json_t *answer =
+		fsd_query_ask(&n->query,
+			      json_pack("{s:s, s:o, s:b, s:b, s:b, s:b, s:o, s:b, s:O*, s:b}",
+					"command", "role", "run", fsd_number_json(n->id),
+					"on_leader", (int)(o->on_leader && !o->on_change), "last",
+					(int)holds_address(o), "active", activity != FSD_RUN_IDLE,
+					"stuck", activity == FSD_RUN_STUCK, "busy_ms",
+					fsd_number_json(o->grace_ms), "ends", (int)ends, "address",
+					n->address.report, "keep_connection", 1));
 
-	return fsd_query_ask(&n->query,
-			     json_pack("{s:s, s:o, s:b, s:b, s:b, s:b, s:o, s:b, s:O*, s:b}",
-				       "command", "role", "run", fsd_number_json(n->id),
-				       "on_leader", (int)(o->on_leader && !o->on_change), "last",
-				       (int)holds_address(o), "active", activity != FSD_RUN_IDLE,
-				       "stuck", activity == FSD_RUN_STUCK, "busy_ms",
-				       fsd_number_json(o->grace_ms), "ends", (int)ends, "address",
-				       n->address.report, "keep_connection", 1));
+	fsd_systemd_reset_watchdog();
+	if (answer)
+		n->activity = fsd_number_at(answer, "activity");
+	return answer;
 }
 
 static enum fsd_run_order order_of(const json_t *answer)
@@ -94,7 +100,6 @@ enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activit
 		n->start_order = fsd_number_at(answer, "start_order");
 		snprintf(n->outdated, sizeof(n->outdated), "%s",
 			 n->order == FSD_ORDER_MAINTENANCE ? "" : fsd_text_at(answer, "outdated"));
-		n->activity = fsd_number_at(answer, "activity");
 	} else if (!n->query.is_unmounted) {
 		fsd_query_is_mounted(&n->query);
 	}

@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include "client/cli.h"
 #include "node/paths.h"
+#include "node/systemd.h"
 #include "raftlog.h"
 #include "scope.h"
 #include "supervise/subreaper.h"
@@ -51,6 +52,8 @@ static _Noreturn void execute(const struct fsd_run_processes *p, char *const *ar
 	sigprocmask(SIG_SETMASK, &none, NULL);
 	setpgid(0, 0);
 	prctl(PR_SET_PDEATHSIG, p->has_subreapers ? SIGKILL : SIGTERM);
+	if (is_check) /* systemctl and Podman would report to the unit of `run` */
+		unsetenv("NOTIFY_SOCKET");
 	if (null_fd >= 0) {
 		dup2(null_fd, STDIN_FILENO);
 		dup2(null_fd, STDOUT_FILENO);
@@ -185,6 +188,7 @@ void fsd_run_wait(struct fsd_run_processes *p, uint64_t wait_ms)
 	if (signal > 0 && signal != SIGCHLD && !is_resize(&info))
 		take_signal(p, &info);
 	collect(p);
+	fsd_systemd_reset_watchdog();
 }
 
 void fsd_run_sleep(struct fsd_run_processes *p, uint64_t wait_ms, int fd)

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/mman.h>
+#include <sys/param.h>
 #include <sys/signalfd.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -26,6 +27,8 @@
 #define LOOK_CALM_MS 60000  /* while one does */
 #define PAUSE_AFTER_MS 3000 /* a shorter stop is reported as a restart */
 #define ORPHAN_GRACE_MS 10000
+#define REEXEC_MS 10000
+#define REEXEC_LOOK_MS 250
 
 #define SAY(level, ...) fsd_log(level, "dqlitefs: " __VA_ARGS__)
 
@@ -238,13 +241,25 @@ static uint64_t pause_ms(const struct proxy *p)
 	return ms < LOOK_MAX_MS ? ms : LOOK_MAX_MS;
 }
 
-/* Waits until the workload ends, and returns why; NULL after SIGTERM. */
+/* As look(), but outlasts the moment in which systemd executes itself again, as after an upgrade of libc. */
+static int look_patiently(struct proxy *p)
+{
+	const uint64_t until_ms = rlog_clock_ms() + (p->w->kind->is_container ? 0 : REEXEC_MS);
+	int rv = look(p);
+
+	while (rv && rlog_clock_ms() < until_ms && !is_ordered_to_stop(p, REEXEC_LOOK_MS))
+		rv = look(p);
+	return rv;
+}
+
+/* Waits until the workload ends, and returns why; NULL after SIGTERM. An operator's stop outlasts a silent manager. */
 static const char *watch(struct proxy *p)
 {
 	for (bool is_first = true;; is_first = false) {
-		if (look(p)) {
+		if (look_patiently(p)) {
 			SAY('W', "%s", p->w->error);
-			if (is_first || p->living < p->observed.pid_count || !p->living)
+			if (is_first || (p->observed.phase != FSD_PHASE_STOPPED &&
+					 (p->living < p->observed.pid_count || !p->living)))
 				return "its manager does not answer";
 		} else if (p->observed.phase == FSD_PHASE_ENDED) {
 			return p->observed.cause;
@@ -334,6 +349,8 @@ static int run(struct fsd_workload *w, struct fsd_proxy_board *board)
 	if (!rv) {
 		cause = start_and_watch(&p);
 		fsd_marks_clear(FSD_PERMITS);
+		if (board->stop_is_planned)
+			w->progress_ms = &board->progress_ms;
 		rv = stop(&p);
 		fsd_marks_clear(FSD_MARKS);
 	}
@@ -352,6 +369,8 @@ bool fsd_proxy_start(struct fsd_workload *w, struct fsd_proxy_board *board,
 
 	board->state = FSD_PROXY_STARTING;
 	board->instance = 0;
+	board->stop_is_planned = false;
+	board->progress_ms = rlog_clock_ms();
 	snprintf(board->cause, sizeof(board->cause), "its supervisor was killed");
 	pid = fsd_run_fork(child);
 	if (!pid)
@@ -369,6 +388,27 @@ bool fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board,
 	return pid > 0;
 }
 
+void fsd_proxy_observe(struct fsd_proxy_board *board, uint64_t activity)
+{
+	if (activity != board->activity)
+		board->progress_ms = rlog_clock_ms();
+	board->activity = activity;
+}
+
+bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board *board,
+				 const struct fsd_run_health *health)
+{
+	const uint64_t limit_ms = MAX(FSD_STALL_MS, health->options->start_period_ms);
+	const bool is_starting = board->state == FSD_PROXY_STARTING && !w->kind->is_container &&
+				 !(health->options->argv && health->has_passed);
+
+	fsd_proxy_observe(board, health->activity);
+	if (is_starting && rlog_clock_ms() < board->progress_ms + limit_ms)
+		return false;
+	board->progress_ms = rlog_clock_ms();
+	return is_starting && !fsd_workload_is_timed(w);
+}
+
 static void await_proxies(struct fsd_run_processes *p, void (*meanwhile)(void *arg), void *arg)
 {
 	while (p->command.pid || p->sweep.pid) {
@@ -381,6 +421,7 @@ int fsd_proxy_stop(struct fsd_workload *w, struct fsd_proxy_board *board,
 		   struct fsd_run_processes *p, void (*meanwhile)(void *arg), void *arg)
 {
 	fsd_run_kill_check(p);
+	board->progress_ms = rlog_clock_ms();
 	if (p->command.pid)
 		kill(p->command.pid, SIGTERM);
 	if (p->sweep.pid) /* that ends only its wait for the lock */

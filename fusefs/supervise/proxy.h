@@ -8,6 +8,7 @@
 #define FUSEFS_SUPERVISE_PROXY_H
 
 #include <stdatomic.h>
+#include "supervise/health.h"
 #include "supervise/kind.h"
 #include "supervise/process.h"
 
@@ -24,6 +25,12 @@ struct fsd_proxy_board {
 	_Atomic uint64_t instance;	/* as in struct fsd_instance_state */
 	bool has_complained;		/* of a sweep that failed */
 	char cause[FSD_APP_CAUSE_SIZE]; /* why the last proxy exited */
+
+	/* `run` writes these: */
+	_Atomic bool stop_is_planned; /* the instance has not failed */
+	_Atomic uint64_t
+		progress_ms; /* when the current start or stop began, or last made progress */
+	uint64_t activity;   /* of the mount, as last observed */
 };
 
 /* A new board, which lasts as long as the process. NULL: out of memory. */
@@ -39,6 +46,14 @@ bool fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board,
  * Returns an exit code, which is not 0 if the workload may still run. */
 int fsd_proxy_stop(struct fsd_workload *w, struct fsd_proxy_board *board,
 		   struct fsd_run_processes *p, void (*meanwhile)(void *arg), void *arg);
+
+/* Notes progress if the mount's `activity` (health.h) has changed. */
+void fsd_proxy_observe(struct fsd_proxy_board *board, uint64_t activity);
+
+/* Has a unit's start or restart made no progress for FSD_STALL_MS, and no timeout of its own? Only then does this wait for systemd.
+ * A longer start period of `health` counts instead, and a passed check is progress. Call it regularly while the proxy lives. */
+bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board *board,
+				 const struct fsd_run_health *health);
 
 /* Does a proxy supervise the workload at the moment? */
 bool fsd_proxy_is_present(const struct fsd_workload *w);

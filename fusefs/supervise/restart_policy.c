@@ -101,7 +101,7 @@ static int reload(struct fsd_workload *w)
 	if (access("/run/systemd/system", F_OK))
 		return 0;
 	return fsd_step_run(w, (struct fsd_call){.words = FSD_STRV("systemctl", "daemon-reload"),
-						 .limit_ms = FSD_STEP_NO_LIMIT});
+						 .limit_ms = FSD_STALL_MS});
 }
 
 static int hold(struct fsd_workload *w, const json_t *container)

@@ -283,6 +283,7 @@ static void watch_stop(void *arg)
 	struct run *r = arg;
 	struct fsd_workload *w = r->options->workload;
 
+	fsd_proxy_observe(r->board, r->node.activity);
 	if (r->board->may_run && must_fence(r) && fsd_workload_is_running(w) > 0)
 		w->kind->kill(w);
 	if (rlog_clock_ms() >= r->reporter.next_ms) {
@@ -311,6 +312,8 @@ static int stop(struct run *r, bool restarts, const char *why)
 	CHANGE(r, STOPPING, restarts ? 'W' : 'I', "%s %s: %s", restarts ? "restarting" : "stopping",
 	       r->name, why);
 	report(r, FSD_APP_STOPPING);
+	if (r->board)
+		r->board->stop_is_planned = !restarts;
 	code = end_processes(r);
 	if (!r->board)
 		CHANGE(r, WAITING, level, "%s has stopped with code %d", r->name,
@@ -530,6 +533,10 @@ static void watch_command(struct run *r)
 		reset_health(r);
 	}
 	follow_instance(r);
+	if (r->board && fsd_proxy_start_has_stalled(r->options->workload, r->board, &r->health)) {
+		recover(r, "its start makes no progress");
+		return;
+	}
 	why = needs_checks(r) ? fsd_run_health_advance(&r->health, &r->processes) : NULL;
 	if (!why) {
 		why = fsd_run_handles_look(&r->handles, r->processes.command.pid);

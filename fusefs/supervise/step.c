@@ -10,6 +10,7 @@
 #include "durable.h"
 #include "node/child.h"
 #include "node/escape.h"
+#include "node/systemd.h"
 #include "node/text.h"
 #include "raftlog.h"
 #include "scope.h"
@@ -109,6 +110,7 @@ int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
 						 .has_own_session = true};
 	int rv = fsd_child_run(&child);
 
+	fsd_systemd_reset_watchdog();
 	if (out && !(*out = strdup(child.output)))
 		return fsd_step_fail(w, -ENOMEM, "out of memory");
 	if (child.code == EXIT_NOT_FOUND || rv == -EACCES || rv == -ENOTDIR)

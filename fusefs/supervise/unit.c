@@ -4,6 +4,9 @@
  * boot and a package's scripts succeed. Masking would fail those scripts, and disabling would not stop them.
  * A Quadlet gets one more drop-in, so that its start pulls no image.
  *
+ * A package's upgrade may stop its unit, and then starts it only if it is enabled. So between our start and our stop, the units have a
+ * link in WANTED. That makes them "enabled-runtime", and has no other effect, because no such target exists.
+ *
  * The memory has "is_oneshot" for the type of the service, and a Quadlet's "source".
  * "should_run" is set between our start and our stop, and "operator_stop" has the time of the last stop that no dependency explained.
  */
@@ -21,6 +24,7 @@
 #include "supervise/timers.h"
 
 #define UNITS "/etc/systemd/system"
+#define WANTED "/run/systemd/system/dqlitefs-running.target.wants"
 #define NOTICE                                                                                   \
 	"# Written by dqlitefs. To undo it: dqlitefs run MOUNTPOINT --service %s --release\n"    \
 	"# Without dqlitefs, first check that the application's directory has its data. Then:\n" \
@@ -258,7 +262,7 @@ static void reset_failed(struct fsd_workload *w)
 static int reload(struct fsd_workload *w)
 {
 	return fsd_step_run(w, (struct fsd_call){.words = FSD_STRV("systemctl", "daemon-reload"),
-						 .limit_ms = FSD_STEP_NO_LIMIT});
+						 .limit_ms = FSD_STALL_MS});
 }
 
 /* The path of a Quadlet's own drop-in; NULL for another unit. */
@@ -291,6 +295,8 @@ static int start(struct fsd_workload *w)
 		fsd_timers_adopt(w, w->units);
 	if (is_supervised(w) && complete_hold(w))
 		return -EIO;
+	for (size_t i = is_job(w); is_supervised(w) && i < fsd_strv_length(w->units); i++)
+		fsd_mark_set(WANTED, w->units[i]);
 	if (fsd_strv_length(w->units) <= first)
 		return 0;
 	return run_on_units(w,
@@ -306,16 +312,17 @@ static int stop(struct fsd_workload *w)
 	int rv;
 
 	json_object_del(w->memory, "should_run");
+	if (!w->is_dry_run)
+		fsd_marks_clear(WANTED);
 	rv = run_on_units(w,
 			  (struct fsd_call){.words = FSD_STRV("systemctl", "stop"),
-					    .limit_ms =
-						    w->grace_ms ? w->grace_ms : FSD_STEP_NO_LIMIT},
+					    .limit_ms = w->grace_ms ? w->grace_ms : FSD_STOP_MS},
 			  0);
 	if (!rv) /* many programs answer SIGTERM with a code that leaves their unit failed */
 		reset_failed(w);
 	if (was_supervised)
 		fsd_timers_share(w, w->units);
-	return rv;
+	return rv == -ETIMEDOUT ? -EINPROGRESS : rv;
 }
 
 static int kill_all(struct fsd_workload *w)

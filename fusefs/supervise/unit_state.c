@@ -148,6 +148,15 @@ static void name_cause(const json_t *service, char out[FSD_APP_CAUSE_SIZE])
 		snprintf(out, FSD_APP_CAUSE_SIZE, "it exited with code %d", exit_code(service));
 }
 
+/* No timeout of the service counts while its job waits for another unit. */
+static bool is_timed(const json_t *service)
+{
+	if (fsd_says_at(service, "ActiveState", "activating"))
+		return !fsd_says_at(service, "TimeoutStartUSec", "infinity");
+	return fsd_says_at(service, "ActiveState", "deactivating") &&
+	       !fsd_says_at(service, "TimeoutStopUSec", "infinity");
+}
+
 struct fsd_instance_state fsd_unit_judge(const json_t *units)
 {
 	const json_t *service = json_array_get(units, 0);
@@ -170,6 +179,7 @@ struct fsd_instance_state fsd_unit_judge(const json_t *units)
 			strstr(fsd_text_at(unit, "DropInPaths"), FSD_UNIT_DROP_IN) != NULL;
 	}
 	observed.phase = phase_of(service, can_be_triggered);
+	observed.is_timed = is_timed(service);
 	name_cause(service, observed.cause);
 	return observed;
 }

@@ -13,7 +13,7 @@
 	"ActiveState,SubState,Result,Job,Type,MainPID,ControlGroup,NRestarts,InvocationID,"        \
 	"ExecMainCode,ExecMainStatus,ActiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic," \
 	"RemainAfterExit,ConditionResult,DropInPaths,StateChangeTimestampMonotonic,"               \
-	"BindsTo,Requires,Requisite,PartOf"
+	"BindsTo,Requires,Requisite,PartOf,TimeoutStartUSec,TimeoutStopUSec"
 
 /* Does `name` end with a `suffix` such as ".target"? */
 bool fsd_unit_is(const char *name, const char *suffix);

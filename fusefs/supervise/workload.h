@@ -47,6 +47,8 @@ struct fsd_workload {
 	bool is_dry_run;    /* changes are only announced */
 	uint64_t grace_ms;  /* between the stop signal and SIGKILL; 0: the workload's own */
 	int cancel_fd; /* while it is readable, a unit's start is not waited for; 0: there is none */
+	/* For a planned stop: the time of the last progress, by rlog_clock_ms(). May be NULL. */
+	const _Atomic uint64_t *progress_ms;
 	struct fsd_mentions *mentions; /* a proof adds to it: proof.h; may be NULL */
 
 	/* Set by fsd_workload_find(): */
@@ -93,7 +95,8 @@ int fsd_workload_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
 /* 1: some process of it runs, or its manager is about to start one; 0: none; -errno. */
 int fsd_workload_is_running(struct fsd_workload *w);
 
-/* Stops the workload, with a unit's sockets and timers. Succeeds only when nothing of it runs any more. */
+/* Stops the workload, with a unit's sockets and timers. Succeeds only when nothing of it runs any more.
+ * It kills the workload after `grace_ms`, or else after its own timeout, or else at a deadline of kind.h. */
 int fsd_workload_stop(struct fsd_workload *w);
 
 /* Starts the workload, and waits for its manager. A held unit starts only under `dqlitefs run`, so release it first. */

@@ -1,6 +1,7 @@
 """`dqlitefs run --service` under a real systemd, and --container and --compose with a stand-in engine, in one boot."""
 
 import shutil
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -33,6 +34,16 @@ def site(machine):
 def supervise(site, name, service, options=""):
     site.machine.write(f"{UNITS}/{name}.service", f"[Service]\n{service}\n")
     site.supervise(f"service = {name}\n{options}", f"systemctl {{}} {name}")
+
+
+@contextmanager
+def supervisor_settings(site, lines):
+    drop_in = f"{UNITS}/{RUN}.service.d/test.conf"
+    site.sh(f"cat >{drop_in}; systemctl daemon-reload", f"[Service]\n{lines}\n")
+    try:
+        yield
+    finally:
+        site.sh(f"rm {drop_in}; systemctl daemon-reload")
 
 
 def test_enabled_unit_runs_only_under_its_supervisor_on_the_leader(site):
@@ -110,6 +121,66 @@ def test_unit_without_a_stop_timeout_is_killed_after_a_forced_move(site):
     (site.beats / "linger").touch()
     site.sh(f"kill -KILL $(systemctl show -P MainPID {NODE})")
     wait("it has ended", lambda: "endless.service has stopped" in site.journal())
+
+
+def test_package_starts_a_unit_again_that_was_never_enabled(site):
+    text = f"[Service]\nExecStart={COMMAND}\n[Install]\nWantedBy=multi-user.target\n"
+    site.machine.write(f"{UNITS}/worker@.service", text)
+    site.supervise("service = worker@ci", "DPKG_ROOT=/no/policy deb-systemd-invoke {} worker@ci.service")
+    site.wait_instance(1)
+    site.sh("systemctl daemon-reload")
+    site.operate("stop")
+    site.operate("start")
+    assert site.wait_instance(2)["failures"] == 0
+    site.sh(f"systemctl stop {RUN}")
+    assert site.machine.run("systemctl is-enabled worker@ci").out == "disabled\n"
+
+
+def test_stop_of_an_operator_outlasts_a_new_systemd(site):
+    """Few looks meet the real gap, so a stand-in for the client makes one fail."""
+    client = site.machine.root / "srv/beats/systemctl"
+    client.write_text("""#!/bin/sh
+        case "$*" in *NRestarts*) grep -q proxy /proc/$PPID/comm && rm /srv/beats/gap 2>&- && exit 1;; esac
+        exec /bin/systemctl "$@"
+    """)
+    client.chmod(0o755)
+    with supervisor_settings(site, "Environment=PATH=/srv/beats:/usr/sbin:/usr/bin"):
+        supervise(site, "paused", f"ExecStart={COMMAND}")
+        site.wait_instance(1)
+        site.operate("stop")
+        site.wait_state("failed")
+        for _ in range(2):
+            site.sh("systemctl daemon-reexec; touch /srv/beats/gap")
+            wait("a look has failed", lambda: not (site.beats / "gap").exists())
+        assert site.report()["stopped_by_operator"] and site.report()["failures"] == 0
+
+
+def test_supervisor_resets_its_watchdog(site):
+    def last_reset():
+        return site.sh(f"systemctl show -P WatchdogTimestampMonotonic {RUN}")
+
+    supervise(site, "guarded", f"ExecStart={COMMAND}")
+    site.wait_instance(1)
+    pid, reset = site.pid_of_run(), last_reset()
+    wait("the supervisor resets its watchdog", lambda: last_reset() != reset)
+    assert site.pid_of_run() == pid
+
+
+@pytest.mark.soak
+def test_frozen_supervisor_is_replaced_with_its_instance(site):
+    supervise(site, "orphan", f"ExecStart={COMMAND}")
+    site.wait_instance(1)
+    site.sh(f"kill -STOP {site.pid_of_run()}")
+    site.wait_instance(2)
+
+
+@pytest.mark.soak
+def test_failed_unit_without_a_stop_timeout_is_killed(site):
+    health = "health = ! rm /srv/beats/sick 2>&-\nhealth-interval = 0.5\nhealth-retries = 1"
+    supervise(site, "deaf", f"ExecStart={COMMAND}\nTimeoutStopSec=infinity", health)
+    site.wait_instance(1)
+    site.sh("cd /srv/beats; touch linger sick")
+    assert site.wait_instance(2)["failures"] == 1
 
 
 @pytest.mark.soak

@@ -31,6 +31,7 @@ unit_tests = {
   'test_fusefs_pending': [fusefs, threads],
   'test_fusefs_process': [fusefs, threads],
   'test_fusefs_quantity': [fusefs],
+  'test_fusefs_deadlines': [fusefs],
   'test_fusefs_replaced': [fusefs],
   'test_fusefs_stall': [fusefs],
   'test_fusefs_strv': [fusefs],

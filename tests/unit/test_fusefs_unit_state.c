@@ -17,6 +17,7 @@
 #define LEFT_FIRST "ActiveExitTimestampMonotonic=10\nExecMainExitTimestampMonotonic=20\n"
 #define EXITED_FIRST "ActiveExitTimestampMonotonic=20\nExecMainExitTimestampMonotonic=10\n"
 #define NO_MAIN_PROCESS "Type=forking\nActiveExitTimestampMonotonic=10\n"
+#define TIMEOUTS(start, stop) "TimeoutStartUSec=" start "\nTimeoutStopUSec=" stop "\n"
 #define TRIGGER "\nActiveState=active\n"
 
 static struct fsd_instance_state judge(const char *properties)
@@ -91,11 +92,21 @@ static void a_long_list_of_names_is_read_to_its_end(void **state)
 	assert_string_equal(names[2000], "srv-a\\x2db.mount");
 }
 
+static void timeout_counts_only_in_its_own_phase(void **state)
+{
+	assert_true(judge("ActiveState=activating\n" TIMEOUTS("1h", "infinity")).is_timed);
+	assert_false(judge("ActiveState=activating\n" TIMEOUTS("infinity", "1h")).is_timed);
+	assert_true(judge("ActiveState=deactivating\n" TIMEOUTS("infinity", "1h")).is_timed);
+	assert_false(judge("ActiveState=deactivating\n" TIMEOUTS("1h", "infinity")).is_timed);
+	assert_false(judge(CLEAN "Job=12\n" TIMEOUTS("1h", "1h")).is_timed);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(only_an_order_counts_as_a_stop),
 		cmocka_unit_test(gone_means_no_process_job_or_trigger),
+		cmocka_unit_test(timeout_counts_only_in_its_own_phase),
 		cmocka_unit_test(a_long_list_of_names_is_read_to_its_end),
 	};
 

@@ -1,0 +1,92 @@
+/* When `dqlitefs run` gives up a start or a stop that its manager would await for ever. */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "raftlog.h"
+#include "supervise/proxy.h"
+
+#define SLOW_STOP_CALLS 3
+
+static struct manager {
+	bool is_timed, has_killed;
+	unsigned stops;
+} manager;
+
+static int look(struct fsd_workload *w, struct fsd_instance_state *out)
+{
+	out->is_timed = manager.is_timed;
+	out->is_gone = manager.has_killed || manager.stops == SLOW_STOP_CALLS;
+	return 0;
+}
+
+static int stop(struct fsd_workload *w)
+{
+	return ++manager.stops < SLOW_STOP_CALLS ? -EINPROGRESS : 0;
+}
+
+static int kill_all(struct fsd_workload *w)
+{
+	manager.has_killed = true;
+	return 0;
+}
+
+static const struct fsd_workload_kind kind = {.look = look, .stop = stop, .kill = kill_all};
+
+static bool stop_kills(bool is_timed, const _Atomic uint64_t *progress_ms, uint64_t grace_ms)
+{
+	struct fsd_workload w = {.kind = &kind, .progress_ms = progress_ms, .grace_ms = grace_ms};
+
+	manager = (struct manager){.is_timed = is_timed};
+	assert_int_equal(fsd_workload_stop(&w), 0);
+	return manager.has_killed;
+}
+
+static void slow_stop_needs_its_own_timeout_or_progress(void **state)
+{
+	const _Atomic uint64_t now_ms = rlog_clock_ms(), stalled_ms = now_ms - FSD_STALL_MS;
+
+	assert_true(stop_kills(false, NULL, 0));
+	assert_false(stop_kills(true, NULL, 0));
+	assert_false(stop_kills(false, &now_ms, 0));
+	assert_true(stop_kills(false, &stalled_ms, 0));
+	assert_true(stop_kills(true, &now_ms, 1));
+}
+
+static bool has_stalled(enum fsd_proxy_state proxy, bool is_timed, uint64_t writes,
+			uint64_t period_ms)
+{
+	const struct fsd_run_health_options options = {.start_period_ms = period_ms};
+	struct fsd_proxy_board board = {.state = proxy,
+					.progress_ms = rlog_clock_ms() - FSD_STALL_MS};
+	struct fsd_run_health health = fsd_run_health_begin(&options);
+	struct fsd_workload w = {.kind = &kind};
+
+	manager = (struct manager){.is_timed = is_timed};
+	fsd_run_health_observe(&health, writes);
+	return fsd_proxy_start_has_stalled(&w, &board, &health);
+}
+
+static void slow_start_needs_its_own_timeout_or_progress(void **state)
+{
+	assert_true(has_stalled(FSD_PROXY_STARTING, false, 0, 0));
+	assert_false(has_stalled(FSD_PROXY_STARTING, true, 0, 0));
+	assert_false(has_stalled(FSD_PROXY_STARTING, false, 1, 0));
+	assert_false(has_stalled(FSD_PROXY_STARTING, false, 0, FSD_APP_START_MAX_MS));
+	assert_false(has_stalled(FSD_PROXY_UP, false, 0, 0));
+	assert_false(has_stalled(FSD_PROXY_PAUSED, false, 0, 0));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(slow_stop_needs_its_own_timeout_or_progress),
+		cmocka_unit_test(slow_start_needs_its_own_timeout_or_progress),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
