@@ -385,6 +385,7 @@ fusefs_sources = files(
   'supervise/quadlet_proof.c',
   'supervise/release.c',
   'supervise/replaced.c',
+  'supervise/schemas.c',
   'supervise/replicated_volumes.c',
   'supervise/report.c',
   'supervise/restart_policy.c',

@@ -900,6 +900,9 @@ static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 			    (unsigned long long)d->at.index);
 		return 0;
 	}
+	if (!wrep_entry_is_setting(&d->e))
+		atomic_store_explicit(&w->delivery.last_of_files, d->at.index,
+				      memory_order_relaxed);
 	if (wrep_in_doubt_delivered(w, d->req))
 		return 0;
 	wrep_watcher_delivering(w, d->buf, &d->e, d->req);

@@ -67,6 +67,7 @@ walrepl_sources = files(
   'copies/database.c',
   'copies/image.c',
   'copies/raw.c',
+  'copies/schema.c',
   'db/announce.c',
   'db/attach.c',
   'db/backlog.c',

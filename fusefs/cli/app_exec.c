@@ -5,10 +5,12 @@
  *
  * This machine's version of the application counts as outdated (daemon/outdated.h) before the command starts. Afterwards, the
  * version that it has then counts as current, and each package, image or program that the command has exchanged counts as replaced.
+ * Meanwhile the file RECORD has the state before the command, so that a later process can make that comparison.
  */
 #include "cli/app_exec.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -18,11 +20,15 @@
 #include "client/maintenance.h"
 #include "client/move.h"
 #include "conditions/inquiry.h"
+#include "durable.h"
 #include "node/child.h"
 #include "node/identity.h"
+#include "scope.h"
 #include "supervise/replaced.h"
 #include "supervise/replicated_volumes.h"
+#include "supervise/schemas.h"
 
+#define RECORD FSD_STATE_DIR "/exec.json" /* in the data directory */
 #define LOOK_US 50000
 #define CLAIM_MS 5000 /* it is renewed each second */
 #define LEAD_MS 30000
@@ -43,6 +49,9 @@ struct exec {
 	char replaced[FSD_REPLACED_SIZE]; /* after the command */
 	struct fsd_replacement change;
 	bool has_claim, has_run;
+	bool was_killed; /* the command alone, so its children may continue */
+	bool has_same_packages;
+	bool is_harmless; /* the command has changed neither a version nor the data */
 };
 
 /* ---- leadership --------------------------------------------------------------------------------- */
@@ -50,6 +59,11 @@ struct exec {
 static json_t *status_of(struct exec *e)
 {
 	return fsd_query_call(&e->query, fsd_client_brief_status());
+}
+
+static json_t *ask_maintenance(struct exec *e)
+{
+	return fsd_query_call(&e->query, json_pack("{s:s}", "command", "maintenance"));
 }
 
 /* The term in which this node leads, or 0. */
@@ -185,14 +199,18 @@ static bool has_new_version(const struct exec *e)
 static bool record_replaced(struct exec *e)
 {
 	struct fsd_software now = fsd_software_read(e->after);
+	json_auto_t *known = ask_maintenance(e);
 	json_auto_t *answer = NULL;
 
-	snprintf(e->replaced, sizeof(e->replaced), "%s", fsd_outdated_replaced(e->outdated));
+	snprintf(e->replaced, sizeof(e->replaced), "%s",
+		 fsd_outdated_replaced(fsd_text_at(known, "outdated")));
+	e->has_same_packages = json_equal(e->software.packages, now.packages);
 	e->change = fsd_replaced_update(e->replaced, &e->software, &now, e->was_current,
 					was_outdated(e, e->after));
 	fsd_software_close(&now);
-	answer = fsd_query_call(&e->query, json_pack("{s:s, s:s}", "command", "maintenance",
-						     "replaced", e->replaced));
+	if (known)
+		answer = fsd_query_call(&e->query, json_pack("{s:s, s:s}", "command", "maintenance",
+							     "replaced", e->replaced));
 	return answer;
 }
 
@@ -279,10 +297,73 @@ static void describe_change(struct exec *e)
 					 fsd_member_facts(status, member, "application"));
 	if (e->change.minor)
 		fsd_complain(
-			"a machine that still has %s%s cannot take over: repeat this command there",
+			"a machine that still has %s%s cannot take over once a database's schema has changed: repeat this command there",
 			fsd_shown(e->change.minor, text),
 			json_object_size(e->change.old) > 1 ? ", or another replaced package,"
 							    : "");
+}
+
+/* ---- the record --------------------------------------------------------------------------------- */
+
+static int open_data_directory(const struct exec *e)
+{
+	return open(e->query.mount.source, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+/* A number that changes with each `app start`. */
+static uint64_t start_order(struct exec *e)
+{
+	json_auto_t *role = fsd_query_ask(&e->query, fsd_client_role());
+
+	return fsd_number_at(role, "start_order");
+}
+
+/* Writes RECORD. A failure only warns, because the command may be the repair of a full disk. */
+static void save_record(struct exec *e)
+{
+	json_auto_t *record =
+		json_pack("{s:O, s:O, s:I, s:s, s:b, s:o}", "proof", e->before, "packages",
+			  e->software.packages, "schemas", (json_int_t)e->software.schemas,
+			  "outdated", e->outdated, "was_current", (int)e->was_current,
+			  "start_order", fsd_number_json(start_order(e)));
+	AUTO_FREE char *text = json_dumps(record, JSON_COMPACT);
+	AUTO_CLOSE const int fd = open_data_directory(e);
+	const int rv =
+		text ? rlog_replace_file(fd, RECORD ".new", RECORD, text, strlen(text)) : -ENOMEM;
+
+	if (rv)
+		fsd_complain("warning: cannot write %s/" RECORD
+			     " (%s), so a crash would leave replaced packages unnoticed",
+			     e->query.mount.source, strerror(-rv));
+}
+
+/* Reads RECORD into `e`. False: there is none, or the operator has started the application since. */
+static bool load_record(struct exec *e)
+{
+	AUTO_CLOSE const int dir_fd = open_data_directory(e);
+	AUTO_CLOSE const int fd = openat(dir_fd, RECORD, O_RDONLY | O_CLOEXEC);
+	json_auto_t *record = fd < 0 ? NULL : json_loadfd(fd, 0, NULL);
+
+	if (!record || fsd_number_at(record, "start_order") != start_order(e))
+		return false;
+	e->before = json_incref(fsd_at(record, "proof"));
+	e->software = (struct fsd_software){fsd_version_parts(e->before),
+					    json_incref(fsd_at(record, "packages")),
+					    (uint32_t)fsd_number_at(record, "schemas")};
+	snprintf(e->outdated, sizeof(e->outdated), "%s", fsd_text_at(record, "outdated"));
+	e->was_current = fsd_flag_at(record, "was_current");
+	return true;
+}
+
+/* Does record_version(), and then removes RECORD. */
+static bool finish_record(struct exec *e)
+{
+	AUTO_CLOSE const int fd = open_data_directory(e);
+	const bool is_recorded = record_version(e);
+
+	if (is_recorded && e->after)
+		rlog_remove_file(fd, RECORD);
+	return is_recorded;
 }
 
 /* ---- the command -------------------------------------------------------------------------------- */
@@ -327,6 +408,7 @@ static int run(struct exec *e, char *const *command)
 	rv = rv ? rv : await_command(e, &child, &signals);
 	sigprocmask(SIG_SETMASK, &previous, NULL);
 	e->has_run = child.code >= 0 || child.signal;
+	e->was_killed = child.signal && child.signal != SIGINT;
 	if (e->has_run)
 		return child.signal ? EXIT_SIGNALLED + child.signal : child.code;
 	fsd_complain("cannot run %s: %s", command[0], strerror(-rv));
@@ -412,24 +494,45 @@ static bool may_start(struct exec *e, bool has_led)
 	return false;
 }
 
+/* Is this machine's software as before the command? A plain command has no proof, and so no version. */
+static bool has_same_software(const struct exec *e)
+{
+	return !e->before || (e->has_same_packages &&
+			      fsd_says_at(e->before, "release", fsd_text_at(e->after, "release")) &&
+			      fsd_says_at(e->before, "version", version_of(e->after)));
+}
+
+/* Runs the command, and notes what it has changed. Returns the exit code. */
 static int work(struct exec *e, char *const *command)
 {
+	json_auto_t *earlier = NULL, *later = NULL;
 	bool has_led, is_recorded;
 	int code;
 
+	if (e->before) {
+		fsd_schemas_hash(&e->query,
+				 &e->software.schemas); /* else any schema counts as changed */
+		save_record(e);
+		claim(e);
+	}
 	if (!count_version(e, e->before, "outdated"))
 		return FSD_EXIT_FAILED;
 	fsd_complain("maintenance is on, and this node is the leader: running %s", command[0]);
 	fsd_replicated_volumes_unfill(e->query.mount.mountpoint);
+	earlier = ask_maintenance(e);
 	code = run(e, command);
+	later = ask_maintenance(e);
 	has_led = led_term(e) == e->term;
-	is_recorded = record_version(e);
+	is_recorded = finish_record(e);
+	e->is_harmless = has_led && is_recorded && !e->was_killed && has_same_software(e) &&
+			 json_equal(fsd_at(earlier, "last_change"), fsd_at(later, "last_change"));
 	if (code && e->has_run)
-		fsd_complain("%s has ended with code %d, and may have done only a part of its work",
-			     command[0], code);
+		fsd_complain("%s has ended with code %d, and %s", command[0], code,
+			     e->is_harmless ? "has changed neither a version nor the data"
+					    : "may have done only a part of its work");
 	if (code)
 		return code;
-	if (!is_recorded || !may_start(e, has_led))
+	if (!is_recorded || (!e->is_harmless && !may_start(e, has_led)))
 		return FSD_EXIT_FAILED;
 	describe_change(e);
 	return 0;
@@ -444,7 +547,8 @@ static int stop_and_work(struct exec *e, char *const *command, bool *resumes)
 	    fsd_maintenance_begin(e->path, FSD_MAINTENANCE_OPERATOR, &previous))
 		return FSD_EXIT_FAILED;
 	code = is_still_alone(e) && lead(e) ? work(e, command) : FSD_EXIT_FAILED;
-	*resumes = !(previous & FSD_MAINTENANCE_OPERATOR) && (!code || !e->has_run);
+	*resumes =
+		!(previous & FSD_MAINTENANCE_OPERATOR) && (!code || !e->has_run || e->is_harmless);
 	if (!*resumes)
 		fsd_complain(
 			"the application stays stopped%s; resume it with: dqlitefs app start %s",
@@ -454,21 +558,58 @@ static int stop_and_work(struct exec *e, char *const *command, bool *resumes)
 	return code;
 }
 
+static void release_claim(struct exec *e)
+{
+	if (e->has_claim)
+		fsd_facts_report(&e->query, "exec", NULL, 0);
+	e->has_claim = false;
+}
+
+/* Returns leadership to the previous leader. If that fails, this machine takes over, as it would in a failover. */
+static void hand_back(struct exec *e)
+{
+	release_claim(e);
+	json_decref(fsd_client_move(e->query.mount.source,
+				    json_pack("{s:s, s:s, s:b}", "command", "transfer", "to",
+					      fsd_text_at(e->first, "leader.node"), "proved", 1)));
+}
+
+static void close_exec(struct exec *e)
+{
+	release_claim(e);
+	fsd_query_close(&e->query);
+	json_decref(e->first);
+	json_decref(e->before);
+	json_decref(e->after);
+	json_decref(e->change.old);
+	fsd_software_close(&e->software);
+}
+
+bool fsd_app_exec_finish_killed(const char *mountpoint)
+{
+	struct exec e = {.path = mountpoint};
+	bool is_done = !fsd_query_open(&e.query, mountpoint);
+
+	if (is_done && load_record(&e)) {
+		e.first = status_of(&e);
+		is_done = is_alone(&e, e.first) && finish_record(&e);
+	}
+	close_exec(&e);
+	return is_done;
+}
+
 int fsd_app_exec(const char *mountpoint, char *const *command, bool *resumes)
 {
 	struct exec e = {.path = mountpoint};
 	int code = FSD_EXIT_FAILED;
 
 	*resumes = false;
+	if (!fsd_app_exec_finish_killed(mountpoint))
+		return code;
 	if (!fsd_query_open(&e.query, mountpoint))
 		code = stop_and_work(&e, command, resumes);
-	if (e.has_claim)
-		fsd_facts_report(&e.query, "exec", NULL, 0);
-	fsd_query_close(&e.query);
-	json_decref(e.first);
-	json_decref(e.before);
-	json_decref(e.after);
-	json_decref(e.change.old);
-	fsd_software_close(&e.software);
+	if (*resumes && e.is_harmless && stays_different(&e))
+		hand_back(&e);
+	close_exec(&e);
 	return code;
 }

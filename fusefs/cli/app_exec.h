@@ -8,4 +8,8 @@
  * caller should. Otherwise it has printed how to go on. Needs root. */
 int fsd_app_exec(const char *mountpoint, char *const *command, bool *resumes);
 
+/* Notes what the command of an `app exec` has replaced, if that process was killed on this machine since the last `app start`.
+ * False after an error message. */
+bool fsd_app_exec_finish_killed(const char *mountpoint);
+
 #endif

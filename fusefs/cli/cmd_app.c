@@ -77,7 +77,8 @@ static int start(const char *mountpoint, bool is_forced, uint64_t timeout_ms)
 	unsigned before, left = 0;
 	int rv;
 
-	if (fsd_maintenance_get(mountpoint, FSD_MAINTENANCE_OPERATOR, &before))
+	if (fsd_maintenance_get(mountpoint, FSD_MAINTENANCE_OPERATOR, &before) ||
+	    (!is_forced && !fsd_app_exec_finish_killed(mountpoint)))
 		return FSD_EXIT_FAILED;
 	if ((before & FSD_MAINTENANCE_RESTORE) && !is_forced)
 		return refuse_unfinished_restore(mountpoint);

@@ -14,7 +14,7 @@ static bool has_current_version(struct fsd_query *q, const char *outdated)
 		return true;
 	status = fsd_query_call(q, fsd_client_brief_status());
 	proof = fsd_member_facts(status, status, "application");
-	if (status && !fsd_replaced_here(outdated, proof) &&
+	if (status && !fsd_flag_at(proof, "banned") && !fsd_replaced_here(outdated, proof) &&
 	    (fsd_text_at(proof, "version")[0] || !fsd_outdated_is_upgrading(outdated)))
 		return true;
 	if (status)

@@ -74,6 +74,14 @@ void fsd_find_standby_differs(struct fsd_inquiry *q)
 					  address, fsd_text_at(its, "name"), fsd_text_at(its, key),
 					  fsd_text_at(leader, key)),
 				version_remedies[fsd_version_kind(fsd_text_at(leader, key))], NULL);
+		else if (fsd_at(its, "behind"))
+			fsd_found_remedy(
+				q,
+				fsd_found(
+					q, member,
+					"%s still has %s, which 'dqlitefs app exec' has replaced elsewhere",
+					address, fsd_text_at(its, "behind")),
+				"upgrade that package there", NULL);
 		else if (differ(its, leader, "id_map"))
 			fsd_found_remedy(
 				q,

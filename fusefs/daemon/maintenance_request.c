@@ -90,6 +90,8 @@ json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request)
 	if (rv)
 		return error_answer(rv);
 	answer = ask_members(fs);
+	json_object_set_new(answer, "last_change",
+			    fsd_number_json(wrep_last_change_of_files(fs->wrep)));
 	json_object_set_new(answer, "outdated", fsd_outdated_json(fs));
 	for (enum fsd_reason r = 0; r < FSD_REASONS; r++)
 		json_object_set_new(answer, fsd_maintenance_name(r),

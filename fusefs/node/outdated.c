@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
 #include "node/json.h"
@@ -92,6 +93,11 @@ bool fsd_outdated_is_upgrading(const char *list)
 	return list[0] && list[0] != '|';
 }
 
+bool fsd_outdated_has_own(const char *list)
+{
+	return strpbrk(list, " rw");
+}
+
 /* ---- the half REPLACED -------------------------------------------------------------------------- */
 
 const char *fsd_outdated_replaced(const char *list)
@@ -129,24 +135,68 @@ const char *fsd_replaced_find(const char *replaced, json_t *parts)
 	return NULL;
 }
 
+const char *fsd_replaced_find_own(const char *replaced, json_t *parts)
+{
+	char hash[HASH_LEN + 1];
+
+	for (void *at = json_object_iter(parts); at; at = json_object_iter_next(parts, at)) {
+		const char *mark = find_mark(replaced, json_object_iter_key(at), hash);
+
+		if (mark && strchr("rw", mark[HASH_LEN]))
+			return json_object_iter_key(at);
+	}
+	return NULL;
+}
+
+const char *fsd_replaced_find_ban(const char *replaced, json_t *parts, const char *node,
+				  const uint32_t *schemas)
+{
+	char hash[HASH_LEN + 1];
+	const char *run = find_mark(replaced, node, hash);
+
+	for (void *at = json_object_iter(parts); at; at = json_object_iter_next(parts, at)) {
+		const char *mark = find_mark(replaced, json_object_iter_key(at), hash);
+		const char *letter = mark && schemas ? strchr(mark, 'S') : NULL;
+
+		if (mark && (!run || mark < run) &&
+		    (!letter || strtoul(letter - HASH_LEN, NULL, 16) != *schemas))
+			return json_object_iter_key(at);
+	}
+	return NULL;
+}
+
 static void drop(char *mark)
 {
 	memmove(mark, mark + FSD_REPLACED_MARK_LEN, strlen(mark + FSD_REPLACED_MARK_LEN) + 1);
 }
 
+/* Drops one mark of a full list. An S stays as long as a minor part needs it. */
 static void make_room(char replaced[FSD_REPLACED_SIZE])
 {
 	const size_t count = strlen(replaced) / FSD_REPLACED_MARK_LEN;
-	size_t minors = 0, oldest_minor = 0;
+	size_t minors = 0, oldest[2] = {0}; /* of the own parts, and of the other marks */
+	char newer = 'S';
 
 	if (strlen(replaced) + FSD_REPLACED_MARK_LEN < FSD_REPLACED_SIZE)
 		return;
-	for (size_t i = 0; i < count; i++)
-		if (isupper((unsigned char)replaced[i * FSD_REPLACED_MARK_LEN + HASH_LEN])) {
-			minors++;
-			oldest_minor = i;
-		}
-	drop(replaced + (2 * minors >= count ? oldest_minor : count - 1) * FSD_REPLACED_MARK_LEN);
+	for (size_t i = 0; i < count; i++) {
+		const char letter = replaced[i * FSD_REPLACED_MARK_LEN + HASH_LEN];
+		const bool is_minor = isupper((unsigned char)letter);
+
+		minors += is_minor;
+		if (letter != 'S' || !strchr("RW", newer))
+			oldest[is_minor] = i;
+		newer = letter;
+	}
+	drop(replaced + oldest[2 * minors >= count] * FSD_REPLACED_MARK_LEN);
+}
+
+static void prepend(char replaced[FSD_REPLACED_SIZE], const char *hash, char letter)
+{
+	make_room(replaced);
+	memmove(replaced + FSD_REPLACED_MARK_LEN, replaced, strlen(replaced) + 1);
+	memcpy(replaced, hash, HASH_LEN);
+	replaced[HASH_LEN] = letter;
 }
 
 void fsd_replaced_set(char replaced[FSD_REPLACED_SIZE], const char *part,
@@ -157,12 +207,22 @@ void fsd_replaced_set(char replaced[FSD_REPLACED_SIZE], const char *part,
 
 	if (mark)
 		drop(mark);
-	if (standing == FSD_PART_ALLOWED)
-		return;
-	make_room(replaced);
-	memmove(replaced + FSD_REPLACED_MARK_LEN, replaced, strlen(replaced) + 1);
-	memcpy(replaced, hash, HASH_LEN);
-	replaced[HASH_LEN] = (is_minor ? "RW" : "rw")[standing == FSD_PART_WITHDRAWN];
+	if (standing != FSD_PART_ALLOWED)
+		prepend(replaced, hash, (is_minor ? "RW" : "rw")[standing == FSD_PART_WITHDRAWN]);
+}
+
+void fsd_replaced_note_schemas(char replaced[FSD_REPLACED_SIZE], uint32_t schemas)
+{
+	char hash[HASH_LEN + 1];
+
+	snprintf(hash, sizeof(hash), "%08x", schemas);
+	prepend(replaced, hash, 'S');
+}
+
+void fsd_replaced_note_run(char replaced[FSD_REPLACED_SIZE], const char *node)
+{
+	fsd_replaced_set(replaced, node, FSD_PART_REPLACED, true);
+	replaced[HASH_LEN] = 'N';
 }
 
 void fsd_replaced_allow_minors_since(char replaced[FSD_REPLACED_SIZE], const char *part)

@@ -7,7 +7,14 @@
  * A *list* is "UPGRADE" or "UPGRADE|REPLACED". Both halves are marks, newest first:
  *
  *   UPGRADE    16 hexadecimal digits and a blank    the hash of a whole "version"; release 0.6.0 shares this half
- *   REPLACED   8 hexadecimal digits and a letter    the hash of one part: r replaced, w withdrawn; R and W for any other package
+ *   REPLACED   8 hexadecimal digits and a letter    by the letter, the hash of:
+ *
+ *     r, w   one of the application's own parts, replaced or withdrawn; it bans each machine that has it
+ *     R, W   a *minor* part: any other package; it bans only once the schemas differ from the next S
+ *     S      the databases' schemas before a command
+ *     N      the ID of a node that has run the application; no older minor part bans that node
+ *
+ * Release 0.7.0 keeps S and N, but neither writes nor reads them.
  *
  * All functions are pure. [any thread]
  */
@@ -16,6 +23,7 @@
 
 #include <jansson.h>
 #include <stdbool.h>
+#include <stdint.h>
 
 #define FSD_OUTDATED_MARK_LEN 17
 #define FSD_UPGRADE_SIZE (32 * FSD_OUTDATED_MARK_LEN + 1)
@@ -52,13 +60,27 @@ bool fsd_outdated_has(const char *list, const char *version);
 /* Has the half UPGRADE any mark? Then some server may still have the old version. */
 bool fsd_outdated_is_upgrading(const char *list);
 
-/* The half REPLACED of a list, borrowed. The next three functions take that half. */
+/* Has the list any of the application's own versions, and not just minor parts? */
+bool fsd_outdated_has_own(const char *list);
+
+/* The half REPLACED of a list, borrowed. The following functions take that half. */
 const char *fsd_outdated_replaced(const char *list);
 
 enum fsd_standing fsd_replaced_standing(const char *replaced, const char *part);
 
 /* The first key of the object `parts` that is not allowed, borrowed; or NULL. */
 const char *fsd_replaced_find(const char *replaced, json_t *parts);
+
+/* As fsd_replaced_find(), but not for minor parts. */
+const char *fsd_replaced_find_own(const char *replaced, json_t *parts);
+
+/* As fsd_replaced_find(), for a minor part that bans `node` while the databases have these `schemas`. NULL stands for changed ones. */
+const char *fsd_replaced_find_ban(const char *replaced, json_t *parts, const char *node,
+				  const uint32_t *schemas);
+
+/* Add the marks S and N. */
+void fsd_replaced_note_schemas(char replaced[FSD_REPLACED_SIZE], uint32_t schemas);
+void fsd_replaced_note_run(char replaced[FSD_REPLACED_SIZE], const char *node);
 
 /* Sets a part's standing. A full list drops its oldest mark; `is_minor` marks go first while they fill half of the list. */
 void fsd_replaced_set(char replaced[FSD_REPLACED_SIZE], const char *part,

@@ -82,7 +82,7 @@ int fsd_accounts_prove(struct fsd_workload *w, const char *user, struct fsd_fing
 	for (struct fsd_account a; fsd_account_next(&lines, &a);) {
 		const uint32_t shown = fsd_id_to_local(fsd_account_ids(&a, &table), a.cluster);
 
-		if (has_table && a.local != FSD_NO_ID && a.local != shown)
+		if (has_table && !f->is_version_only && a.local != FSD_NO_ID && a.local != shown)
 			return fsd_step_fail(
 				w, -EINVAL,
 				"the %s %s has the ID %u now, but its files have %u: run dqlitefs setup %s",

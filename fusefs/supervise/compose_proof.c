@@ -245,6 +245,8 @@ static int prove_project(const struct project *p, struct fsd_fingerprint *f)
 	json_auto_t *planned =
 		fsd_compose_as_containers(p->how, json_object_get(p->config, "services"));
 
+	if (f->is_version_only)
+		return need_images(p, f);
 	FSD_EACH_STRING(name, p->wanted) {
 		const json_t *present = container_in(p->own, name);
 		const json_t *mounts = json_object_get(container_in(planned, name), "Mounts");

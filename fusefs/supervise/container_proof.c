@@ -101,11 +101,11 @@ int fsd_container_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 	const json_t *container = json_array_get(fsd_engine_containers(w), 0);
 	int rv = w->kind->check(w);
 
-	if (!rv)
+	if (!rv && !f->is_version_only)
 		rv = fsd_container_prove_sources(w, container);
-	if (!rv)
+	if (!rv && !f->is_version_only)
 		rv = fsd_container_prove_ports(w, container);
-	if (!rv && fsd_engine_is_down(container))
+	if (!rv && !f->is_version_only && fsd_engine_is_down(container))
 		rv = need_networks(w, container);
 	if (!rv)
 		rv = fsd_release_add_image(w, f, "", fsd_text_at(container, "Image"));

@@ -17,6 +17,7 @@ struct fsd_fingerprint {
 	char id_map[32];   /* "UID.GID" of Docker's userns-remap, "none", or "" if not known */
 	uint16_t checksum; /* of the settings, in any order */
 	uint16_t nameless_checksum; /* the same without this machine's host name */
+	bool is_version_only; /* the caller sets it: the proof skips the needs that a start might do without */
 };
 
 /* What a proof has come across, for the comparison with other machines: uses.h. */

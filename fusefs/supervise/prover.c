@@ -19,6 +19,7 @@
 #include "supervise/last_lines.h"
 #include "supervise/proof.h"
 #include "supervise/replaced.h"
+#include "supervise/schemas.h"
 #include "supervise/state.h"
 #include "supervise/step.h"
 #include "supervise/uses.h"
@@ -45,6 +46,10 @@ struct fsd_prover_board {
 		uint64_t instance;  /* 0: none runs */
 		char error[FSD_ERRMSG_SIZE], public_error[FSD_PUBLIC_ERROR_SIZE]; /* workload.h */
 		struct fsd_fingerprint fingerprint;
+		bool has_judged_minors;
+		char banned_minor[101];	      /* or "" */
+		struct fsd_fingerprint known; /* also of a proof that then fails or hangs */
+		bool knows_version;
 	} result;
 	char undecided[512]; /* a line for each name; kept from one proof to the next */
 	bool has_more_undecided;
@@ -145,8 +150,27 @@ static bool needs_sweep(const struct fsd_workload *w, const struct fsd_instance_
 	return !observed->is_held && (!observed->is_gone || is_fit);
 }
 
-static void prove(const struct fsd_run_options *o, struct fsd_prover_board *board)
+static void note_version(struct fsd_prover_board *board, const struct fsd_fingerprint *f)
 {
+	board->result.known = *f;
+	board->result.knows_version = true;
+}
+
+/* Reads just the version, so that a proof that then fails or hangs leaves no doubt about a ban. */
+static void read_version(struct fsd_workload *w, struct fsd_prover_board *board)
+{
+	struct fsd_fingerprint f = {.is_version_only = true};
+	struct fsd_mentions *mentions = TAKE_POINTER(w->mentions);
+
+	if (!w->kind->prove(w, &f))
+		note_version(board, &f);
+	w->mentions = mentions;
+}
+
+static void prove(const struct fsd_prover *p)
+{
+	const struct fsd_run_options *o = p->options;
+	struct fsd_prover_board *board = p->board;
 	struct fsd_workload *w = o->workload;
 	struct result *result = &board->result;
 	struct fsd_instance_state observed;
@@ -156,8 +180,17 @@ static void prove(const struct fsd_run_options *o, struct fsd_prover_board *boar
 	w->answers = load(board->answers);
 	if (!rv)
 		rv = fsd_workload_look(w, &observed);
+	if (fsd_replaced_package(p->outdated) && !fsd_replaced_here(p->outdated, NULL))
+		result->has_judged_minors =
+			fsd_schemas_find_ban(w->mountpoint, p->outdated,
+					     !rv && !observed.is_gone && p->command->pid,
+					     result->banned_minor, sizeof(result->banned_minor));
+	if (!rv && fsd_outdated_has_own(p->outdated) && (p->is_unfit || !p->knows_version))
+		read_version(w, board);
 	if (!rv) {
 		rv = fsd_workload_prove(w, &result->fingerprint);
+		if (!rv)
+			note_version(board, &result->fingerprint);
 		result->needs_sweep = needs_sweep(w, &observed, !rv);
 		result->instance = observed.is_gone ? 0 : observed.instance | 1;
 	}
@@ -182,7 +215,7 @@ static void prove_and_observe(const struct fsd_prover *p)
 	if (w) {
 		mentions = (struct fsd_mentions){.packages = json_array()};
 		w->mentions = &mentions;
-		prove(p->options, p->board);
+		prove(p);
 		if (p->is_ordered && result->is_found)
 			fsd_last_lines_deliver(w);
 	}
@@ -260,6 +293,15 @@ static void add_undecided(json_t *fact, const struct fsd_prover_board *board)
 	json_object_set_new(fact, "more_undecided", json_boolean(board->has_more_undecided));
 }
 
+/* The application's own version or part for which the list bans this machine; or NULL. */
+static const char *own_ban(const struct fsd_prover *p)
+{
+	json_auto_t *known = json_pack("{s:o, s:o}", "version", fsd_bytes_json(p->known.version),
+				       "release", fsd_bytes_json(p->known.release));
+
+	return fsd_replaced_here(p->outdated, known);
+}
+
 /* Sets the fact of a workload; `missing` is NULL if its proof has passed. Returns why its version must not start, in `barred`;
  * or NULL. */
 static const char *describe(struct fsd_prover *p, const char *missing,
@@ -272,8 +314,12 @@ static const char *describe(struct fsd_prover *p, const char *missing,
 	p->fact = fact_of(w, missing, f);
 	if (f && f->release[0])
 		json_object_set_new(p->fact, "release", fsd_bytes_json(f->release));
-	old = fsd_replaced_here(p->outdated, p->fact);
-	p->was_current = !old && (p->was_current || f);
+	old = own_ban(p);
+	if (!old && p->proof_round == p->round && p->board->result.banned_minor[0])
+		old = p->board->result.banned_minor;
+	if (!old && fsd_replaced_package(p->outdated))
+		json_object_set_new(p->fact, "behind",
+				    fsd_bytes_json(fsd_replaced_package(p->outdated)));
 	if (old) {
 		snprintf(barred, FSD_PUBLIC_ERROR_SIZE, OUTDATED, old);
 		json_object_set_new(p->fact, "missing", fsd_bytes_json(barred));
@@ -300,9 +346,12 @@ static void publish(struct fsd_prover *p, const char *error, const char *public_
 		p->fact = json_pack("{s:s, s:o}", "name", name_of(w), "missing",
 				    fsd_bytes_json(public_error));
 	p->is_unfit = w ? error[0] : result->is_covered;
-	p->is_banned = p->is_unfit && fsd_prover_forbids_start(p);
+	p->is_banned =
+		error == barred || (p->is_unfit && p->is_found && p->proof_round == p->round &&
+				    fsd_prover_forbids_start(p));
 	json_object_set_new(p->fact, "banned", json_boolean(p->is_banned));
 	if (p->is_unfit || result->is_obstructed ||
+	    (fsd_at(p->fact, "behind") && !result->instance) ||
 	    json_object_size(json_object_get(p->fact, "disabled"))) {
 		p->retry_ms = MIN(MAX(2 * p->retry_ms, RETRY_MIN_MS), RETRY_MAX_MS);
 		p->next_ms = MIN(p->next_ms, rlog_clock_ms() + p->retry_ms);
@@ -344,22 +393,25 @@ void fsd_prover_hurry(struct fsd_prover *p)
 	p->next_ms = 0;
 }
 
-void fsd_prover_exclude(struct fsd_prover *p, const char *outdated)
+void fsd_prover_exclude(struct fsd_prover *p, const char *outdated, uint64_t led_term)
 {
-	if (!strcmp(p->outdated, outdated))
+	const bool is_new = strcmp(p->outdated, outdated) != 0;
+
+	if (!is_new && led_term == p->led_term)
 		return;
 	snprintf(p->outdated, sizeof(p->outdated), "%s", outdated);
-	p->was_current = false;
-	fsd_prover_hurry(p);
+	p->led_term = led_term;
+	p->round++;
+	if (is_new || fsd_prover_forbids_start(p))
+		fsd_prover_hurry(p);
 }
 
 bool fsd_prover_forbids_start(const struct fsd_prover *p)
 {
-	const bool may_try = p->was_current && !fsd_outdated_is_upgrading(p->outdated);
-
-	return p->board && p->options->workload && p->outdated[0] &&
-	       ((p->is_unfit && !may_try) || !fsd_flag_at(p->fact, "checked") ||
-		fsd_replaced_here(p->outdated, p->fact));
+	if (!p->board || !p->options->workload || !p->outdated[0])
+		return false;
+	return own_ban(p) || (fsd_outdated_has_own(p->outdated) && !p->knows_version) ||
+	       (fsd_replaced_package(p->outdated) && p->cleared_round != p->round);
 }
 
 static void begin(struct fsd_prover *p, struct fsd_run_child *child)
@@ -368,6 +420,7 @@ static void begin(struct fsd_prover *p, struct fsd_run_child *child)
 
 	p->began_ms = rlog_clock_ms();
 	p->next_ms = p->began_ms + PERIOD_MS;
+	p->proof_round = p->round;
 	p->board->result = (struct result){0};
 	if (!p->options->workload)
 		p->board->result.instance = (uint64_t)p->command->pid;
@@ -437,6 +490,12 @@ bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool 
 		child->group = 0;
 	}
 	p->is_found = result->is_found;
+	if (result->knows_version) {
+		p->known = result->known;
+		p->knows_version = true;
+	}
+	if (result->has_judged_minors)
+		p->cleared_round = result->banned_minor[0] ? 0 : p->proof_round;
 	p->needs_sweep = result->needs_sweep;
 	follow_instance(p, result->instance);
 	p->is_void &= (has_hung || result->error[0]) && !result->is_covered;

@@ -5,6 +5,8 @@
  *   name                          of the workload
  *   checked                       false until the first proof has ended
  *   missing                       why it could not start, with a remedy; or null
+ *   banned                        its version must not start, and "missing" says why
+ *   behind                        a package that `app exec` has replaced elsewhere, and that only lowers the rank; or absent
  *   version, platform             what would start, and on which kind of processor; null if that is unknown
  *   release                       a more exact `version`, which 0.6.0 does not report: node/outdated.h
  *   checksum, nameless_checksum   of its settings, or null; two machines agree if either one is equal
@@ -21,6 +23,7 @@
 
 #include "node/outdated.h"
 #include "supervise/process.h"
+#include "supervise/proof.h"
 #include "supervise/run.h"
 
 /* Begins as all zeros, except for the first two fields, which only a command needs. Times are by rlog_clock_ms(). */
@@ -37,12 +40,16 @@ struct fsd_prover {
 	bool was_down;
 	uint64_t instance, instance_ms; /* the last one that a proof has seen, and since when */
 	char outdated[FSD_OUTDATED_SIZE];
+	uint64_t led_term;
+	/* A round ends when one of those two changes, because the schemas may then have changed too. */
+	uint32_t round, proof_round, cleared_round; /* the last: no minor part was a ban in it */
+	struct fsd_fingerprint known;		    /* the last version that any proof could read */
+	bool knows_version;
 
 	/* The results of the last proof: */
 	json_t *fact; /* the owner releases it */
 	bool is_unfit, is_found;
-	bool is_banned; /* its version must not start; any other unfit machine may still try */
-	bool was_current; /* a proof has passed since `outdated` changed, and none has found a version of it */
+	bool is_banned;	  /* its version must not start; any other unfit machine may still try */
 	bool needs_sweep; /* the workload runs, or is not held */
 };
 
@@ -52,10 +59,10 @@ bool fsd_prover_open(struct fsd_prover *p, const struct fsd_run_options *options
 /* Makes the next proof due now. */
 void fsd_prover_hurry(struct fsd_prover *p);
 
-/* From now on, a proof fails if it finds a version of that list: node/outdated.h. */
-void fsd_prover_exclude(struct fsd_prover *p, const char *outdated);
+/* From now on, a proof fails if that list bans this machine: node/outdated.h. `led_term` is the last term in which the node led. */
+void fsd_prover_exclude(struct fsd_prover *p, const char *outdated, uint64_t led_term);
 
-/* Could a start run a version of fsd_prover_exclude()? That includes the time until a proof has passed. */
+/* Does the list ban this machine, or has a proof yet to tell? A proof that fails for another reason forbids nothing. */
 bool fsd_prover_forbids_start(const struct fsd_prover *p);
 
 /* Starts, times out or collects a proof, and never waits. Logs only changes. Returns whether a proof has ended.

@@ -57,6 +57,8 @@ int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_
 			continue;
 		if (!strcmp(key, "Image"))
 			image = value;
+		else if (f->is_version_only)
+			continue;
 		else if (!strcmp(key, "SourcePath"))
 			source = value;
 		else if (!strcmp(key, "Pull"))

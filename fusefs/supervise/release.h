@@ -10,7 +10,7 @@ void fsd_release_add(struct fsd_fingerprint *f, const char *part);
 /* Adds a part to both the "version" and the "release". */
 void fsd_release_add_to_both(struct fsd_fingerprint *f, const char *part);
 
-/* Adds the image of this `id` to both: its ID to the "version", and a hash of its content to the "release". `service` may be empty.
+/* Adds the image of this `id` to the fingerprint: its ID to the "version", and a hash of its content to the "release". `service` may be empty.
  * Returns 0, or -errno with a line in the workload's `error` if the engine does not answer. */
 int fsd_release_add_image(struct fsd_workload *w, struct fsd_fingerprint *f, const char *service,
 			  const char *id);

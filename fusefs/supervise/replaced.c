@@ -9,7 +9,15 @@
 #include "supervise/proof.h"
 
 #define PART_SIZE 512
-#define MINORS_MAX 24 /* of one command; any one of them bars a machine that has not repeated it */
+#define MINORS_MAX 24 /* of one command; any one of them shows a machine that has not repeated it */
+
+/* The key that follows `part`, which is one of the keys; the first for NULL. Returns NULL at the end. */
+static const char *next(json_t *parts, const char *part)
+{
+	return json_object_iter_key(
+		part ? json_object_iter_next(parts, json_object_key_to_iter(part))
+		     : json_object_iter(parts));
+}
 
 /* ---- this machine's software -------------------------------------------------------------------- */
 
@@ -43,7 +51,8 @@ static json_t *read_packages(void)
 
 struct fsd_software fsd_software_read(const json_t *proof)
 {
-	return (struct fsd_software){fsd_version_parts(proof), read_packages()};
+	return (struct fsd_software){.parts = fsd_version_parts(proof),
+				     .packages = read_packages()};
 }
 
 void fsd_software_close(struct fsd_software *s)
@@ -53,22 +62,30 @@ void fsd_software_close(struct fsd_software *s)
 	*s = (struct fsd_software){0};
 }
 
-/* An installed package that is not allowed, or NULL. The answer is kept until the packages or `replaced` change. */
-static const char *find_package(const char *replaced)
+/* The installed packages that `replaced` has, as the keys of a borrowed object. It is kept until the packages or `replaced` change. */
+static json_t *marked_packages(const char *replaced)
 {
-	static char found[PART_SIZE];
+	static json_t *marked;
 	static uint64_t judged;
 	const uint64_t stamp =
 		XXH64(replaced, strlen(replaced), fsd_proof_stamp(FSD_PROOF_PACKAGES));
 
 	if (stamp != judged) {
-		json_auto_t *packages = read_packages();
-		const char *part = fsd_replaced_find(replaced, packages);
+		json_auto_t *packages = replaced[0] ? read_packages() : NULL;
 
-		snprintf(found, sizeof(found), "%s", part ? part : "");
+		json_decref(marked);
+		marked = json_object();
+		for (const char *part = NULL; (part = next(packages, part));)
+			if (fsd_replaced_standing(replaced, part) != FSD_PART_ALLOWED)
+				json_object_set_new_nocheck(marked, part, json_true());
 		judged = stamp;
 	}
-	return found[0] ? found : NULL;
+	return marked;
+}
+
+const char *fsd_replaced_package(const char *list)
+{
+	return next(marked_packages(fsd_outdated_replaced(list)), NULL);
 }
 
 const char *fsd_replaced_here(const char *list, const json_t *proof)
@@ -82,20 +99,12 @@ const char *fsd_replaced_here(const char *list, const json_t *proof)
 	if (!part && fsd_outdated_has(list, version))
 		part = version;
 	if (!part)
-		return replaced[0] ? find_package(replaced) : NULL;
+		return fsd_replaced_find_own(replaced, marked_packages(replaced));
 	snprintf(found, sizeof(found), "%s", part);
 	return found;
 }
 
 /* ---- what a command has replaced ---------------------------------------------------------------- */
-
-/* The key that follows `part`, which is one of the keys; the first for NULL. Returns NULL at the end. */
-static const char *next(json_t *parts, const char *part)
-{
-	return json_object_iter_key(
-		part ? json_object_iter_next(parts, json_object_key_to_iter(part))
-		     : json_object_iter(parts));
-}
 
 static json_t *without(json_t *parts, const json_t *others)
 {
@@ -107,7 +116,7 @@ static json_t *without(json_t *parts, const json_t *others)
 	return rest;
 }
 
-/* The packages of `one` that `other` has in another version. */
+/* The packages of `one` that `other` has in another version. The value is true if either proof names the package. */
 static json_t *changed_packages(const struct fsd_software *one, const struct fsd_software *other)
 {
 	json_auto_t *only_one = without(one->packages, other->packages);
@@ -117,7 +126,10 @@ static json_t *changed_packages(const struct fsd_software *one, const struct fsd
 	for (const char *package = NULL; (package = next(only_one, package));)
 		for (const char *successor = NULL; (successor = next(only_other, successor));)
 			if (!strncmp(package, successor, strcspn(package, " ") + 1))
-				json_object_set_new_nocheck(changed, package, json_false());
+				json_object_set_new_nocheck(
+					changed, package,
+					json_boolean(json_object_get(one->parts, package) ||
+						     json_object_get(other->parts, successor)));
 	return changed;
 }
 
@@ -144,29 +156,32 @@ static bool has_standing(const char *replaced, json_t *parts, enum fsd_standing 
 	return false;
 }
 
-/* Marks up to `max` allowed parts, either those of the proof or the minor ones. Returns the first that it has marked, or NULL. */
-static const char *forbid(char replaced[FSD_REPLACED_SIZE], json_t *parts,
-			  enum fsd_standing standing, bool is_minor, unsigned max)
+/* Marks the allowed parts among `r->old`. The next ordinary update installs a withdrawn library again, so a rollback notes minor parts
+ * only if it has exchanged no own part. */
+static void mark_old(char replaced[FSD_REPLACED_SIZE], struct fsd_replacement *r, uint32_t schemas)
 {
-	const char *first = NULL;
+	const bool withdraws = r->is_rollback || r->follows_rollback;
+	const enum fsd_standing standing = withdraws ? FSD_PART_WITHDRAWN : FSD_PART_REPLACED;
+	unsigned room = MINORS_MAX;
 
-	for (const char *part = NULL; max && (part = next(parts, part));) {
-		if (json_is_false(json_object_get(parts, part)) != is_minor ||
-		    fsd_replaced_standing(replaced, part) != FSD_PART_ALLOWED)
+	for (const char *part = NULL; (part = next(r->old, part));) {
+		if (json_is_false(json_object_get(r->old, part)))
 			continue;
-		fsd_replaced_set(replaced, part, standing, is_minor);
-		first = first ? first : part;
-		max--;
+		if (fsd_replaced_standing(replaced, part) == FSD_PART_ALLOWED)
+			fsd_replaced_set(replaced, part, standing, false);
+		if (withdraws)
+			room = 0;
 	}
-	return first;
-}
-
-static bool has_part_of_proof(json_t *parts)
-{
-	for (const char *part = NULL; (part = next(parts, part));)
-		if (json_is_true(json_object_get(parts, part)))
-			return true;
-	return false;
+	for (const char *part = NULL; room && (part = next(r->old, part));) {
+		if (fsd_replaced_standing(replaced, part) != FSD_PART_ALLOWED)
+			continue;
+		if (!r->minor) {
+			r->minor = part;
+			fsd_replaced_note_schemas(replaced, schemas);
+		}
+		fsd_replaced_set(replaced, part, standing, true);
+		room--;
+	}
 }
 
 struct fsd_replacement fsd_replaced_update(char replaced[FSD_REPLACED_SIZE],
@@ -176,26 +191,20 @@ struct fsd_replacement fsd_replaced_update(char replaced[FSD_REPLACED_SIZE],
 {
 	json_auto_t *new = exchanged(after, before);
 	struct fsd_replacement r = {.old = exchanged(before, after)};
-	enum fsd_standing standing;
 
-	r.is_rollback =
-		was_current && (has_standing(replaced, new, FSD_PART_REPLACED) ||
-				(is_downgrade && !has_standing(replaced, new, FSD_PART_WITHDRAWN)));
+	r.is_rollback = was_current && !has_standing(replaced, r.old, FSD_PART_REPLACED) &&
+			(has_standing(replaced, new, FSD_PART_REPLACED) ||
+			 (is_downgrade && !has_standing(replaced, new, FSD_PART_WITHDRAWN)));
 	r.follows_rollback = has_standing(replaced, r.old, FSD_PART_WITHDRAWN);
-	standing = r.is_rollback || r.follows_rollback ? FSD_PART_WITHDRAWN : FSD_PART_REPLACED;
 	for (const char *part = NULL; r.is_rollback && (part = next(after->parts, part));)
 		fsd_replaced_allow_minors_since(replaced, part);
-	if (was_current || r.follows_rollback)
-		for (const char *part = NULL; (part = next(new, part));)
+	for (const char *part = NULL; (part = next(new, part));)
+		if (r.is_rollback || r.follows_rollback ||
+		    (was_current && fsd_replaced_standing(replaced, part) == FSD_PART_WITHDRAWN))
 			fsd_replaced_set(replaced, part, FSD_PART_ALLOWED, false);
 	r.stays_outdated = fsd_replaced_find(replaced, after->parts) ||
-			   fsd_replaced_find(replaced, after->packages);
-	if (!was_current && r.stays_outdated)
-		return r;
-	forbid(replaced, r.old, standing, false, UINT_MAX);
-	/* The next ordinary update installs a withdrawn library again, and would bar every machine. So a rollback notes minor parts only
-	 * if nothing else bars the machines that have not repeated it. */
-	if (standing == FSD_PART_REPLACED || !has_part_of_proof(r.old))
-		r.minor = forbid(replaced, r.old, standing, true, MINORS_MAX);
+			   fsd_replaced_find_own(replaced, after->packages);
+	if (was_current || !r.stays_outdated)
+		mark_old(replaced, &r, before->schemas);
 	return r;
 }

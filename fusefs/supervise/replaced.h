@@ -11,22 +11,26 @@
 struct fsd_software {
 	json_t *parts;	  /* of the proof; empty if that has failed */
 	json_t *packages; /* all that dpkg has installed */
+	uint32_t schemas; /* schemas.h; the caller sets it for the moment before a command */
 };
 
 /* Reads this machine's packages and the proof's parts. The caller releases the result with fsd_software_close(). */
 struct fsd_software fsd_software_read(const json_t *proof);
 void fsd_software_close(struct fsd_software *s);
 
-/* The version or part for which `list` forbids a start on this machine; or NULL. It is valid until the next call. */
+/* The application's own version or part for which `list` bans this machine; or NULL. It is valid until the next call. */
 const char *fsd_replaced_here(const char *list, const json_t *proof);
+
+/* An installed package that `list` has, also as a minor part; or NULL. It is valid until the next call of either function. */
+const char *fsd_replaced_package(const char *list);
 
 /* What one command has done. */
 struct fsd_replacement {
 	json_t *old;	   /* an object whose keys are the parts that it has exchanged for others */
-	const char *minor; /* a newly forbidden key of `old` that no proof shows; or NULL */
+	const char *minor; /* a newly marked key of `old` that no proof shows; or NULL */
 	bool is_rollback;  /* a current machine has returned to a replaced part */
 	bool follows_rollback; /* the machine has given up a withdrawn part */
-	bool stays_outdated;   /* the machine still has a part that is not allowed */
+	bool stays_outdated;   /* the machine still has an own part that is not allowed */
 };
 
 /* Updates the half `replaced` for a command that has turned `before` into `after`. The caller releases the result's `old`.

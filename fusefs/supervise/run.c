@@ -397,7 +397,7 @@ static void follow_node(struct run *r)
 {
 	const enum fsd_run_place now = ask_place(r);
 
-	fsd_prover_exclude(&r->prover, r->node.outdated);
+	fsd_prover_exclude(&r->prover, r->node.outdated, r->node.led_term);
 	if (now != r->seen) {
 		r->seen = now;
 		r->seen_since_ms = rlog_clock_ms();

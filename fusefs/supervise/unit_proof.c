@@ -248,9 +248,9 @@ int fsd_unit_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 		unit = json_array_get(found, 0);
 		add_required(unit, &names);
 		w->mentions = i < own ? mentions : NULL; /* a dependency belongs to its machine */
-		rv = need_parts(w, unit);
+		rv = f->is_version_only ? 0 : need_parts(w, unit);
 		w->mentions = mentions;
-		if (!rv && i < own)
+		if (!rv && i < own && !f->is_version_only)
 			rv = read_files(w, unit, f);
 		if (!rv && !i)
 			rv = fsd_unit_is(file_of(unit), ".container")

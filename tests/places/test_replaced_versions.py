@@ -79,13 +79,62 @@ def test_replaced_package_of_the_directory_stays_barred_until_a_rollback(pair):
     await_refusal(second, " 1")
 
 
-def test_any_replaced_package_bars_a_machine_until_the_operator_forces_it(pair):
+def leave_alone(survivor, other):
+    """Makes `survivor` the leader, and the only machine with a supervisor."""
+    other.machine.sh(f"systemctl stop {other.unit('dqlitefs-run')}; dqlitefs app stop {other.quoted}")
+    survivor.machine.sh(f"dqlitefs transfer {survivor.quoted} --to {survivor.status()['address']} --keep 600")
+    survivor.machine.sh(f"dqlitefs app start {survivor.quoted} --timeout 0")
+
+
+def restart_supervisor(app):
+    app.machine.sh(f"systemctl restart {app.unit('dqlitefs-run')}")
+
+
+def test_other_package_never_bans_a_machine_that_has_run_with_it(pair):
+    first, second = pair
+    must_install(first, "-lib_2")
+    first.sql("INSERT INTO t VALUES('new'); VACUUM; ANALYZE")
+    await_message(second, "standby-differs", f"still has {first.name}-lib 1")
+    assert transfer(second).code == 0
+    wait("the old package runs", second.pid)
+    second.machine.sh(f"dqlitefs app exec {second.quoted} -- sqlite3 {second.quoted}/app.db 'CREATE TABLE u(x)'")
+    assert second.pid()
+
+
+def test_failed_proof_of_the_new_version_is_no_ban(pair):
+    first, second = pair
+    script, unit = f"/srv/{first.name}.sh", f"/etc/systemd/system/{first.name}.service"
+    first.machine.sh(f"dqlitefs app exec {first.quoted} -- sed -i '$a# new' {script}")
+    for app in pair:  # systemd can still start a unit that it has loaded
+        app.machine.sh(f"mv {unit} /srv")
+        restart_supervisor(app)
+    await_message(first, "leader-unfit", "unit file")
+    wait("the new version runs", first.pid)
+    await_message(second, "standby-unfit", "has replaced its version")
+    for app in pair:
+        app.machine.sh(f"mv /srv/{app.name}.service {unit}")
+
+
+def test_query_on_a_machine_that_differs_returns_the_application(pair):
+    first, second = pair
+    second.machine.sh(f"dpkg -i /srv/{first.name}_2.deb")
+    second.machine.sh(f"dqlitefs app exec {second.quoted} -- sqlite3 {second.quoted}/app.db 'SELECT * FROM t'")
+    assert first.pid() and not second.pid()
+
+
+def test_next_start_notes_what_a_killed_command_has_replaced(pair):
+    first, second = pair
+    first.machine.run(f"dqlitefs app exec {first.quoted} -- sh -c 'dpkg -i /srv/{first.name}_2.deb; kill -KILL $PPID'")
+    wait("the new version starts", lambda: first.machine.sh(f"dqlitefs app start {first.quoted}"))
+    await_refusal(second, " 1")
+
+
+def test_other_package_bans_after_a_migration_until_the_operator_forces_it(pair):
     first, second = pair
     assert f"still has {first.name}-lib 1 cannot take over" in must_install(first, "-lib_2")
+    first.sql("ALTER TABLE t ADD y")
     await_refusal(second, "-lib 1")
-    first.machine.sh(f"systemctl stop {first.unit('dqlitefs-run')}; dqlitefs app stop {first.quoted}")
-    second.machine.sh(f"dqlitefs transfer {second.quoted} --to 10.0.0.2:7000 --keep 600")
-    second.machine.sh(f"dqlitefs app start {second.quoted} --timeout 0")
+    leave_alone(second, first)
     await_message(second, "application-failed", "may be outdated")
     assert not second.pid()
     refused(second.machine.run(f"dqlitefs leads {second.quoted}"), "may be outdated")

@@ -11,6 +11,7 @@
 #include "supervise/replaced.h"
 
 static char list[FSD_REPLACED_SIZE];
+static uint32_t schemas;
 
 static json_t *parts_of(const char *release)
 {
@@ -22,10 +23,10 @@ static json_t *parts_of(const char *release)
 /* Each machine is its release, and its other packages. */
 static struct fsd_replacement exec(const char *const before[2], const char *const after[2])
 {
-	struct fsd_software a = {parts_of(before[0]), parts_of(before[1])};
-	struct fsd_software b = {parts_of(after[0]), parts_of(after[1])};
+	struct fsd_software a = {parts_of(before[0]), parts_of(before[1]), schemas};
+	struct fsd_software b = {parts_of(after[0]), parts_of(after[1]), 0};
 	const bool was_current = before[0][0] && !fsd_replaced_find(list, a.parts) &&
-				 !fsd_replaced_find(list, a.packages);
+				 !fsd_replaced_find_own(list, a.packages);
 	const struct fsd_replacement r = fsd_replaced_update(list, &a, &b, was_current, false);
 
 	json_decref(r.old);
@@ -50,10 +51,10 @@ static void only_exchanged_parts_are_forbidden(void **state)
 	     MACHINE("web 1, app 2, user ID 8", "lib 2, libx 1, new 1"));
 	assert_standing("app 1", REPLACED);
 	assert_standing("lib 1", REPLACED);
-	assert_int_equal(strlen(list), 2 * FSD_REPLACED_MARK_LEN);
+	assert_int_equal(strlen(list), 3 * FSD_REPLACED_MARK_LEN);
 	exec(MACHINE("web 1, app 2", ""), MACHINE("app 2", ""));
 	exec(MACHINE("app 2", ""), MACHINE("", ""));
-	assert_int_equal(strlen(list), 2 * FSD_REPLACED_MARK_LEN);
+	assert_int_equal(strlen(list), 3 * FSD_REPLACED_MARK_LEN);
 }
 
 static void repair_of_an_old_machine_is_no_rollback(void **state)
@@ -124,6 +125,56 @@ static void many_packages_do_not_displace_the_application(void **state)
 	assert_standing("lib 0", ALLOWED);
 }
 
+static bool bans(const char *package, const char *node)
+{
+	json_auto_t *parts = parts_of(package);
+
+	return fsd_replaced_find_own(list, parts) ||
+	       fsd_replaced_find_ban(list, parts, node, &schemas);
+}
+
+static void other_package_bans_after_a_migration_unless_the_node_has_run(void **state)
+{
+	exec(MACHINE("app 1", "lib 1"), MACHINE("app 1", "lib 2"));
+	assert_false(bans("lib 1", "a") || fsd_outdated_has_own(list));
+	fsd_replaced_note_run(list, "b");
+	schemas++;
+	exec(MACHINE("app 1", "site 1"), MACHINE("app 1", "site 2"));
+	assert_true(bans("lib 1", "a"));
+	assert_false(bans("lib 1", "b") || bans("site 1", "a"));
+	schemas++;
+	assert_true(bans("site 1", "b"));
+}
+
+static void package_is_the_applications_own_if_one_proof_names_it(void **state)
+{
+	exec(MACHINE("", "app 1"), MACHINE("app 2", "app 2"));
+	exec(MACHINE("app 2", "app 2"), MACHINE("", "app 3"));
+	assert_true(bans("app 1", "a") && bans("app 2", "a"));
+}
+
+static void full_list_keeps_the_schemas_of_its_packages(void **state)
+{
+	char old[32], new[32];
+
+	for (int i = 0; i < 200; i++) {
+		snprintf(old, sizeof(old), "a %d, b %d", i, i);
+		snprintf(new, sizeof(new), "a %d, b %d", i + 1, i + 1);
+		exec(MACHINE("app 1", old), MACHINE("app 1", new));
+		assert_int_equal(list[strlen(list) - 1], 'S');
+	}
+	assert_false(exec(MACHINE("app 1", "a 198"), MACHINE("app 1", "a 199")).is_rollback);
+	assert_standing("a 199", REPLACED);
+}
+
+/* Release 0.7.0 notes no schemas. */
+static void package_without_schemas_stays_a_ban(void **state)
+{
+	fsd_replaced_set(list, "lib 1", FSD_PART_REPLACED, true);
+	exec(MACHINE("app 1", "site 1"), MACHINE("app 1", "site 2"));
+	assert_true(bans("lib 1", "a"));
+}
+
 /* Release 0.6.0 reports no "release". */
 static void older_peer_is_compared_by_its_own_spelling(void **state)
 {
@@ -150,6 +201,12 @@ int main(void)
 		cmocka_unit_test_setup(rollback_of_another_package_alone_withdraws_it, clear),
 		cmocka_unit_test_setup(interpreter_that_stays_installed_bars_nobody, clear),
 		cmocka_unit_test_setup(many_packages_do_not_displace_the_application, clear),
+		cmocka_unit_test_setup(other_package_bans_after_a_migration_unless_the_node_has_run,
+				       clear),
+		cmocka_unit_test_setup(package_is_the_applications_own_if_one_proof_names_it,
+				       clear),
+		cmocka_unit_test_setup(full_list_keeps_the_schemas_of_its_packages, clear),
+		cmocka_unit_test_setup(package_without_schemas_stays_a_ban, clear),
 		cmocka_unit_test(older_peer_is_compared_by_its_own_spelling),
 	};
 

@@ -54,6 +54,7 @@ struct wrep_delivered {
 	pthread_mutex_t lock;
 	/* Indexes, not counting barriers: the last entry that was delivered, and the one in delivery. */
 	_Atomic uint64_t last, current;
+	_Atomic uint64_t last_of_files; /* see wrep_last_change_of_files() */
 	uint64_t term GUARDED_BY(lock);	  /* of the newest entry */
 	_Atomic uint64_t bytes;		  /* of all entries since the start */
 	struct rlog_delays commit_delays; /* of this node's entries */

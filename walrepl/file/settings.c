@@ -16,6 +16,11 @@ bool wrep_has_settings(struct wrep *w)
 	return rlog_format_needed(w->log) >= RLOG_FORMAT_SETTINGS;
 }
 
+uint64_t wrep_last_change_of_files(struct wrep *w)
+{
+	return w->delivery.last_of_files;
+}
+
 bool wrep_setting_get(struct wrep *w, const char *name, char out[WREP_SETTING_SIZE])
 {
 	LOCK_SCOPE(w->lock);

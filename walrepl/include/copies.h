@@ -71,6 +71,10 @@ int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE]);
 int wrep_copy_database(const char *from, const char *to, wrep_progress_fn *progress, void *ctx,
 		       char problem[WREP_PROBLEM_SIZE]);
 
+/* Hashes the definitions of a database's tables, indexes, views and triggers, and its user_version. VACUUM, ANALYZE and a restore
+ * keep that hash, unlike the schema cookie. An empty database has 0. Returns 0, or -errno, also for an encrypted database. */
+int wrep_hash_schema(const char *path, uint64_t *out);
+
 /* ---- out, as of one moment ---------------------------------------------------------------------- */
 
 struct wrep_view; /* a database, in a read transaction */

@@ -52,10 +52,17 @@ def test_follower_writes_and_then_runs_the_application(single):
     assert execute(node).code == 2
 
 
-def test_failure_leaves_maintenance_on_and_so_does_the_next_command(single):
+def test_failure_that_changes_nothing_resumes_the_application(single):
+    node = single.followers()[0]
+    sql(single.wait_leader(), "app.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x)")
+    result = execute(node, "sh", "-c", f"sqlite3 {node.mnt}/app.db 'SELECT count(*) FROM t'; exit 3")
+    assert (result.code, result.out) == (3, "0\n") and running(single) == [node], result
+
+
+def test_failure_after_a_write_leaves_maintenance_on_and_so_does_the_next_command(single):
     node = single.followers()[0]
     for code in (3, 0):
-        result = execute(node, "sh", "-c", f"exit {code}")
+        result = execute(node, "sh", "-c", f"echo >>{node.mnt}/half; exit {code}")
         assert result.code == code and f"dqlitefs app start {node.mnt}" in result.err, result
         assert node.status()["maintenance"] and not running(single)
 
