@@ -33,7 +33,8 @@ PATIENCE = 90
 class Site:
     """The application runs on `old`, and `new` stands by. `third` has no `run`."""
 
-    def __init__(self, workspace, mode="single"):
+    def __init__(self, workspace, mode="single", options=()):
+        self.options = [*OPTIONS, *options]
         self.cluster = Cluster(workspace, options=[f"--mode={mode}", "--election-timeout=2500"]).start()
         self.old, (self.new, self.third) = self.cluster.wait_follows(), self.cluster.followers()
         sql(self.old, "app.db", "PRAGMA journal_mode=WAL; CREATE TABLE events(what)")
@@ -42,7 +43,7 @@ class Site:
 
     def supervise(self, node):
         command = [PYTHON, "-c", APPLICATION, node.mnt, node.name]
-        return self.begin("run", node, *OPTIONS, "--health-interval=0.2", "--", *command, cwd=node.dir)
+        return self.begin("run", node, *self.options, "--health-interval=0.2", "--", *command, cwd=node.dir)
 
     def begin(self, verb, node, *words, **how):
         process = subprocess.Popen([PROGRAM, verb, node.mnt, *words], text=True, **how)
@@ -193,6 +194,19 @@ def test_deposed_instance_cannot_write_before_its_run_has_killed_it(site):
         site.runs[site.old].send_signal(signal.SIGCONT)
     until("a new instance runs", (site.old.dir / "up").exists, PATIENCE)
     assert run(["cat", site.old.path("saved")]).out == site.new.name
+
+
+def test_deposed_instance_cannot_write_after_its_frozen_run_has_expired(workspace):
+    site = Site(workspace, options=["--grace=0"])
+    site.runs[site.old].send_signal(signal.SIGSTOP)
+    try:
+        until("the standby leads", lambda: site.new.status()["leads"], PATIENCE)
+        site.begin("transfer", site.new, "--to", site.old.address, "--keep=600")
+        until("it has decided", lambda: site.old.status()["leads"] or "previous instance" in site.old.log_text())
+        assert not site.old.status()["can_write"]
+    finally:
+        site.runs[site.old].send_signal(signal.SIGCONT)
+    until("the node admits writers", lambda: site.old.status()["can_write"], PATIENCE)
 
 
 def test_node_that_was_drained_a_moment_ago_is_no_target(site):
