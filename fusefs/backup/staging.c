@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include "backup/destination.h"
 #include "backup/sink.h"
@@ -44,18 +45,20 @@ static int remove_result(void *staging, const char *name)
 	return 0;
 }
 
-/* The remover process: waits until `fd` ends or delivers a byte, and removes what the command has left. The private
- * directory goes last, because it marks the destination as unfinished. */
+/* The remover process: waits until `fd` ends, and removes what the command has left. A byte says that the command moves its files
+ * into the destination; whatever is there before that belongs to others. The private directory goes last, because it marks the
+ * destination as unfinished. */
 static _Noreturn void wait_and_remove(struct fsd_staging *s, int fd)
 {
-	char byte;
+	char is_moving = 0;
+	ssize_t got;
 
 	setsid(); /* an interrupt from the terminal is for the command */
 	signal(SIGTERM, SIG_IGN);
 	signal(SIGHUP, SIG_IGN);
-	while (read(fd, &byte, 1) < 0 && errno == EINTR)
+	while ((got = read(fd, &is_moving, 1)) > 0 || (got && errno == EINTR))
 		;
-	if (s->is_for_parent)
+	if (is_moving)
 		fsd_each_name(s->parent_fd, remove_result, s);
 	fsd_tree_remove(s->parent_fd, s->name);
 	_exit(0);
@@ -65,7 +68,7 @@ static int start_remover(struct fsd_staging *s)
 {
 	int rv, ends[2];
 
-	if (pipe2(ends, O_CLOEXEC))
+	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends))
 		return -errno;
 	s->remover = fork();
 	if (!s->remover) {
@@ -239,6 +242,8 @@ int fsd_staging_end(struct fsd_staging *s, bool keep)
 
 	assert(s->fd >= 0 && s->remover > 0); /* it has begun */
 	assert(!keep || s->is_for_parent);
+	if (keep)
+		send(s->remover_fd, "m", 1, MSG_NOSIGNAL);
 	rv = keep ? fsd_each_name(s->fd, move_out, s) : 0;
 	/* The mark goes when all else is on the disk. */
 	if (keep && !rv)

@@ -149,6 +149,15 @@ def test_restore_after_a_killed_one_succeeds(workspace, node):
     assert (out / "a.db").exists()
 
 
+def test_killed_restore_keeps_what_others_have_put_into_its_directory(workspace, node):
+    sql(node, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    process, out = stopped_restore(workspace, archive_of(workspace, node))
+    (out / "notes").write_text("the operator's")
+    process.kill()
+    until("its work is removed", lambda: not (out / ".dqlitefs-restore").exists())
+    assert os.listdir(out) == ["notes"]
+
+
 @pytest.mark.parametrize("end", [signal.SIGCONT, signal.SIGKILL], ids=["finished", "killed"])
 def test_swapped_directory_leads_no_restore_elsewhere(workspace, node, end):
     sql(node, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1)")
