@@ -43,6 +43,7 @@ fusefs_sources = files(
   'backup/source.c',
   'backup/staging.c',
   'backup/staleness.c',
+  'backup/stall.c',
   'backup/stamp.c',
   'backup/tar.c',
   'backup/times.c',

@@ -263,6 +263,8 @@ void fsd_uploader_turn(struct fsd_uploader *c)
 	if (!c->command)
 		return;
 	end_upload(c);
+	if (c->child.pid)
+		fsd_stall_watch(&c->stall, c->child.pid, "the upload command");
 	if (c->child.pid || rlog_clock_ms() < c->not_before_ms)
 		return;
 	rv = fsd_catalog_add_directory(&spool, c->dir_fd);

@@ -7,6 +7,7 @@
 #include "backup/catalog.h"
 #include "backup/read_back.h"
 #include "backup/staging.h"
+#include "backup/stall.h"
 #include "client/progress.h"
 #include "node/child.h"
 
@@ -25,6 +26,7 @@ struct fsd_uploader {
 	bool notes_gaps; /* nothing lists the store, so a file that is lost before its upload gets a gap stamp */
 	/* private; zeros at first */
 	struct fsd_child child;
+	struct fsd_stall stall;
 	struct fsd_archived file;
 	struct fsd_file_version version; /* of that file, at its last attempt */
 	unsigned failures;
@@ -35,7 +37,7 @@ struct fsd_uploader {
 	uint64_t idle_not_before_ms, stamp_not_before_ms;
 };
 
-/* Takes the result of a command that has ended, and starts the next one. Does not wait. */
+/* Takes the result of a command that has ended or hangs (stall.h), and starts the next one. Does not wait. */
 void fsd_uploader_turn(struct fsd_uploader *c);
 /* Is every file uploaded, or has the last attempt failed? */
 bool fsd_uploader_is_idle(const struct fsd_uploader *c);

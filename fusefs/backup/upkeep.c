@@ -316,7 +316,7 @@ static void take_result(struct fsd_upkeep *u, uint64_t now)
 	u->was_blind = !found->has_audited;
 	u->has_failed = u->child.code;
 	if (u->due_ms)
-		u->due_ms = now + u->every_ms + pause_ms;
+		u->due_ms = now + u->every_ms + (u->child.signal ? 0 : pause_ms);
 }
 
 /* Forks the child that audits the archive. After a failure, the next period tries again. */
@@ -370,6 +370,8 @@ void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, uint
 		save_ages(u);
 	if (u->child.pid && fsd_child_poll(&u->child) != -EINPROGRESS)
 		take_result(u, now);
+	if (u->child.pid)
+		fsd_stall_watch(&u->stall, u->child.pid, "the check of the archive's files");
 	if (u->child.pid || now < u->due_ms || !may_list)
 		return;
 	u->begun_ms = now;

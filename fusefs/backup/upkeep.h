@@ -9,6 +9,7 @@
 
 #include <sys/types.h>
 #include "backup/expiry.h"
+#include "backup/stall.h"
 #include "node/child.h"
 
 #define FSD_RESET_TEXT \
@@ -37,6 +38,7 @@ struct fsd_upkeep {
 	struct fsd_ages ages;
 	uint64_t aged_ms, save_ms, begun_ms, due_ms;
 	struct fsd_child child;
+	struct fsd_stall stall;
 	struct fsd_findings *findings; /* shared with the child */
 	/* The times of three bases: the newest, the newest when the child began, and one that was not enough to restore. */
 	int64_t base_ms, looked_base_ms, failed_base_ms;
