@@ -1183,6 +1183,11 @@ static int check_name(const char *file)
 	const bool is_file = strcmp(file, "-") != 0 && !stat(file, &st) && S_ISREG(st.st_mode);
 	AUTO_CLOSE const int fd = is_file ? open(file, O_RDONLY | O_CLOEXEC | O_NONBLOCK) : -1;
 
+	if (is_file && (fd < 0 || pread(fd, &(char){0}, 1, 0) < 0)) {
+		fsd_complain("%s may be a database, and stays: %s: remove it, or give another name",
+			     file, strerror(errno));
+		return -EEXIST;
+	}
 	if (fd >= 0 && fsd_file_is_database(fd)) {
 		fsd_complain("%s is a database, and stays: give another name; " NOT_A_DATABASE,
 			     file);

@@ -109,7 +109,8 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 /* While this file in the mount has content, `restore --if-empty` continues an unfinished restore. */
 #define FSD_RESTORE_MARKER "dqlitefs-restore.unfinished"
 
-/* Is a restore or an import unfinished in that mount, whose data directory is `data`? Prints nothing. */
+/* Is a restore or an import unfinished in that mount, whose data directory is `data`? If neither can be read, it is. Prints
+ * nothing. */
 bool fsd_restore_is_unfinished(const char *mountpoint, const char *data);
 
 /* Removes FSD_RESTORE_MARKER, if it exists, from the mount whose directory is `mount_fd`. Returns 0, or -errno after an

@@ -27,7 +27,6 @@ struct fsd_extraneous_entry {
 	uint64_t bytes;
 	bool is_directory;
 	bool is_side_file; /* of a database in the list, with which it usually goes */
-	bool is_obstacle;  /* the source has another kind of entry at this path, or at one above */
 	bool is_removed;
 };
 
@@ -40,8 +39,8 @@ struct search {
 	json_t *listed; /* the paths of the listed files, as a set */
 	/* For the entered directories, by depth + 1. */
 	struct {
-		bool is_obstacle;
-		bool stays; /* it holds something that is not extraneous */
+		size_t blocked_length; /* see blocked_length() */
+		bool stays;	       /* it holds something that is not extraneous */
 	} levels[PATH_MAX / 2 + 2];
 	unsigned refusals, busy_looks;
 };
@@ -84,11 +83,43 @@ static const char *protection(const struct search *f, const struct fsd_entry *e)
 	return NULL;
 }
 
-static bool is_obstacle(const struct search *f, const struct fsd_entry *e,
-			enum fsd_in_source wanted)
+/* If the entry is in the way of the source, the length of the path that it blocks, with which its own begins. Otherwise 0. The
+ * restore of a database deals with regular side files itself. */
+static size_t blocked_length(const struct search *f, const struct fsd_entry *e,
+			     enum fsd_in_source wanted)
 {
-	return f->levels[e->depth].is_obstacle ||
-	       wanted == (S_ISDIR(e->st.st_mode) ? FSD_SOURCE_HAS_FILE : FSD_SOURCE_HAS_DIRECTORY);
+	char database[PATH_MAX];
+	size_t length;
+
+	if (f->levels[e->depth].blocked_length)
+		return f->levels[e->depth].blocked_length;
+	if (wanted != FSD_SOURCE_LACKS)
+		return S_ISDIR(e->st.st_mode) == (wanted == FSD_SOURCE_HAS_DIRECTORY)
+			       ? 0
+			       : strlen(e->path);
+	if (S_ISREG(e->st.st_mode) || !wrep_is_side_file(e->path, &length))
+		return 0;
+	snprintf(database, sizeof(database), "%.*s", (int)length, e->path);
+	return f->extraneous->in_source(f->extraneous->ctx, database) == FSD_SOURCE_HAS_DATABASE
+		       ? length
+		       : 0;
+}
+
+/* Notes that the last listed entry is in the way of the first `length` bytes of `path`, followed by `suffix`. */
+static void block(struct search *f, const char *path, size_t length, const char *suffix)
+{
+	struct fsd_extraneous *s = f->extraneous;
+	char key[PATH_MAX + 16];
+
+	if (!f->for_removal || !length)
+		return;
+	snprintf(key, sizeof(key), "%.*s%s", (int)length, path, suffix);
+	if (!json_object_get(s->blocked, key))
+		json_object_set_new_nocheck(s->blocked, key, json_array());
+	if (json_array_append_new(json_object_get(s->blocked, key),
+				  json_integer((json_int_t)s->count - 1)) &&
+	    !f->refusals++)
+		fsd_complain("out of memory");
 }
 
 /* Notes that the entry stays, because it is `what`. Returns FSD_WALK_SKIP. */
@@ -96,13 +127,13 @@ static int keep(struct search *f, const struct fsd_entry *e, enum fsd_in_source 
 		const char *what)
 {
 	f->levels[e->depth].stays = true;
-	if (f->for_removal && is_obstacle(f, e, wanted) && f->refusals++ < SHOWN)
+	if (f->for_removal && blocked_length(f, e, wanted) && f->refusals++ < SHOWN)
 		fsd_complain("%s is %s, and is in the way of the source's files: move it aside",
 			     e->path, what);
 	return FSD_WALK_SKIP;
 }
 
-static void list(struct search *f, const struct fsd_entry *e, bool is_in_the_way, bool is_side_file)
+static void list(struct search *f, const struct fsd_entry *e, size_t blocked, bool is_side_file)
 {
 	struct fsd_extraneous *s = f->extraneous;
 	const size_t room = s->count < s->room ? s->room : 2 * s->room + 64;
@@ -120,10 +151,10 @@ static void list(struct search *f, const struct fsd_entry *e, bool is_in_the_way
 								       ? (uint64_t)e->st.st_size
 								       : 0,
 						      .is_directory = S_ISDIR(e->st.st_mode),
-						      .is_side_file = is_side_file,
-						      .is_obstacle = is_in_the_way};
+						      .is_side_file = is_side_file};
 	else if (!f->refusals++)
 		fsd_complain("out of memory");
+	block(f, e->path, blocked, "");
 }
 
 static bool is_beside_listed_file(const struct search *f, const char *path)
@@ -140,12 +171,7 @@ static bool is_beside_listed_file(const struct search *f, const char *path)
 static bool is_open_database(struct search *f, const char *path)
 {
 	for (;; usleep(BUSY_US)) {
-		json_auto_t *answer =
-			fsd_client_ask(f->extraneous->mount->source,
-				       json_pack("{s:s, s:o, s:b}", "command", "admits", "to",
-						 fsd_bytes_json(path), "database", true));
-
-		if (json_integer_value(json_object_get(answer, "refusal")) != EBUSY)
+		if (!fsd_sink_may_be_open(f->extraneous->mount->source, path))
 			return false;
 		if (f->busy_looks++ >= BUSY_LOOKS)
 			return true;
@@ -171,7 +197,9 @@ static int visit_file(struct search *f, const struct fsd_entry *e, enum fsd_in_s
 			fsd_complain("cannot remove %s: %s", e->path,
 				     fsd_sink_why_not(-EBUSY, true));
 	}
-	list(f, e, is_obstacle(f, e, wanted), is_local);
+	list(f, e, blocked_length(f, e, wanted), is_local);
+	for (int i = 0; i < FSD_SIDES && !is_local && !is_regular; i++)
+		block(f, e->path, strlen(e->path), fsd_side_suffixes[i]);
 	return 0;
 }
 
@@ -181,7 +209,8 @@ static int visit(void *search, struct fsd_entry *e)
 	const enum fsd_in_source wanted = f->extraneous->in_source(f->extraneous->ctx, e->path);
 	const char *what;
 
-	if (!S_ISDIR(e->st.st_mode) && wanted == FSD_SOURCE_HAS_FILE)
+	if (!S_ISDIR(e->st.st_mode) &&
+	    (wanted == FSD_SOURCE_HAS_FILE || wanted == FSD_SOURCE_HAS_DATABASE))
 		return 0;
 	/* A backup leaves out these names, and a restore removes its own marker and drafts. */
 	if (!strcmp(e->path, FSD_TAR_LIST) ||
@@ -201,7 +230,7 @@ static int visit(void *search, struct fsd_entry *e)
 	}
 	if (!S_ISDIR(e->st.st_mode))
 		return visit_file(f, e, wanted);
-	f->levels[e->depth + 1].is_obstacle = is_obstacle(f, e, wanted);
+	f->levels[e->depth + 1].blocked_length = blocked_length(f, e, wanted);
 	f->levels[e->depth + 1].stays = wanted == FSD_SOURCE_HAS_DIRECTORY;
 	return 0;
 }
@@ -213,7 +242,7 @@ static void leave(void *search, const struct fsd_entry *e)
 	if (f->levels[e->depth + 1].stays)
 		f->levels[e->depth].stays = true;
 	else
-		list(f, e, f->levels[e->depth + 1].is_obstacle, false);
+		list(f, e, f->levels[e->depth + 1].blocked_length, false);
 }
 
 int fsd_extraneous_find(struct fsd_extraneous *s, bool for_removal)
@@ -227,6 +256,7 @@ int fsd_extraneous_find(struct fsd_extraneous *s, bool for_removal)
 	const struct fsd_walk walk = {visit, leave, .ctx = &f, .root = s->mount->mountpoint,
 				      .is_brief = true};
 
+	s->blocked = json_object();
 	if (layout && listed)
 		return fsd_walk(&walk, s->mount_fd) || f.refusals ? -ECANCELED : 0;
 	fsd_complain("out of memory");
@@ -240,6 +270,7 @@ void fsd_extraneous_clear(struct fsd_extraneous *s)
 	free(s->entries);
 	s->entries = NULL;
 	s->room = 0;
+	json_decref(TAKE_POINTER(s->blocked));
 }
 
 /* ---- the removal --------------------------------------------------------------------------------- */
@@ -268,24 +299,31 @@ static int remove_entry(struct fsd_extraneous *s, struct fsd_extraneous_entry *e
 	return 0;
 }
 
-static int remove_entries(struct fsd_extraneous *s, bool only_obstacles)
+bool fsd_extraneous_blocks(const struct fsd_extraneous *s, const char *path)
 {
-	int rv = 0;
-
-	for (size_t i = 0; i < s->count && !rv; i++)
-		if (!s->entries[i].is_removed && (s->entries[i].is_obstacle || !only_obstacles))
-			rv = remove_entry(s, &s->entries[i]);
-	return rv;
+	return json_object_get(s->blocked, path);
 }
 
-int fsd_extraneous_remove_obstacles(struct fsd_extraneous *s)
+int fsd_extraneous_make_way(struct fsd_extraneous *s, const char *path)
 {
-	return remove_entries(s, true);
+	FSD_EACH(index, json_object_get(s->blocked, path)) {
+		struct fsd_extraneous_entry *entry = &s->entries[json_integer_value(index)];
+		const int rv = entry->is_removed ? 0 : remove_entry(s, entry);
+
+		if (rv)
+			return rv;
+	}
+	return 0;
 }
 
 int fsd_extraneous_remove(struct fsd_extraneous *s)
 {
-	return remove_entries(s, false);
+	int rv = 0;
+
+	for (size_t i = 0; i < s->count && !rv; i++)
+		if (!s->entries[i].is_removed)
+			rv = remove_entry(s, &s->entries[i]);
+	return rv;
 }
 
 /* ---- the report ---------------------------------------------------------------------------------- */

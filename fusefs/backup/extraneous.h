@@ -7,13 +7,19 @@
 #ifndef FUSEFS_BACKUP_EXTRANEOUS_H
 #define FUSEFS_BACKUP_EXTRANEOUS_H
 
+#include <jansson.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>
 #include "mount/mountinfo.h"
 
-enum fsd_in_source { FSD_SOURCE_LACKS, FSD_SOURCE_HAS_DIRECTORY, FSD_SOURCE_HAS_FILE };
+enum fsd_in_source {
+	FSD_SOURCE_LACKS,
+	FSD_SOURCE_HAS_DIRECTORY,
+	FSD_SOURCE_HAS_FILE,
+	FSD_SOURCE_HAS_DATABASE,
+};
 
 struct fsd_extraneous {
 	const struct fsd_mountinfo *mount;
@@ -27,6 +33,7 @@ struct fsd_extraneous {
 	/* private; zeros at first */
 	struct fsd_extraneous_entry *entries; /* a directory follows its content */
 	size_t count, room;
+	json_t *blocked; /* for a path of the source, the indexes of the entries in its way */
 	size_t removed_files, removed_directories;
 	uint64_t removed_bytes;
 };
@@ -36,9 +43,12 @@ struct fsd_extraneous {
 int fsd_extraneous_find(struct fsd_extraneous *s, bool for_removal);
 void fsd_extraneous_clear(struct fsd_extraneous *s);
 
-/* Removes only what is in the way: a directory where the source has a file, and the reverse. */
-int fsd_extraneous_remove_obstacles(struct fsd_extraneous *s);
-/* Removes the extraneous entries that fsd_extraneous_remove_obstacles() has left. */
+/* Is an extraneous entry in the way of the source's `path`? That is a directory where the source has a file, and the reverse. A
+ * database and an entry that is named like its side file exclude each other too. */
+bool fsd_extraneous_blocks(const struct fsd_extraneous *s, const char *path);
+/* Removes what is in the way of `path`. Call it as late as possible. */
+int fsd_extraneous_make_way(struct fsd_extraneous *s, const char *path);
+/* Removes the extraneous entries that fsd_extraneous_make_way() has left. */
 int fsd_extraneous_remove(struct fsd_extraneous *s);
 
 /* These print to stdout: how much was removed; and the files that stay, if there are any. */

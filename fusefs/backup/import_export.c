@@ -14,7 +14,9 @@
 #include "backup/acl.h"
 #include "backup/backup.h"
 #include "backup/batch.h"
+#include "backup/demand.h"
 #include "backup/destination.h"
+#include "backup/draft.h"
 #include "backup/hard_links.h"
 #include "backup/holes.h"
 #include "backup/importable.h"
@@ -59,6 +61,10 @@ struct copy {
 	json_t *firsts;		 /* hard_links.h */
 	struct fsd_batch *batch; /* of an import; the directories of its files are open */
 	int from_fd;
+	int root_fd;		/* of an import: the top of the mount */
+	struct fsd_draft draft; /* of an import, once a file has needed it */
+	bool has_draft;
+	struct fsd_demand demand;
 	struct fsd_part part;
 
 	dev_t device, to_device;
@@ -474,6 +480,13 @@ static void show_position(void *progress, uint64_t bytes)
 	fsd_progress_show(progress, bytes);
 }
 
+/* Does the name exist? In doubt it does. */
+static bool may_exist(int dir_fd, const char *name)
+{
+	return !faccessat(dir_fd, name, F_OK, AT_SYMLINK_NOFOLLOW) ||
+	       (errno != ENOENT && errno != ENAMETOOLONG);
+}
+
 /* May the export replace an earlier copy of the entry? Not if a program uses that. False after an error message. */
 static bool may_replace(struct copy *c, const struct fsd_entry *e, bool is_database)
 {
@@ -498,7 +511,7 @@ static bool may_replace(struct copy *c, const struct fsd_entry *e, bool is_datab
 	}
 	for (int i = 0; i < 2 && is_database; i++) {
 		snprintf(side, sizeof(side), "%s%s", e->name, sides[i]);
-		if (faccessat(c->place.dir_fd, side, F_OK, AT_SYMLINK_NOFOLLOW))
+		if (!may_exist(c->place.dir_fd, side))
 			continue;
 		leave_out(c, e->path,
 			  "%s/%s%s exists: stop the programs that use that copy, or "
@@ -581,7 +594,7 @@ static bool has_side_file(const struct fsd_entry *e)
 
 	for (int i = 0; i < FSD_SIDES; i++) {
 		snprintf(name, sizeof(name), "%s%s", e->name, fsd_side_suffixes[i]);
-		if (!faccessat(e->dir_fd, name, F_OK, AT_SYMLINK_NOFOLLOW))
+		if (may_exist(e->dir_fd, name))
 			return true;
 	}
 	return false;
@@ -812,7 +825,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 
 /* ---- import ------------------------------------------------------------------------------------- */
 
-/* An interrupted import can leave the start of a database, which the next one replaces. The copy is read back and compared,
+/* A file gets its name when it is complete. The copy is read back and compared,
  * and SQLite checks it. DIR is not changed. copies.h describes how a database with a -wal or a -journal is read. */
 
 #define PIECE_BYTES (1u << 20)
@@ -907,12 +920,34 @@ static void check_copy(struct copy *c, const char *path, struct wrep_image *imag
 static bool is_unfinished(const struct copy *c, const char *path, struct wrep_image *image,
 			  const struct stat *there)
 {
-	if ((uint64_t)there->st_size >= wrep_image_size(image))
+	if (!S_ISREG(there->st_mode) || (uint64_t)there->st_size >= wrep_image_size(image))
 		return false;
 	return !there->st_size ||
 	       (wrep_image_is_database(image) &&
 		fsd_client_is_regular(c->own_data, c->node, in_mount(c, path)) > 0 &&
 		is_equal(&c->place, image, SAME_START) > 0);
+}
+
+/* Stores the open file at c->place. The draft is private, and the file has its own name there, because the name decides whether it
+ * is local. Setup needs no draft: nothing uses its mount before all files are there. 0 or -errno. */
+static int store_whole(struct copy *c, struct fsd_entry *e, bool replaces)
+{
+	struct fsd_sink to = c->place;
+	int rv;
+
+	if (c->part.is_for_setup || !e->st.st_size)
+		return fsd_sink_store(&to, e);
+	rv = c->has_draft ? 0 : fsd_draft_begin(&c->draft, c->root_fd, c->from, true);
+	if (rv)
+		return rv;
+	c->has_draft = true;
+	c->draft.file.progress = to.progress;
+	memcpy(c->draft.file.name, to.name, sizeof(to.name));
+	to.overwrites = replaces;
+	rv = fsd_sink_store(&c->draft.file, e);
+	if (!rv && replaces && fsd_sink_may_be_open(c->own_data, in_mount(c, e->path)))
+		rv = -EBUSY;
+	return fsd_draft_finish(&c->draft, &to, rv);
 }
 
 static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_image *image)
@@ -921,10 +956,10 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 	struct fsd_entry opened = {.path = e->path, .read = read_image, .source = &reader};
 	const bool is_refused = wrep_image_is_cut(image) && !c->part.is_for_setup;
 	struct stat there;
-	int rv;
+	int rv = fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
+	const bool exists = !rv;
 
-	if (!fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) &&
-	    !is_unfinished(c, e->path, image, &there)) {
+	if (exists && !is_unfinished(c, e->path, image, &there)) {
 		rv = is_equal(&c->place, image, SAME_CONTENT);
 		if (rv > 0)
 			c->present++;
@@ -933,11 +968,12 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 				  rv ? ": " : "", rv ? strerror(-rv) : "");
 		return;
 	}
-	rv = is_refused ? -EIO : wrep_image_stat(image, &opened.st);
+	if (exists || rv == -ENOENT)
+		rv = is_refused ? -EIO : wrep_image_stat(image, &opened.st);
 	if (!rv)
 		rv = drop_acl(c, e, &opened.st);
 	if (!rv)
-		rv = fsd_sink_store(&c->place, &opened);
+		rv = store_whole(c, &opened, exists);
 	if (!rv &&
 	    wrep_image_is_database(image)) /* each node has given it the time of the commit */
 		rv = fsd_sink_time(&c->place, opened.st.st_mtim);
@@ -1035,6 +1071,53 @@ static int import_top(struct copy *c, const struct fsd_mountinfo *mount, int fro
 				   mount, to_fd, false);
 }
 
+/* Adds an entry that the mount lacks to the demand for room. Its backing file shows that faster than the mount. */
+static int add_demand(void *copy, struct fsd_entry *e)
+{
+	struct copy *c = copy;
+	char backing[3 * PATH_MAX + 1];
+
+	if (is_skipped(c, e) || is_own_data(c, &e->st))
+		return FSD_WALK_SKIP;
+	snprintf(backing, sizeof(backing), "%s/%s", c->own_data, in_mount(c, e->path));
+	if (!may_exist(AT_FDCWD, backing) && !is_side_file_of_database(e) &&
+	    !fsd_hard_links_first(c->firsts, &e->st))
+		fsd_demand_add(&c->demand,
+			       S_ISREG(e->st.st_mode) ? fsd_holes_stored_bytes(&e->st) : 0, false);
+	return fsd_hard_links_note(&c->firsts, e->path, &e->st);
+}
+
+static int discount_draft(void *copy, const char *name)
+{
+	struct copy *c = copy;
+
+	if (fsd_draft_has_key(name, c->from))
+		c->demand.grown_bytes -= (int64_t)fsd_draft_stored_bytes(c->root_fd, name);
+	return 0;
+}
+
+/* Has the mount room for the directory? False after an error message. */
+static bool has_room(struct copy *c, int from_fd)
+{
+	fsd_each_name(c->root_fd, discount_draft, c);
+	fsd_walk(&(struct fsd_walk){add_demand, .fail = ignore, .ctx = c}, from_fd);
+	json_decref(TAKE_POINTER(c->firsts));
+	if (fsd_demand_fits(&c->demand, c->root_fd, c->own_data))
+		return true;
+	fsd_complain("nothing was changed");
+	return false;
+}
+
+/* Removes the draft of a killed import of the same directory. */
+static int remove_draft(void *copy, const char *name)
+{
+	const struct copy *c = copy;
+
+	if (fsd_draft_has_key(name, c->from))
+		fsd_tree_remove(c->root_fd, name);
+	return 0;
+}
+
 /* Imports the directory, and returns the command's exit code. */
 static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int from_fd, int to_fd)
 {
@@ -1044,9 +1127,12 @@ static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int fro
 	/* An empty source, as beneath the mount of the wrong node, is no reason to stop the application. */
 	if (check_roots(c, from_fd, to_fd) ||
 	    (!c->part.is_for_setup && fsd_each_name(from_fd, is_any_name, NULL) &&
-	     fsd_access_begin(&access)))
+	     (!has_room(c, from_fd) || fsd_access_begin(&access))))
 		return FSD_EXIT_FAILED;
+	fsd_each_name(c->root_fd, remove_draft, c);
 	code = import_top(c, mount, from_fd, to_fd) ? FSD_EXIT_FAILED : copy_all(c, from_fd, to_fd);
+	if (c->has_draft)
+		fsd_draft_end(&c->draft);
 	return fsd_access_end(&access, code ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE) ? FSD_EXIT_FAILED
 										   : code;
 }
@@ -1061,6 +1147,7 @@ int fsd_import(const char *dir, const struct fsd_mountinfo *mount, struct fsd_pa
 			 .to = mount->mountpoint,
 			 .own_data = mount->source,
 			 .temp_fd = temp_fd,
+			 .root_fd = root_fd,
 			 .part = part,
 			 .file = import_file,
 			 .hard_link = import_hard_link};

@@ -2,8 +2,9 @@
  *
  * An archive first becomes a tree of files (point_in_time.h). For a mount, the source is therefore a tar file or a temporary tree, and
  * it is read twice. The first pass changes nothing: it checks the source, and every entry against the mount. The second pass
- * stores the entries, each database as one transaction, and small new files in batches (batch.h). It skips those that the mount
- * has already (fingerprint.h). With --exact, what the source lacks is removed last (extraneous.h).
+ * stores the entries. A database overwrites a database in one transaction, small new files go in batches (batch.h), and any other
+ * file is a draft until it is complete (draft.h). Entries that the mount has already are skipped (fingerprint.h). With --exact, what
+ * the source lacks is removed last (extraneous.h).
  */
 #include <assert.h>
 #include <fcntl.h>
@@ -11,11 +12,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
-#include <sys/statvfs.h>
 #include "backup/access.h"
 #include "backup/archive.h"
 #include "backup/batch.h"
+#include "backup/demand.h"
 #include "backup/destination.h"
+#include "backup/draft.h"
 #include "backup/extraneous.h"
 #include "backup/fingerprint.h"
 #include "backup/hard_links.h"
@@ -44,8 +46,7 @@
 #define SHOWN 10      /* lines of each kind */
 #define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
 #define BUSY_US 50000
-#define MARKER FSD_RESTORE_MARKER /* all drafts have this prefix */
-#define DRAFT_PREFIX_SIZE (sizeof(MARKER) + 9)
+#define MARKER FSD_RESTORE_MARKER
 #define SIDE_SIZE (PATH_MAX + 16)
 #define MARKER_LINE "\nline "
 #define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
@@ -106,8 +107,10 @@ struct restore {
 	size_t asked_end, admitted_end; /* of the members in the last question to the daemon */
 
 	unsigned present, obstacles, busy_looks;
-	uint64_t source_bytes;		    /* for the progress */
-	uint64_t new_bytes, replaced_bytes; /* on the disk */
+	uint64_t source_bytes; /* for the progress */
+	struct fsd_demand demand;
+	bool replaces_files; /* by a rename, which an open descriptor does not follow */
+	bool refuses_files;  /* the mount replicates no regular files */
 	unsigned databases, files, unsound, local_files;
 };
 
@@ -453,14 +456,19 @@ static bool is_in_new_directory(const struct restore *r, const struct member *m)
 	return directory && directory->is_new;
 }
 
-/* Does the mount have a copied side file `i` that SQLite would play into the restored member? `path` gets its path. */
-static bool meets_side(const struct restore *r, const struct member *m, int i, char path[SIDE_SIZE])
+/* Does the mount have a copied side file `i` that SQLite would play into the restored member? `path` gets its path. 1, 0 or
+ * -errno. */
+static int meets_side(const struct restore *r, const struct member *m, int i, char path[SIDE_SIZE])
 {
-	struct stat st;
+	struct stat st = {0};
+	int rv;
 
-	return m->has_header && !has_side(r, m, i, path) &&
-	       !look_up(r, &(struct member){.path = path}, &st) && S_ISREG(st.st_mode) &&
-	       !fsd_client_is_unreplicated(r->mount.source, r->node, path);
+	if (!m->has_header || has_side(r, m, i, path))
+		return 0;
+	rv = look_up(r, &(struct member){.path = path}, &st);
+	if (rv)
+		return rv == -ENOENT || rv == -ENAMETOOLONG ? 0 : rv;
+	return S_ISREG(st.st_mode) && !fsd_client_is_unreplicated(r->mount.source, r->node, path);
 }
 
 static void note_sides(struct restore *r, const struct member *m)
@@ -468,20 +476,22 @@ static void note_sides(struct restore *r, const struct member *m)
 	char path[SIDE_SIZE];
 
 	for (int i = 0; i < FSD_SIDES && !r->force; i++)
-		if (meets_side(r, m, i, path) && r->present++ < SHOWN)
+		if (meets_side(r, m, i, path) > 0 && r->present++ < SHOWN)
 			fsd_complain("the mount has %s already", path);
 }
 
-/* Removes the mount's side files of a member, whose directory is `dir_fd`. 0 or -errno. */
-static int remove_sides(const struct restore *r, const struct member *m, int dir_fd)
+/* Removes what keeps the member from its name in `dir_fd`, and the side files of its predecessor. 0 or -errno. */
+static int make_way(struct restore *r, const struct member *m, int dir_fd)
 {
+	int rv = fsd_extraneous_make_way(&r->extraneous, m->path);
 	char path[SIDE_SIZE];
 
-	for (int i = 0; i < FSD_SIDES && r->force; i++)
-		if (meets_side(r, m, i, path) && unlinkat(dir_fd, basename(path), 0) &&
-		    errno != ENOENT)
-			return -errno;
-	return 0;
+	for (int i = 0; i < FSD_SIDES && r->force && !rv; i++) {
+		rv = meets_side(r, m, i, path);
+		if (rv > 0)
+			rv = unlinkat(dir_fd, basename(path), 0) && errno != ENOENT ? -errno : 0;
+	}
+	return rv;
 }
 
 /* Mimics a query on each database that will be replaced: see fsd_mimic_query(). Call it before any file is stored, because
@@ -560,6 +570,51 @@ static bool has_backing_file(const struct restore *r, const struct member *m, st
 	return !lstat(path, st) && S_ISREG(st->st_mode) && (uint64_t)st->st_size == m->bytes;
 }
 
+/* Is the destination the top of the mount? Elsewhere, the daemon knows the files by other paths. */
+static bool is_at_top(const struct restore *r)
+{
+	struct stat st;
+
+	return !fstat(r->mount_fd, &st) && st.st_ino == TOP_INODE;
+}
+
+/* Is the member a database that overwrites the one at `place`? The mount makes that one transaction, replicates only the changed
+ * pages, and revokes the connections on other nodes. It cannot do so for a database that is unreadable, local or has several names. */
+static bool overwrites_database(const struct restore *r, const struct member *m,
+				const struct fsd_sink *place)
+{
+	struct stat st;
+
+	if (!r->force || m->is_new || !(m->is_database || (m->is_paired && !m->is_torn)))
+		return false;
+	AUTO_CLOSE const int fd = fsd_name_open_file(place->dir_fd, place->name, &st);
+
+	if (fd < 0 || st.st_nlink > 1 || !fsd_file_is_database(fd))
+		return false;
+	return !is_at_top(r) || (!fsd_client_is_regular(r->mount.source, r->node, m->path) &&
+				 !fsd_client_is_unreplicated(r->mount.source, r->node, m->path));
+}
+
+/* Adds a member that replaces the file `st` at `place` to the demand for room. The early judgement compares no content, so it takes
+ * a file of the same size and time for equal. */
+static void demand_replacement(struct restore *r, const struct member *m,
+			       const struct fsd_sink *place, const struct stat *st)
+{
+	const uint64_t previous_bytes =
+		fsd_holes_stored_bytes(st) / (st->st_nlink ? st->st_nlink : 1);
+
+	if (m->is_equal || (r->is_early && (uint64_t)st->st_size == m->bytes &&
+			    !memcmp(&st->st_mtim, &m->mtime, sizeof(m->mtime))))
+		return;
+	if (overwrites_database(r, m, place)) {
+		fsd_demand_add_overwrite(&r->demand, m->bytes, previous_bytes);
+	} else {
+		fsd_demand_add(&r->demand, is_linked(r, m) ? 0 : m->stored_bytes, true);
+		r->replaces_files |= S_ISREG(st->st_mode);
+	}
+	r->demand.grown_bytes -= (int64_t)previous_bytes;
+}
+
 /* What keeps the member from its place, with or without --force; NULL: nothing. */
 static const char *obstacle(struct restore *r, struct cursor *c, struct member *m)
 {
@@ -585,7 +640,8 @@ static const char *obstacle(struct restore *r, struct cursor *c, struct member *
 		return "that folder must belong to root, but another user controls it: check its content, and give it to root";
 	note_sides(r, m);
 	r->source_bytes += is_linked(r, m) ? 0 : m->bytes;
-	r->new_bytes += is_linked(r, m) ? 0 : m->stored_bytes;
+	if (rv && !is_linked(r, m))
+		fsd_demand_add(&r->demand, m->stored_bytes, false);
 	if (rv)
 		return refusal(r, m);
 	if (S_ISDIR(m->type))
@@ -595,37 +651,42 @@ static const char *obstacle(struct restore *r, struct cursor *c, struct member *
 	if (!fstat(r->source_fd, &source) && source.st_dev == st.st_dev &&
 	    source.st_ino == st.st_ino)
 		return "that file is the backup itself: copy it out of the mount first";
-	r->replaced_bytes += fsd_holes_stored_bytes(&st) / (st.st_nlink ? st.st_nlink : 1);
 	m->is_done = r->resumes;
 	if (r->resumes && ((st.st_mode & S_IFMT) != m->type ||
 			   (S_ISREG(m->type) && (uint64_t)st.st_size != m->bytes)))
 		return "a program has written it since the restore was interrupted: move it aside";
 	if (r->resumes)
 		return NULL;
-	if (r->force)
-		return refusal(r, m);
+	if (r->force) {
+		const char *why = refusal(r, m); /* first, because the next call opens a database */
+
+		demand_replacement(r, m, &c->place, &st);
+		return why;
+	}
 	if (r->present++ < SHOWN)
 		fsd_complain("the mount has %s already", m->path);
 	return NULL;
 }
 
-/* Counts an obstacle if the mount lacks room for the files. That is the least that is needed: the Raft log takes more for a
- * while. */
-static void check_room(struct restore *r)
+/* Is `name` a draft that a killed command has left, and that this restore removes? */
+static bool is_left_draft(const struct restore *r, const char *name)
 {
-	struct statvfs fs;
-	uint64_t free_bytes;
+	bool is_own = r->marker_fd >= 0 || r->is_exact;
 
-	if (r->new_bytes <= r->replaced_bytes || fstatvfs(r->mount_fd, &fs) || !fs.f_blocks)
-		return;
-	free_bytes = (uint64_t)fs.f_bfree * fs.f_frsize;
-	if (r->new_bytes - r->replaced_bytes <= free_bytes)
-		return;
-	r->obstacles++;
-	fsd_complain("the files need %" PRIu64 " MiB more, and the mount has %" PRIu64
-		     " MiB free: make room on the disk of %s",
-		     ((r->new_bytes - r->replaced_bytes) >> 20) + 1, free_bytes >> 20,
-		     r->mount.source);
+	if (!fsd_draft_has_key(name, NULL))
+		return false;
+	for (size_t i = 0; i < r->count && !is_own; i++)
+		is_own = fsd_draft_has_key(name, r->members[i].path);
+	return is_own;
+}
+
+static int discount_draft(void *restore, const char *name)
+{
+	struct restore *r = restore;
+
+	if (is_left_draft(r, name))
+		r->demand.grown_bytes -= (int64_t)fsd_draft_stored_bytes(r->mount_fd, name);
+	return 0;
 }
 
 /* Sorts the members, and drops those that --only excludes. 0, or -ENOENT after an error message. */
@@ -679,10 +740,13 @@ static void find_obstacles(struct restore *r, bool has_mount)
 static int judge(struct restore *r)
 {
 	r->asked_end = r->admitted_end = 0;
-	r->source_bytes = r->new_bytes = r->replaced_bytes = 0;
+	r->source_bytes = 0;
+	r->replaces_files = false;
+	r->demand = (struct fsd_demand){0};
+	fsd_each_name(r->mount_fd, discount_draft, r);
 	fsd_client_node(r->mount.source, r->node);
 	find_obstacles(r, true);
-	check_room(r);
+	r->obstacles += !fsd_demand_fits(&r->demand, r->mount_fd, r->mount.source);
 	if (r->present)
 		fsd_complain(
 			"%u file%s would be replaced, and nothing was changed: move %s aside, or "
@@ -720,6 +784,8 @@ static enum fsd_in_source in_source(const void *restore, const char *path)
 {
 	const struct member *m = find_member(restore, path);
 
+	if (m && m->is_database)
+		return FSD_SOURCE_HAS_DATABASE;
 	if (m)
 		return S_ISDIR(m->type) ? FSD_SOURCE_HAS_DIRECTORY : FSD_SOURCE_HAS_FILE;
 	return has_member_below(restore, path) ? FSD_SOURCE_HAS_DIRECTORY : FSD_SOURCE_LACKS;
@@ -735,14 +801,6 @@ static bool may_be_partial(const struct restore *r)
 		    (r->members[i].bytes && !r->members[i].has_header))
 			return false;
 	return true;
-}
-
-/* Is the destination the top of the mount? Elsewhere, the daemon knows the files by other paths. */
-static bool is_at_top(const struct restore *r)
-{
-	struct stat st;
-
-	return !fstat(r->mount_fd, &st) && st.st_ino == TOP_INODE;
 }
 
 /* Refuses --exact for a source that may not have everything. True after an error message. */
@@ -832,18 +890,6 @@ static int print_extraneous(struct restore *r)
 
 /* ---- drafts -------------------------------------------------------------------------------------- */
 
-/* An entry gets its name when it is complete. Until then it is in the top directory, as MARKER, a hash of its path and a random
- * number. So a repeated restore finds what a killed one has left, and leaves the drafts of other restores alone. */
-
-static void draft_prefix(const char *path, char out[DRAFT_PREFIX_SIZE])
-{
-	uint32_t hash = 2166136261U; /* FNV-1a */
-
-	for (; *path; path++)
-		hash = (hash ^ (uint8_t)*path) * 16777619U;
-	snprintf(out, DRAFT_PREFIX_SIZE, MARKER ".%08" PRIx32, hash);
-}
-
 /* May every user list and enter the directories on `path`? `dir_fd` is the last of them. */
 static bool is_public(int dir_fd, const char *path)
 {
@@ -857,105 +903,45 @@ static bool is_public(int dir_fd, const char *path)
 	return true;
 }
 
-/* If a directory protects the entry, a private directory with the draft's name protects the draft. 0 or -errno; end_draft()
- * or leave_draft() must follow in any case. */
-static int begin_draft(const struct restore *r, const char *path, const struct fsd_sink *to,
-		       struct fsd_sink *draft)
-{
-	char prefix[DRAFT_PREFIX_SIZE];
-
-	*draft = (struct fsd_sink){.dir_fd = r->mount_fd, .progress = r->tar ? NULL : r->progress};
-	draft_prefix(path, prefix);
-	snprintf(draft->name, sizeof(draft->name), "%s%016" PRIx64, prefix,
-		 fsd_identity_random64());
-	if (is_public(to->dir_fd, path))
-		return 0;
-	if (mkdirat(r->mount_fd, draft->name, 0700))
-		return -errno;
-	AUTO_CLOSE int fd = openat(r->mount_fd, draft->name, FSD_OPEN_DIRECTORY);
-	struct stat st;
-
-	if (fd < 0 || fstat(fd, &st))
-		return -errno;
-	/* The mount point's owner may have put another directory in its place. */
-	if (st.st_uid != geteuid() || (st.st_mode & 077))
-		return -EEXIST;
-	draft->dir_fd = TAKE_FD(fd);
-	return 0;
-}
-
-/* Renames the draft to `to`. 0 or -errno. */
-static int name_draft(const struct fsd_sink *draft, const struct fsd_sink *to)
-{
-	const unsigned flags = to->overwrites ? 0 : RENAME_NOREPLACE;
-
-	return renameat2(draft->dir_fd, draft->name, to->dir_fd, to->name, flags) ? -errno : 0;
-}
-
-/* Removes the draft's private directory, if that is empty. */
-static void leave_draft(const struct restore *r, const struct fsd_sink *draft)
-{
-	if (draft->dir_fd == r->mount_fd)
-		return;
-	close(draft->dir_fd);
-	unlinkat(r->mount_fd, draft->name, AT_REMOVEDIR);
-}
-
-/* Gives the draft its name, or removes it after the error `rv`. 0 or -errno. */
-static int end_draft(const struct restore *r, const struct fsd_sink *draft,
-		     const struct fsd_sink *to, int rv)
-{
-	if (!rv)
-		rv = name_draft(draft, to);
-	if (rv)
-		fsd_tree_remove(r->mount_fd, draft->name);
-	leave_draft(r, draft);
-	return rv;
-}
-
 static int remove_draft(void *restore, const char *name)
 {
 	const struct restore *r = restore;
-	bool is_own = r->marker_fd >= 0;
-	char prefix[DRAFT_PREFIX_SIZE];
 
-	if (strncmp(name, MARKER ".", sizeof(MARKER)) != 0)
-		return 0;
-	for (size_t i = 0; i < r->count && !is_own; i++) {
-		draft_prefix(r->members[i].path, prefix);
-		is_own = !strncmp(name, prefix, sizeof(prefix) - 1);
-	}
-	if (is_own)
+	if (is_left_draft(r, name))
 		fsd_tree_remove(r->mount_fd, name);
 	return 0;
 }
 
-/* Must the member be written under another name first? A file with one name is overwritten in place, so that the mount
- * protects a database, and open files continue. Another user's regular file is not, because that user may have it open. */
-static bool needs_draft(const struct restore *r, const struct member *m, const struct fsd_entry *e)
+/* Must the member be written under another name first? */
+static bool needs_draft(const struct restore *r, const struct member *m, const struct fsd_sink *to)
 {
-	struct stat st;
-
 	if (S_ISDIR(m->type) || r->marker_fd >= 0)
 		return !S_ISDIR(m->type);
-	if (!r->force || look_up(r, m, &st))
-		return m->bytes > 0 &&
-		       !(m->is_side && m->begins_with_zero); /* only its name tells what that is */
-	return !S_ISREG(m->type) || !S_ISREG(st.st_mode) || st.st_nlink > 1 ||
-	       (is_plain(m) && fsd_sink_is_foreign(&st, &e->st));
+	if (m->is_side && m->begins_with_zero) /* only its name tells what that is */
+		return false;
+	return !overwrites_database(r, m, to) && (m->bytes || !m->is_new);
 }
 
-static int store_via_draft(const struct restore *r, const struct member *m,
-			   const struct fsd_sink *to, struct fsd_entry *e)
+/* The draft is private if a directory protects the entry. Unless the mount replicates regular files, the name decides what
+ * becomes of one, so the draft keeps it. 0 or -errno. */
+static int store_via_draft(struct restore *r, const struct member *m, const struct fsd_sink *to,
+			   struct fsd_entry *e)
 {
-	struct fsd_sink draft;
-	int rv = begin_draft(r, m->path, to, &draft);
+	const bool keeps_name = r->refuses_files && is_plain(m);
+	struct fsd_draft draft;
+	int rv = fsd_draft_begin(&draft, r->mount_fd, m->path,
+				 keeps_name || !is_public(to->dir_fd, m->path));
 
+	draft.file.progress = to->progress;
+	if (!rv && keeps_name)
+		memcpy(draft.file.name, to->name, sizeof(to->name));
 	if (!rv)
-		rv = fsd_sink_store(&draft, e);
+		rv = fsd_sink_store(&draft.file, e);
 	if (!rv)
-		fsd_sink_xattrs(&draft, e);
-	return end_draft(r, &draft, to, rv);
+		fsd_sink_xattrs(&draft.file, e);
+	rv = fsd_draft_finish(&draft, to, rv ? rv : make_way(r, m, to->dir_fd));
+	fsd_draft_end(&draft);
+	return rv;
 }
 
 /* Makes the member a hard link to `first`. An existing file is replaced through a draft, by one rename. Returns as
@@ -963,15 +949,18 @@ static int store_via_draft(const struct restore *r, const struct member *m,
 static int link_via_draft(const struct restore *r, const struct member *m,
 			  const struct fsd_sink *to, const struct fsd_sink *first)
 {
-	struct fsd_sink draft, unused = *to;
+	struct fsd_sink unused = *to;
+	struct fsd_draft draft;
 	int rv;
 
 	unused.overwrites = false;
 	rv = fsd_hard_link_store(&unused, first);
 	if (rv != -EEXIST || !to->overwrites)
 		return rv;
-	rv = begin_draft(r, m->path, to, &draft);
-	return end_draft(r, &draft, to, rv ? rv : fsd_hard_link_store(&draft, first));
+	rv = fsd_draft_begin(&draft, r->mount_fd, m->path, !is_public(to->dir_fd, m->path));
+	rv = fsd_draft_finish(&draft, to, rv ? rv : fsd_hard_link_store(&draft.file, first));
+	fsd_draft_end(&draft);
+	return rv;
 }
 
 /* ---- --if-empty ---------------------------------------------------------------------------------- */
@@ -1121,14 +1110,24 @@ static int stop_application(struct restore *r)
 	return rv == -EOPNOTSUPP || rv == -EACCES ? 0 : rv;
 }
 
-bool fsd_restore_is_unfinished(const char *mountpoint, const char *data)
+/* Has the directory a marker with content? 1, 0 or -errno. */
+static int has_marker(const char *dir)
 {
-	AUTO_CLOSE const int fd = open(mountpoint, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	char path[PATH_MAX + sizeof(MARKER)];
 	struct stat st;
 
+	snprintf(path, sizeof(path), "%s/" MARKER, dir);
+	if (lstat(path, &st))
+		return errno == ENOENT ? 0 : -errno;
+	return st.st_size > 0;
+}
+
+bool fsd_restore_is_unfinished(const char *mountpoint, const char *data)
+{
 	/* Under `run`, and below format level 9, only the marker shows it. */
-	return fsd_is_half_restored(data) ||
-	       (fd >= 0 && !fstatat(fd, MARKER, &st, AT_SYMLINK_NOFOLLOW) && st.st_size > 0);
+	const int rv = fsd_is_half_restored(data) ? 1 : has_marker(mountpoint);
+
+	return (rv < 0 ? has_marker(data) : rv) != 0;
 }
 
 int fsd_restore_abandon_marked(int mount_fd)
@@ -1167,20 +1166,20 @@ static int release(struct restore *r, int code)
 static int replicate(struct restore *r, const struct fsd_sink *to, const char *path)
 {
 	bool stays_local = false;
-	struct fsd_sink draft;
+	struct fsd_draft draft;
 	int rv;
 
 	if (!fsd_client_is_unreplicated(r->mount.source, r->node, path))
 		return 0;
-	rv = begin_draft(r, path, to, &draft);
-	if (!rv && renameat(to->dir_fd, to->name, draft.dir_fd, draft.name)) {
+	rv = fsd_draft_begin(&draft, r->mount_fd, path, !is_public(to->dir_fd, path));
+	if (!rv && renameat(to->dir_fd, to->name, draft.file.dir_fd, draft.file.name)) {
 		rv = -errno;
 		stays_local = rv == -EXDEV || rv == -EPERM; /* too large, or --files=refuse */
-	} else if (!rv && (rv = name_draft(&draft, to))) {
+	} else if (!rv && (rv = fsd_draft_rename(&draft, to))) {
 		fsd_complain("if %s is missing, its content is in %s at the top of the mount", path,
-			     draft.name);
+			     draft.file.name);
 	}
-	leave_draft(r, &draft); /* it may be the mount's only copy */
+	fsd_draft_end(&draft); /* it may be the mount's only copy */
 	if (rv && !stays_local)
 		return rv;
 	if (fsd_client_is_unreplicated(r->mount.source, r->node, path) && r->local_files++ < SHOWN)
@@ -1204,23 +1203,24 @@ static int open_for_mount(const struct restore *r, struct fsd_entry *e)
 static int store_entry(struct restore *r, const struct member *m, struct fsd_entry *e)
 {
 	bool is_database = m->is_database;
-	const bool uses_draft = needs_draft(r, m, e);
 	struct fsd_sink to = {.overwrites = r->force,
 			      .checks_owner = S_ISDIR(m->type) ? holds_bound_directories(r, m)
 							       : is_plain(m),
 			      .progress = r->tar ? NULL : r->progress};
 	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, m->path, true);
-	int rv;
+	const bool uses_draft = needs_draft(r, m, &to);
+	int rv = dir_fd < 0 ? dir_fd : 0;
 
 	assert(!r->present && !r->obstacles);
-	rv = dir_fd < 0 ? dir_fd : remove_sides(r, m, dir_fd);
+	if (!rv && !uses_draft)
+		rv = fsd_extraneous_make_way(&r->extraneous, m->path);
 	if (!rv && !m->is_done)
 		rv = uses_draft ? store_via_draft(r, m, &to, e) : fsd_sink_store(&to, e);
 	if (rv == -EEXIST && r->marker_fd >= 0 && fsd_batch_matches(e, dir_fd, to.name))
 		rv = 0; /* the last batch of a killed restore outlasts its lock */
 	if (!rv && !is_database && !S_ISDIR(e->st.st_mode))
 		rv = replicate(r, &to, m->path);
-	if (rv == -EIO && m->is_torn) {
+	if (rv == -EIO && m->is_torn && is_database) {
 		fsd_complain(
 			"left out %s: it is only part of a database, and the mount refuses it; %s gives you its bytes",
 			m->path, r->tar ? "'tar -xf'" : "a restore into a directory");
@@ -1263,7 +1263,7 @@ static int store_hard_link(struct restore *r, const struct member *m)
 	int rv = first_fd < 0 ? first_fd : dir_fd;
 
 	if (rv >= 0)
-		rv = remove_sides(r, m, dir_fd);
+		rv = make_way(r, m, dir_fd);
 	if (rv >= 0 && !m->is_done)
 		rv = link_via_draft(r, m, &to, &first);
 	if (rv >= 0) {
@@ -1295,6 +1295,19 @@ static int finish_batched(void *restore, struct fsd_entry *e, bool is_stored)
 	return 0;
 }
 
+/* Makes way for the directories above `path`, which may have no member. 0, or -errno after an error message. */
+static int make_way_above(struct restore *r, const char *path)
+{
+	char above[PATH_MAX];
+	int rv = 0;
+
+	for (const char *slash = path; !rv && (slash = strchr(slash + 1, '/'));) {
+		snprintf(above, sizeof(above), "%.*s", (int)(slash - path), path);
+		rv = fsd_extraneous_make_way(&r->extraneous, above);
+	}
+	return rv;
+}
+
 static int store_member(void *restore, struct fsd_entry *e)
 {
 	struct restore *r = restore;
@@ -1309,7 +1322,11 @@ static int store_member(void *restore, struct fsd_entry *e)
 		r->progress->passed += r->tar ? 0 : m->bytes;
 		return 0;
 	}
-	is_batched = m->is_new && !m->has_header && !m->first_name && fsd_batch_takes(r->batch, e);
+	if (make_way_above(r, m->path))
+		return FSD_WALK_STOP;
+	is_batched = m->is_new && !m->has_header && !m->first_name &&
+		     !fsd_extraneous_blocks(&r->extraneous, m->path) &&
+		     fsd_batch_takes(r->batch, e);
 	rv = open_for_mount(r, e);
 	if (!rv && is_batched)
 		rv = fsd_batch_add(r->batch, e);
@@ -1501,11 +1518,11 @@ static bool looks_foreign(const struct restore *r, const struct fsd_saved_top *t
 	       (top->uid && !fstat(r->mount_fd, &st) && st.st_uid && st.st_uid != top->uid);
 }
 
-/* Prints a line if the mount has a database that the source lacks, and returns whether it did. */
+/* Prints a line if the mount has a database that the source lacks, or if the daemon does not say. Returns whether it did. */
 static bool warn_of_other_database(const struct restore *r)
 {
 	json_auto_t *status =
-		fsd_client_ask(r->mount.source, json_pack("{s:s}", "command", "status"));
+		fsd_client_call(r->mount.source, json_pack("{s:s}", "command", "status"));
 	char name[FSD_SHOWN_SIZE];
 
 	FSD_EACH(database, json_object_get(status, "databases")) {
@@ -1520,7 +1537,7 @@ static bool warn_of_other_database(const struct restore *r)
 				    : ", which stays as it is");
 		return true;
 	}
-	return false;
+	return !status;
 }
 
 /* The source's owner and mode of the mount point, with this node's IDs. */
@@ -1611,9 +1628,11 @@ static int store_source(struct restore *r)
 	const bool is_marked = r->marker_fd >= 0;
 
 	fsd_each_name(r->mount_fd, remove_draft, r);
+	r->refuses_files =
+		ask_daemon(r, &(struct member){.path = (char *)MARKER ".db", .bytes = 1}) == -EPERM;
 	query_replaced(r);
-	if (set_top(r) || fsd_extraneous_remove_obstacles(&r->extraneous) || store_members(r) ||
-	    remove_extraneous(r) || set_times(r) || record_origin(r)) {
+	if (set_top(r) || store_members(r) || remove_extraneous(r) || set_times(r) ||
+	    record_origin(r)) {
 		fsd_complain(
 			"the files restored so far stay: remove the cause, and repeat the command%s",
 			is_marked || r->is_exact ? "" : " with --force");
@@ -1686,10 +1705,11 @@ static int restore_source(struct restore *r)
 	fsd_progress_clear(r->progress);
 	if (fsd_access_begin(&access))
 		return FSD_EXIT_FAILED;
-	if (r->is_exact)
-		warn_of_users(r);
-	if (!judge_finally(r))
+	if (!judge_finally(r)) {
+		if (r->is_exact || r->replaces_files)
+			warn_of_users(r);
 		outcome = store_source(r) ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE;
+	}
 	fsd_extraneous_clear(&r->extraneous);
 	if (outcome == FSD_ACCESS_DONE && !r->only && fsd_restore_abandon_marked(r->mount_fd))
 		outcome = FSD_ACCESS_FAILED;

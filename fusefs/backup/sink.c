@@ -8,6 +8,7 @@
 #include "backup/holes.h"
 #include "backup/room.h"
 #include "client/cli.h"
+#include "client/client.h"
 #include "copies.h"
 #include "scope.h"
 #include "whole.h"
@@ -143,17 +144,16 @@ int fsd_sink_find(struct fsd_sink *to, int root_fd, const char *path, bool creat
 
 /* ---- files and links ----------------------------------------------------------------------------- */
 
-int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress)
+/* As fsd_sink_content(), after the first read, which has returned `got` and `bytes`. */
+static int write_content(int fd, struct fsd_entry *e, struct fsd_progress *progress,
+			 const void *bytes, ssize_t got)
 {
 	/* A mount recognizes a database and its side files by the way in which `cp` writes them. */
 	bool is_dense = e->path && wrep_is_transient_file(e->path);
-	const void *bytes;
 	uint64_t done = 0;
 	bool ends_with_hole = false;
-	ssize_t got;
 
-	assert(e->read); /* the entry is open */
-	while ((got = e->read(e, &bytes)) > 0) {
+	for (; got > 0; got = e->read(e, &bytes)) {
 		const size_t len = (size_t)got;
 		size_t data_bytes;
 		int rv;
@@ -170,6 +170,14 @@ int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress)
 		fsd_progress_show(progress, done);
 	}
 	return !got && ends_with_hole && ftruncate(fd, (off_t)done) ? -errno : (int)got;
+}
+
+int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress)
+{
+	const void *bytes = NULL;
+	const ssize_t got = e->read(e, &bytes);
+
+	return write_content(fd, e, progress, bytes, got);
 }
 
 /* Removes a new file whose close has failed, once the mount has rolled it back to empty. If the outcome was unknown, the
@@ -215,12 +223,12 @@ static int store_file(const struct fsd_sink *to, struct fsd_entry *e)
 	struct stat st = e->st, before;
 	const bool was_empty =
 		!fstatat(to->dir_fd, to->name, &before, AT_SYMLINK_NOFOLLOW) && !before.st_size;
-	bool is_new;
-	int rv, fd = open_empty(to, e->st.st_mode, &is_new);
+	/* Before the truncation: the mount drops half a copy of a database, but it commits an empty one. */
+	const void *bytes = NULL;
+	const ssize_t got = e->read(e, &bytes);
+	bool is_new = false;
+	int rv, fd = got < 0 ? (int)got : open_empty(to, e->st.st_mode, &is_new);
 
-	if ((fd == -EBADMSG || fd == -ELOOP) && to->overwrites &&
-	    !unlinkat(to->dir_fd, to->name, 0))
-		fd = open_empty(to, e->st.st_mode, &is_new);
 	if (fd < 0)
 		return fd;
 	if (!is_new)
@@ -229,7 +237,7 @@ static int store_file(const struct fsd_sink *to, struct fsd_entry *e)
 	    (fstat(fd, &before) || fsd_sink_is_foreign(&before, &e->st)))
 		rv = -EEXIST;
 	else
-		rv = fsd_sink_content(fd, e, to->progress);
+		rv = write_content(fd, e, to->progress, bytes, got);
 	if (rv && (is_new || was_empty) && ftruncate(fd, 0)) /* the close would commit that part */
 		fsd_complain("%s may be incomplete; remove it", to->name);
 	/* In a mount the close commits, so the attributes are set before it and share that commit. */
@@ -308,6 +316,15 @@ void fsd_mimic_query(int dir_fd, const char *path, int access)
 		return;
 	snprintf(side, sizeof side, "%s-wal", path);
 	fstatat(dir_fd, side, &st, AT_SYMLINK_NOFOLLOW);
+}
+
+bool fsd_sink_may_be_open(const char *data, const char *path)
+{
+	json_auto_t *answer =
+		fsd_client_ask(data, json_pack("{s:s, s:o, s:b}", "command", "admits", "to",
+					       fsd_bytes_json(path), "database", true));
+
+	return !answer || json_integer_value(json_object_get(answer, "refusal")) == EBUSY;
 }
 
 bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done)

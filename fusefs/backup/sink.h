@@ -13,7 +13,7 @@
 struct fsd_sink {
 	int dir_fd;
 	char name[NAME_MAX + 1];
-	bool overwrites;   /* also a link and a damaged file */
+	bool overwrites;   /* also a link */
 	bool checks_owner; /* an entry for which fsd_sink_is_foreign() holds gives -EEXIST */
 	bool keeps_directory_time;     /* of `dir_fd`; in a mount that would cost a commit */
 	struct fsd_progress *progress; /* gets the position in a file; or NULL */
@@ -59,6 +59,9 @@ bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const 
 /* Makes the calls by which a mount recognizes a query, which a database needs after its copied side file was applied, before it can
  * be replaced. `access` is O_RDONLY, or O_RDWR, which first applies such a file. Reports no failure. */
 void fsd_mimic_query(int dir_fd, const char *path, int access);
+
+/* Has a program the database `path` open in the mount whose data directory is `data`? True also if the daemon does not answer. */
+bool fsd_sink_may_be_open(const char *data, const char *path);
 
 /* What the -errno of a mount means for a file that is stored there. */
 const char *fsd_sink_why_not(int result, bool is_database);

@@ -1067,6 +1067,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 		reply = answer_admits(fs, to, request);
 	else if (!strcmp(command, "admits_all"))
 		reply = answer_admits_all(fs, json_object_get(request, "files"));
+	else if (!strcmp(command, "admits_room"))
+		reply = fsd_store_answer_room(fs, request);
 	else if (!strcmp(command, "store"))
 		reply = fsd_store_answer(fs, request, caller->fd);
 	else if (!strcmp(command, "verify"))

@@ -19,6 +19,7 @@
 #include "node/stop.h"
 #include "node/values.h"
 #include "ops/announce.h"
+#include "peer_disks.h"
 #include "plug.h"
 #include "publish.h"
 #include "scope.h"
@@ -252,4 +253,11 @@ json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd)
 	return stored ? json_pack("{s:o}", "stored", stored)
 		      : json_pack("{s:s}", "error",
 				  "not a list of files, or the daemon is stopping");
+}
+
+json_t *fsd_store_answer_room(struct fsd *fs, const json_t *request)
+{
+	return json_pack("{s:i}", "refusal",
+			 -wrep_admits_room(fs->wrep, fsd_number_at(request, "bytes"),
+					   fsd_number_at(request, "file_bytes")));
 }

@@ -40,4 +40,8 @@ struct fsd;
  * NULL when out of memory. [a thread that may wait] */
 json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd);
 
+/* Answers {"command": "admits_room", "bytes": N, "file_bytes": N}, which comes before the first file, with {"refusal": 0 or ENOSPC}.
+ * See wrep_admits_room(). NULL when out of memory. [any thread] */
+json_t *fsd_store_answer_room(struct fsd *fs, const json_t *request);
+
 #endif

@@ -32,4 +32,11 @@ struct wrep_inodes {
 /* Asks the file system. [any thread, any lock] */
 struct wrep_inodes wrep_inodes_of(const struct wrep *w);
 
+/* The bytes that a new file of `bytes` takes on a disk while it is written and committed, with all its copies. [any thread] */
+uint64_t wrep_new_file_bytes(uint64_t bytes);
+
+/* Would the cluster accept writes that take `bytes` more on each disk, of which a new file of `file_bytes` comes last? Claims
+ * nothing. 0, or -ENOSPC with a log line that names the disk. [any thread] */
+int wrep_admits_room(struct wrep *w, uint64_t bytes, uint64_t file_bytes);
+
 #endif

@@ -6,6 +6,7 @@
 #include "base/report.h"
 #include "base/room.h"
 #include "pages/overlay.h"
+#include "peer_disks.h"
 #include "txn/streaming.h"
 
 /* How much of `bytes` has not gone to the Raft log ahead of the commit. */
@@ -110,4 +111,26 @@ void wrep_admission_sending(const struct wrep_commit *c, uint32_t pages)
 
 	if (c->db->overlay && bytes < wrep_overlay_claimed_bytes(c->db->overlay))
 		wrep_overlay_claim(c->db->overlay, &c->db->w->room.claimed_bytes, bytes);
+}
+
+uint64_t wrep_new_file_bytes(uint64_t bytes)
+{
+	if (bytes > WREP_LARGE_BYTES)
+		bytes = roundup(bytes, WREP_LARGE_BYTES);
+	return bytes + sending(bytes, true) + bytes; /* the overlay, the Raft log and the file */
+}
+
+int wrep_admits_room(struct wrep *w, uint64_t bytes, uint64_t file_bytes)
+{
+	const struct wrep_demand demand = {
+		.name = "(restore or import)",
+		.bytes = bytes + w->room.claimed_bytes,
+		.peer_bytes = bytes + w->room.claimed_bytes,
+		.leaves =
+			file_bytes > WREP_LARGE_BYTES ? WREP_LEAVES_FLOOR : WREP_LEAVES_HALF_FLOOR,
+		.extra_bytes = file_bytes,
+	};
+
+	/* A demand that leaves little would count against this node, so a small one is left to the write. */
+	return bytes > WREP_LARGE_BYTES ? wrep_room_admit(w, &demand) : 0;
 }

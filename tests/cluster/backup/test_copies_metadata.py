@@ -100,19 +100,18 @@ def test_second_export_updates_directories_and_links(workspace, node):
     assert metadata(out) == wanted
 
 
-def test_file_that_is_overwritten_in_place_gets_no_new_set_id_bits(workspace, node):
-    file = workspace.base / "backup.tar"
-    fill(node)
+def test_only_a_database_that_is_overwritten_in_place_gets_no_new_set_id_bits(workspace, node):
+    file, paths = workspace.base / "backup.tar", [node.path("a.db"), node.path("text")]
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    node.path("text").write_text("text")
+    for path in paths:
+        path.chmod(0o4750)
     succeeds("backup", node.mnt, file)
-    succeeds("restore", file, node.mnt, "--force")
-    was = node.path("d/e/text").stat()
-    os.chown(node.path("d/e/text"), 7, 7)
-    succeeds("restore", file, node.mnt, "--force")  # as a new file, which that user cannot have open
-    assert node.path("d/e/text").stat().st_mode == was.st_mode
-    os.chown(node.path("d/e/text"), -1, 7)
+    for path in paths:
+        os.chown(path, -1, 7)
     result = dqlitefs("restore", file, node.mnt, "--force")
-    assert result.code == 0 and "d/e/text has lost its set-ID bits" in result.err, result
-    assert node.path("d/e/text").stat().st_mode & 0o7777 == 0o750
+    assert result.code == 0 and "a.db has lost its set-ID bits" in result.err, result
+    assert [path.stat().st_mode & 0o7777 for path in paths] == [0o750, 0o4750]
 
 
 def test_check_notices_damaged_metadata(workspace, node):

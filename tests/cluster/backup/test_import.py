@@ -196,8 +196,8 @@ def test_import_that_was_killed_is_finished_by_the_next(node, workspace):
     for name in names:  # each takes two writes
         rows = "INSERT INTO t SELECT value, randomblob(900) FROM generate_series(1, 1500)"
         sql_file(source / name, f"PRAGMA journal_mode=OFF; CREATE TABLE t(a, b); {rows}")
-    injection = "inject=pwrite64:signal=KILL:when=2"
-    kill = ["strace", "-o", workspace.base / "trace", "-P", node.path("1.db"), "-e", injection]
+    injection = "inject=pwrite64:signal=KILL:when=4"
+    kill = ["strace", "-o", workspace.base / "trace", "-e", injection]
     assert run([*kill, PROGRAM, "import", source, node.mnt]).code == -signal.SIGKILL
     for name in names:  # wholly there, or not at all
         if (node.database(name) or {}).get("pages"):

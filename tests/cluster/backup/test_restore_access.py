@@ -5,7 +5,7 @@ import random
 import tarfile
 
 from backups import pack
-from copies import describe, fails, grow, succeeds
+from copies import describe, dqlitefs, fails, grow, succeeds
 from harness import Node, run, sql, sql_file
 
 USER = 4711
@@ -52,7 +52,8 @@ def test_open_file_of_another_user_does_not_get_the_restored_content(workspace, 
     secret.write_text("planted")
     os.chown(secret, USER, USER)
     with secret.open() as planted:
-        succeeds("restore", file, node.mnt, "--force")
+        result = dqlitefs("restore", file, node.mnt, "--force")
+        assert result.code == 0 and f"(pid {os.getpid()}), or what it writes" in result.err, result
         assert planted.read() == "planted"
     assert (secret.read_text(), secret.stat().st_uid) == ("root's", 0)
 

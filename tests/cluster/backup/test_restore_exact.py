@@ -156,7 +156,7 @@ def test_restore_writes_only_what_differs(workspace):
     command = [sys.executable, "-c", script, node.path("unsynced")]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
         writer.stdout.readline()
-        succeeds("restore", file, node.mnt, "--force")
+        assert dqlitefs("restore", file, node.mnt, "--force").code == 0
         writer.communicate(b"\n")
     assert describe(node.mnt) == before and node.path("twin").stat().st_nlink == 1
     unchanged = {name for name, was in stamps.items() if node.path(name).lstat().st_ctime_ns == was.st_ctime_ns}
