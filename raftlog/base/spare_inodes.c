@@ -13,7 +13,7 @@
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static void *spares[SPARES_MAX] GUARDED_BY(lock);
-static unsigned count GUARDED_BY(lock);
+static _Atomic unsigned count; /* changed under the lock */
 
 void rlog_spare_inodes_take(int dir_fd)
 {
@@ -30,6 +30,13 @@ void rlog_spare_inodes_take(int dir_fd)
 			return;
 		spares[count++] = map;
 	}
+}
+
+unsigned rlog_spare_inodes_surplus(void)
+{
+	const unsigned held = count;
+
+	return held > SPARES_MAX / 2 ? held - SPARES_MAX / 2 : 0;
 }
 
 int rlog_open_own(int dir_fd, const char *name, int flags)

@@ -221,6 +221,13 @@ int wrep_room_admit_inode(struct wrep *w, const char *name)
 	return 0;
 }
 
+int wrep_room_admit_sumfile(struct wrep *w, const char *name)
+{
+	if (w->room.owed_inodes < rlog_spare_inodes_surplus())
+		return 0;
+	return wrep_room_admit_inode(w, name);
+}
+
 bool wrep_room_delays_name(struct wrep *w)
 {
 	/* A start replays names that have their inodes already. */

@@ -69,8 +69,11 @@ int wrep_room_admit_allocation(struct wrep *w, const char *name, int fd, uint64_
 /* As wrep_room_admit(), for the inode of a new replicated name. `pending` earlier calls may each still create a file. */
 int wrep_room_admit_name(struct wrep *w, const char *name, uint64_t pending);
 
-/* As wrep_room_admit(), for the inode of a local file, or of the page hashes of the file `name`. */
+/* As wrep_room_admit(), for the inode of the local file `name`. */
 int wrep_room_admit_inode(struct wrep *w, const char *name);
+
+/* As wrep_room_admit_inode(), for the page hashes of the file `name`. A plain disk needs none, so they may use spare inodes. */
+int wrep_room_admit_sumfile(struct wrep *w, const char *name);
 
 /* Must another node's new name wait? It leaves the last inodes to the Raft log, which brings the removals. */
 bool wrep_room_delays_name(struct wrep *w);

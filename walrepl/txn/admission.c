@@ -75,7 +75,7 @@ int wrep_admission_write(struct wrep_db *db, size_t len, uint64_t off)
 	const bool is_large = off + len > WREP_LARGE_BYTES;
 
 	if (off + len > WREP_PLAIN_PAGE_BYTES && db->sync.sumfile == WREP_SUMFILE_NONE &&
-	    wrep_room_admit_inode(db->w, db->name))
+	    wrep_room_admit_sumfile(db->w, db->name))
 		return -ENOSPC;
 	if (after > WREP_LARGE_BYTES)
 		return before > step_end - WREP_LARGE_BYTES

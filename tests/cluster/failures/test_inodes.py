@@ -89,7 +89,7 @@ def test_commits_and_removals_continue_when_another_program_has_all_inodes(works
     cluster, disks = start_cluster(workspace, mode, [0, 1, 2])
     leader = cluster.nodes[0]
     leader.path("old").mkdir()
-    leader.path("old/file").write_bytes(TWO_PAGES)
+    leader.path("old/file").write_bytes(b"x")
     with connect(leader, "wal") as connection:
         for disk in disks:
             fill(disk.point / "foreign")
@@ -98,6 +98,7 @@ def test_commits_and_removals_continue_when_another_program_has_all_inodes(works
         for _ in range(3):
             assert error_of(leader.path("new").mkdir) == error_of(leader.path("new").touch) == "ENOSPC"
             turn_the_log_over(connection)
+    leader.path("old/file").write_bytes(TWO_PAGES)
     leader.path("old").rename(leader.path("older"))
     shutil.rmtree(leader.path("older"))
     for disk in disks:
