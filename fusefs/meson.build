@@ -194,6 +194,7 @@ fusefs_sources = files(
   'daemon/notes.c',
   'daemon/notice.c',
   'daemon/outdated.c',
+  'daemon/own_files.c',
   'daemon/peer_calls.c',
   'daemon/policy_request.c',
   'daemon/probe.c',

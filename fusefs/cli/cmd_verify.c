@@ -19,6 +19,7 @@
 
 #define EXIT_DAMAGED 6 /* as `status --check` */
 #define PAUSE_MS 200
+#define OWN_FILES_MS 8000
 #define PATIENCE_MS 20000 /* for all failed questions to one node */
 #define STUCK_MAX 60	  /* answers without progress, half a second each */
 #define NAMES_BYTES 3500  /* in one request, unless the first name alone is longer */
@@ -194,6 +195,32 @@ static bool verify_one(struct verify *v, json_t *member, size_t k, int64_t *pati
 	return true;
 }
 
+/* Has a member check its Raft log and its other own files, and prints a line unless they are sound. A daemon of release 0.7.0
+ * or earlier has no such check. False: the daemon here does not answer any more. */
+static bool verify_own_files(struct verify *v, json_t *member)
+{
+	json_t *node = json_object_get(member, "node");
+	json_auto_t *answer = fsd_client_call(
+		v->data, json_pack("{s:s, s:{s:s}, s:O, s:i}", "command", "call", "call", "name",
+				   "own_files", "only", node, "wait_ms", OWN_FILES_MS));
+	json_t *reply = json_object_get(json_object_get(answer, "replies"), json_string_value(node));
+	const char *lost = json_string_value(json_object_get(reply, "lost"));
+	json_auto_t *line = NULL;
+
+	if (!lost && !json_is_null(reply) && !json_object_get(reply, "fails"))
+		return answer != NULL;
+	v->damaged |= lost != NULL;
+	v->unasked |= !lost;
+	line = json_pack("{s:s, s:O, s:O, s:s}", "name", lost ? lost : WREP_STATE_DIR, "node", node,
+			 "address", json_object_get(member, "address"), "result",
+			 lost ? "DAMAGED" : "not read");
+	if (v->as_json)
+		print_json(v, line);
+	else
+		print_line(v, line, reply);
+	return true;
+}
+
 static int note_file(void *verify, struct fsd_entry *entry)
 {
 	struct verify *v = verify;
@@ -253,6 +280,8 @@ static bool verify_all(struct verify *v, json_t *status)
 		json_t *member = json_array_get(members, i);
 		int64_t patience_ms = fsd_client_flag(member, "connected") ? PATIENCE_MS : 0;
 
+		if (json_object_get(status, "lost_own_file") && !verify_own_files(v, member))
+			return false;
 		for (size_t k = 0; k < json_array_size(v->names); k++)
 			if (!verify_one(v, member, k, &patience_ms))
 				return false;

@@ -360,7 +360,8 @@ json_t *fsd_client_call(const char *data, json_t *request)
 				data);
 		else if (error == -ENOENT)
 			fsd_complain(
-				"the data directory %s, or its control socket, was removed: "
+				"the control socket is missing; unless it returns within ten seconds, the data "
+				"directory %s was removed: "
 				"if it is the only node, first copy what can still be read out of the mount; then "
 				"'dqlitefs umount' the node, and mount it again, with --join if the cluster has other nodes",
 				data);

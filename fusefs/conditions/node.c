@@ -152,6 +152,13 @@ void fsd_find_config_missing(struct fsd_inquiry *q)
 			  fsd_text_at(q->status, "config.missing"));
 }
 
+void fsd_find_own_file_lost(struct fsd_inquiry *q)
+{
+	if (fsd_text_at(q->status, "lost_own_file")[0])
+		fsd_found(q, NULL, "%s in the data directory is missing or incomplete",
+			  fsd_text_at(q->status, "lost_own_file"));
+}
+
 void fsd_find_restart_pending(struct fsd_inquiry *q)
 {
 	if (fsd_flag_at(q->status, "installed_is_newer"))

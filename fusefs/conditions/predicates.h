@@ -80,6 +80,7 @@ void fsd_find_certificate_expires(struct fsd_inquiry *q);
 void fsd_find_secret_unusable(struct fsd_inquiry *q);
 void fsd_find_drained(struct fsd_inquiry *q);
 void fsd_find_config_missing(struct fsd_inquiry *q);
+void fsd_find_own_file_lost(struct fsd_inquiry *q);
 void fsd_find_restart_pending(struct fsd_inquiry *q);
 void fsd_find_daemon_older(struct fsd_inquiry *q);
 void fsd_find_no_lock_tracing(struct fsd_inquiry *q);

@@ -22,6 +22,7 @@
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
 #include "daemon/maintenance.h"
+#include "daemon/own_files.h"
 #include "daemon/probe.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
@@ -54,6 +55,7 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 	if (!r->is_for_status)
 		return;
 	r->is_drained = d->drained;
+	r->lost_own_file = fsd_own_files_lost();
 	r->config = d->config;
 	r->missing_config = d->missing_config;
 	r->hasty_count = fsd_hasty_processes(r->hasty, rlog_clock_ns());

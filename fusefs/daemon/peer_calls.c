@@ -8,6 +8,7 @@
 #include "daemon/application.h"
 #include "daemon/facts.h"
 #include "daemon/last_lines.h"
+#include "daemon/own_files.h"
 #include "daemon/reach.h"
 #include "guarded.h"
 #include "node/identity.h"
@@ -118,6 +119,8 @@ static json_t *perform(struct fsd *fs, const json_t *call)
 		return fsd_last_lines_perform(call);
 	if (fsd_says_at(call, "name", "lease"))
 		return fsd_application_lease(call);
+	if (fsd_says_at(call, "name", "own_files"))
+		return fsd_own_files_perform(fs);
 	return json_pack("{s:s}", "error", "unknown call");
 }
 

@@ -44,6 +44,7 @@
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
 #include "daemon/move.h"
+#include "daemon/own_files.h"
 #include "daemon/peer_calls.h"
 #include "daemon/questions.h"
 #include "daemon/runs.h"
@@ -150,6 +151,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_self_check_start(fs);
 	fsd_shared_options_start(fs);
 	start_servers(fs, s);
+	fsd_own_files_start(fs, s->control, s->control_fd, fsd_control_listen);
 	fsd_http_note_serving(&fs->daemon->monitor);
 }
 
@@ -176,6 +178,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_follow_stop(fs->daemon->follow);
 	if (!fsd_stop_exit_code(fs->stop))
 		fsd_hand_over(fs, "handed over because this node is stopping");
+	fsd_own_files_stop(fs);
 	fsd_self_check_stop();
 	fsd_monitor_stop(&fs->daemon->monitor);
 	fsd_questions_stop(fs->daemon->questions);

@@ -546,6 +546,11 @@ struct fsd_server *fsd_server_start(struct fsd *fs, const struct fsd_service *se
 	return NULL;
 }
 
+void fsd_server_wake(struct fsd_server *s)
+{
+	eventfd_write(s->wake_fd, 1);
+}
+
 void fsd_server_stop(struct fsd_server *s)
 {
 	if (!s)

@@ -42,6 +42,9 @@ struct fsd_server;
 struct fsd_server *fsd_server_start(struct fsd *fs, const struct fsd_service *service,
 				    int listen_fd);
 
+/* Makes the server poll `listen_fd` again, after dup3() has given that number to another socket. */
+void fsd_server_wake(struct fsd_server *s);
+
 /* Waits for the answers in progress and sends them, closes the connections, and frees `s`, which may be NULL. */
 void fsd_server_stop(struct fsd_server *s);
 

@@ -31,6 +31,7 @@
 #include "daemon/lock_mode.h"
 #include "daemon/mountless.h"
 #include "daemon/notice.h"
+#include "daemon/own_files.h"
 #include "daemon/policy_request.h"
 #include "daemon/revoked.h"
 #include "mount/beneath.h"
@@ -64,34 +65,19 @@
  * kept them there. It is closed only when they are safe.
  */
 
-#define TOP "top"
-#define TOP_NEW "top.new"
-
-/* Makes the top directory with the owner and mode of the data directory, whole or not at all. 0 or -errno. */
-static int make(const struct fsd *fs)
-{
-	struct stat st;
-	int fd, rv = 0;
-
-	if (fstat(fs->data_fd, &st) ||
-	    (mkdirat(fs->daemon->state_fd, TOP_NEW, 0700) && errno != EEXIST))
-		return -errno;
-	fd = openat(fs->daemon->state_fd, TOP_NEW, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-	if (fd < 0)
-		return -errno;
-	fsd_owners_to_cluster(&fsd_node_owners, &st);
-	/* chown() takes bits from the mode */
-	if (fchown(fd, st.st_uid, st.st_gid) || fchmod(fd, st.st_mode & 07777) || fsync(fd) ||
-	    renameat(fs->daemon->state_fd, TOP_NEW, fs->daemon->state_fd, TOP) ||
-	    fsync(fs->daemon->state_fd))
-		rv = -errno;
-	close(fd);
-	return rv;
-}
-
+/* Returns a descriptor of the top directory, or -errno. A missing one gets the owner and mode of the data directory. */
 static int open_top(const struct fsd *fs)
 {
-	return openat(fs->daemon->state_fd, TOP, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	const int fd = openat(fs->daemon->state_fd, FSD_TOP_DIR,
+			      O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	struct stat st;
+
+	if (fd >= 0)
+		return fd;
+	if (errno != ENOENT || fstat(fs->data_fd, &st))
+		return -errno;
+	fsd_owners_to_cluster(&fsd_node_owners, &st);
+	return fsd_own_files_make_top(fs, &st);
 }
 
 /* Opens `fs->top_fd`, creating that directory if it is missing, and restricts the data directory to root. 0, or -errno with
@@ -101,12 +87,8 @@ static int top_open(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 	int rv = 0;
 
 	fs->top_fd = open_top(fs);
-	if (fs->top_fd < 0 && errno == ENOENT) {
-		rv = make(fs);
-		fs->top_fd = rv ? -1 : open_top(fs);
-	}
-	if (!rv && fs->top_fd < 0)
-		rv = -errno;
+	if (fs->top_fd < 0)
+		rv = fs->top_fd;
 	if (!rv && (fchown(fs->data_fd, 0, 0) || fchmod(fs->data_fd, 0700)))
 		rv = -errno;
 	return rv ? fsd_fail(errmsg, rv, "cannot restrict the data directory %s to root: %s",

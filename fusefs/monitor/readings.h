@@ -100,6 +100,7 @@ struct fsd_readings {
 	/* The rest is only for the status. */
 	bool is_drained;
 	const char *config, *missing_config; /* or NULL */
+	const char *lost_own_file;	     /* or NULL: daemon/own_files.h */
 	json_t *paths, *locks, *facts;
 	json_t *machines; /* the names of each of `raft.members`: daemon/machine_names.h */
 	json_t *tour;	  /* as the status has it: daemon/tours.h */

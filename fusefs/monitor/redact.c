@@ -52,6 +52,7 @@ static const char *const public_keys[] = {
 	"leads",
 	"locks",
 	"log",
+	"lost_own_file",
 	"maintenance",
 	"members",
 	"mode",

@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 #include "node/escape.h"
@@ -61,6 +62,18 @@ void fsd_log_reopen(void)
 	}
 	if (log_path && fd >= 0)
 		close(fd);
+}
+
+void fsd_log_keep(void)
+{
+	struct stat st;
+	const int fd = log_path && !fstat(log_fd, &st) && !st.st_nlink ? open_file(log_path) : -1;
+
+	if (fd < 0)
+		return;
+	if (dup3(fd, log_fd, O_CLOEXEC) >= 0)
+		fsd_log('W', "the daemon log was removed, and begins again path=%s", log_path);
+	close(fd);
 }
 
 static void log_va(char level, unsigned held_back, const char *format, va_list args)

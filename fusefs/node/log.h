@@ -17,6 +17,9 @@ int fsd_log_to(const char *path);
  * log goes on where it was. A line reports the outcome; with stderr nothing else happens. */
 void fsd_log_reopen(void);
 
+/* Creates the log file again if it was removed. One that was moved away stays in use. */
+void fsd_log_keep(void);
+
 /* Logs a line; `level` is 'I', 'W' or 'E'. It is escaped as a whole (escape.h), so callers pass names and texts as they are. */
 void fsd_log(char level, const char *format, ...) __attribute__((format(printf, 2, 3)));
 

@@ -442,6 +442,7 @@ struct rlog_status {
 	uint64_t snapshot_index;  /* 0: none */
 	uint64_t log_bytes;	  /* of all segments */
 	uint64_t log_bytes_since; /* of entries behind the snapshot, about */
+	bool wants_snapshot;	  /* to replace a lost file: log_check.h */
 	/* Bytes of entries that the log still takes, where the disk is full; UINT64_MAX: it can grow. */
 	uint64_t log_room;
 	/* Levels: what this node reads, what its log needs, rlog_format_level(). */

@@ -19,6 +19,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 #include "raftlog.h"
+#include "scope.h"
 #include "spare_inodes.h"
 
 #define IOV_COUNT_MAX 16 /* as in struct rlog_log_write */
@@ -28,6 +29,7 @@ struct real_disk {
 	struct rlog_disk base; /* first: a pointer to it is a pointer to the whole */
 	int dir_fd;
 	int access; /* O_RDWR or O_RDONLY */
+	char name[NAME_MAX + 1]; /* of the directory, in its parent */
 };
 
 static int dir_fd(struct rlog_disk *d)
@@ -35,11 +37,30 @@ static int dir_fd(struct rlog_disk *d)
 	return ((struct real_disk *)d)->dir_fd;
 }
 
+/* Creates the directory again after its removal, unless its parent is gone too. Returns 0 or -errno. */
+static int renew_directory(const struct real_disk *r)
+{
+	AUTO_CLOSE const int parent_fd = openat(r->dir_fd, "..", O_RDONLY | O_CLOEXEC);
+	AUTO_CLOSE int fd = -1;
+
+	if (parent_fd < 0 || (mkdirat(parent_fd, r->name, 0700) < 0 && errno != EEXIST))
+		return -errno;
+	fd = openat(parent_fd, r->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	return fd < 0 || fsync(parent_fd) < 0 || dup3(fd, r->dir_fd, O_CLOEXEC) < 0 ? -errno : 0;
+}
+
 static int real_open(struct rlog_disk *d, const char *name, bool create)
 {
 	int flags = ((struct real_disk *)d)->access | O_CLOEXEC | (create ? O_CREAT | O_EXCL : 0);
 	int fd = rlog_open_own(dir_fd(d), name, flags | O_DIRECT);
 
+	if (fd < 0 && errno == ENOENT && create) {
+		const int err = renew_directory((struct real_disk *)d);
+
+		if (err < 0)
+			return err;
+		fd = rlog_open_own(dir_fd(d), name, flags | O_DIRECT);
+	}
 	if (fd < 0 && errno == EINVAL) {
 		/* Linux may have made the file before the file system refused O_DIRECT. */
 		if (create)
@@ -262,6 +283,7 @@ int rlog_disk_open(struct rlog_disk **out, const char *path)
 		return err;
 	}
 	r->access = O_RDWR;
+	snprintf(r->name, sizeof(r->name), "%s", basename(path));
 	r->base = (struct rlog_disk){
 		.open = real_open,
 		.close = real_close,

@@ -52,11 +52,24 @@ struct rlog_log {
 	struct rlog_snapshot snapshot;
 	uint64_t bytes_since; /* of the records after it */
 	/* The files, in order; the last one is the tail. */
-	struct rlog_log_segment {
-		uint64_t seq, bytes;
-	} * segments;
+	struct rlog_log_segment *segments;
 	size_t segment_count, segment_room;
 	uint64_t kept_seq; /* the segments before it are to be removed */
+
+	struct {
+		uint64_t seq; /* the last lost segment, until it is durably compacted; 0: none */
+		bool wants_snapshot;
+	} lost;
+	struct {
+		uint64_t seq, batch; /* the tail and the durable write when the last whole check began */
+		uint64_t noted_seq;  /* as in struct rlog_log_check */
+	} checked;
+	/* The membership entries, newest first. A snapshot needs one even if its segment is lost. */
+	struct membership {
+		struct membership *next;
+		uint64_t index;
+		struct rlog_buf *buf;
+	} * memberships;
 
 	struct rlog_index index;
 	uint64_t durable, placed, delivered, committed;
@@ -214,6 +227,36 @@ static void cache_trim(struct rlog_log *l)
 	for (; l->cache.first <= limit && l->cache.bytes > kept_from(l, l->cache.first);
 	     l->cache.first++)
 		cache_drop(l, l->cache.first);
+}
+
+/* Frees the memberships outside [first, last]. */
+static void memberships_trim(struct rlog_log *l, uint64_t first, uint64_t last)
+{
+	for (struct membership **at = &l->memberships, *m; (m = *at);) {
+		if (m->index >= first && m->index <= last) {
+			at = &m->next;
+			continue;
+		}
+		*at = m->next;
+		rlog_buf_unref(m->buf);
+		free(m);
+	}
+}
+
+/* Keeps a copy of the last entry, which is a membership. Without memory, only its segment has it. */
+static void memberships_add(struct rlog_log *l, const void *payload, size_t len)
+{
+	struct membership *m = malloc(sizeof(*m));
+	struct rlog_buf *buf = m ? rlog_buf_new(len) : NULL;
+
+	memberships_trim(l, l->index.first, l->index.last - 1);
+	if (!buf) {
+		free(m);
+		return;
+	}
+	memcpy(buf->data, payload, len);
+	*m = (struct membership){l->memberships, l->index.last, buf};
+	l->memberships = m;
 }
 
 /* ---- segments ---- */
@@ -478,7 +521,7 @@ int rlog_log_spare_now(struct rlog_log *l)
 }
 
 /* Write the header into the file `from`, give it its name, return its handle. `*renamed` says
- * whether the name may have changed. */
+ * whether the name may have changed. -ENOENT: another program has removed or emptied the file. */
 static int segment_install(struct rlog_disk *d, const char *from,
 			   const struct rlog_segment_header *h, bool *renamed)
 {
@@ -498,11 +541,13 @@ static int segment_install(struct rlog_disk *d, const char *from,
 		free(block);
 		return handle;
 	}
-	rv = d->pwritev(d, handle, &iov, 1, 0);
+	rv = d->size(d, handle);
+	if (rv >= 0)
+		rv = (uint64_t)rv == h->bytes ? d->pwritev(d, handle, &iov, 1, 0) : -ENOENT;
 	free(block);
 	if (rv >= 0) {
 		err = d->rename(d, from, name);
-		*renamed = err != -ENOSPC && err != -EDQUOT;
+		*renamed = !is_no_space(err) && err != -ENOENT;
 		if (err == 0)
 			err = d->sync_dir(d);
 		rv = err;
@@ -578,6 +623,13 @@ void rlog_log_segment_make(struct rlog_disk *d, struct rlog_log_next *next)
 	if (next->handle < 0)
 		return;
 	next->handle = segment_install(d, next->file.name, &next->header, &next->is_renamed);
+	if (next->handle == -ENOENT && !next->is_renamed) {
+		next->file.used = next->header.reused = false;
+		next->handle = rlog_log_spare_make(d, &next->file);
+		if (next->handle == 0)
+			next->handle = segment_install(d, next->file.name, &next->header,
+						       &next->is_renamed);
+	}
 	if (next->handle < 0 && !next->is_renamed)
 		d->unlink(d, next->file.name);
 }
@@ -654,6 +706,8 @@ int rlog_log_append(struct rlog_log *l, const struct rlog_record *records, size_
 		*cache_at(l, r->index) = rlog_buf_ref(r->buf);
 		l->cache.bytes += cache_cost(r->buf);
 		l->bytes_since += rlog_record_bytes(r->buf->len);
+		if (r->type == RAFT_CHANGE)
+			memberships_add(l, r->buf->data, r->buf->len);
 	}
 	cache_trim(l);
 	assert_order(l);
@@ -832,18 +886,20 @@ static int store_owed_restart(struct rlog_log *l)
 	return 0;
 }
 
-/* The size of the first staged record if the tail has no room for it; else 0. */
+/* The size of the first staged record if the tail has no room for it, or is lost; else 0. */
 static size_t overflowing_bytes(struct rlog_log *l)
 {
 	const size_t bytes = l->truncate_from ? RLOG_RECORD_HEADER : staged_bytes(l, l->placed + 1);
 
-	return bytes > l->tail.bytes - l->tail.offset ? bytes : 0;
+	return bytes > l->tail.bytes - l->tail.offset || l->lost.seq == l->tail.seq ? bytes : 0;
 }
 
 bool rlog_log_segment_begin(struct rlog_log *l, struct rlog_log_next *next)
 {
-	if (l->failed || rlog_log_is_stalled(l) || nothing_staged(l))
+	if (l->failed || rlog_log_is_stalled(l))
 		return false;
+	if (nothing_staged(l))
+		return l->lost.seq == l->tail.seq && segment_plan(l, 0, next) == 0;
 	return overflowing_bytes(l) > 0 && segment_plan(l, overflowing_bytes(l), next) == 0;
 }
 
@@ -1125,6 +1181,20 @@ static bool window_has(const struct rlog_log *l, uint64_t seq, uint64_t offset, 
 	       offset + bytes <= l->window.offset + l->window.len;
 }
 
+/* Notes that segment `seq` is lost, from byte `offset` on. "Lost files" below explains what follows. */
+static void note_loss(struct rlog_log *l, uint64_t seq, uint64_t offset)
+{
+	char name[RLOG_SEGMENT_NAME_SIZE];
+
+	if (seq <= l->lost.seq)
+		return;
+	l->lost.seq = seq;
+	l->lost.wants_snapshot = true;
+	rlog_segment_name(name, seq);
+	log_line(l, 'W', "raft log damaged file=%s offset=%" PRIu64 ": a snapshot will replace it",
+		 name, offset);
+}
+
 static int read_record(struct rlog_log *l, uint64_t index, const struct rlog_index_entry *e,
 		       struct rlog_buf **buf)
 {
@@ -1138,20 +1208,16 @@ static int read_record(struct rlog_log *l, uint64_t index, const struct rlog_ind
 	rlog_segment_name(name, e->seq);
 	if (!window_has(l, e->seq, e->offset, bytes))
 		err = window_load(l, e->seq, e->offset, bytes);
-	if (err < 0) {
+	if (err < 0 && !rlog_log_is_loss(err))
 		log_line(l, 'E', "cannot read the raft log file=%s offset=%" PRIu64 " error=\"%s\"",
 			 name, e->offset, strerror(-err));
+	if (err < 0)
 		return err;
-	}
 	at = l->window.bytes + (e->offset - l->window.offset);
 	if (!window_has(l, e->seq, e->offset, bytes) ||
 	    !rlog_record_decode(at, bytes, l->meta.epoch, &r) || r.index != index ||
 	    r.term != e->term || r.type != e->type || r.len != e->len) {
 		l->window.len = 0;
-		log_line(l, 'E',
-			 "raft log damaged file=%s offset=%" PRIu64 " index=%" PRIu64
-			 " (the record is not valid): " RLOG_RESTORE_HINT,
-			 name, e->offset, index);
 		return -EBADMSG;
 	}
 	*buf = rlog_buf_new(r.len);
@@ -1174,7 +1240,15 @@ int rlog_log_read(struct rlog_log *l, uint64_t index, struct rlog_record *out)
 		return 0;
 	}
 	assert(index <= l->durable);
+	for (const struct membership *m = l->memberships; m && e.type == RAFT_CHANGE; m = m->next) {
+		if (m->index == index) {
+			out->buf = rlog_buf_ref(m->buf);
+			return 0;
+		}
+	}
 	err = read_record(l, index, &e, &out->buf);
+	if (rlog_log_is_loss(err))
+		note_loss(l, e.seq, e.offset);
 	return err;
 }
 
@@ -1320,6 +1394,7 @@ int rlog_log_set_snapshot(struct rlog_log *l, struct rlog_buf *image)
 		return rv;
 	rlog_snapshot_clear(&l->snapshot);
 	l->snapshot = next;
+	l->lost.wants_snapshot = false;
 	l->bytes_since = 0;
 	for (uint64_t i = next.index + 1; rlog_index_get(&l->index, i, &e); i++)
 		l->bytes_since += rlog_record_bytes(e.len);
@@ -1450,12 +1525,13 @@ void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes)
 	if (l->truncate_from || (l->write.bytes > 0 && l->write.truncates))
 		return;
 	while (gone + 1 < l->segment_count && l->segments[gone].seq < needed &&
-	       bytes - l->segments[gone].bytes >= keep_bytes)
+	       (bytes - l->segments[gone].bytes >= keep_bytes || l->segments[gone].seq <= l->lost.seq))
 		bytes -= l->segments[gone++].bytes;
-	if (gone == 0)
+	if (gone == 0 && !rlog_log_has_lost_segment(l))
 		return;
 	seq = l->segments[gone].seq;
-	first = first_in(l, seq);
+	/* Of a lost segment that must stay, the covered entries go: a follower then gets the snapshot in their place. */
+	first = seq <= l->lost.seq ? l->snapshot.index + 1 : first_in(l, seq);
 	assert(first <= l->snapshot.index + 1);
 	/* Payloads in memory are of entries not delivered yet, or recent: they may be in front. */
 	for (; l->cache.first < first && l->cache.first <= l->index.last; l->cache.first++)
@@ -1488,6 +1564,91 @@ int rlog_log_replace(struct rlog_log *l)
 	l->cache.first = first;
 	l->bytes_since = 0;
 	return store_owed_restart(l);
+}
+
+/* ---- lost files ---- */
+
+/* No entry is rewritten and none is given up. The log leaves a lost tail for a new segment, and is compacted past the lost
+ * segments when a snapshot covers them. A crash in between leaves a gap, and a log with a gap does not open. So the node
+ * cannot return without an entry that it has acknowledged. Nor does a log open without its term and vote. */
+
+bool rlog_log_has_lost_segment(const struct rlog_log *l)
+{
+	return l->lost.seq >= l->segments[0].seq;
+}
+
+bool rlog_log_wants_snapshot(const struct rlog_log *l)
+{
+	return l->lost.wants_snapshot && l->lost.seq < l->tail.seq;
+}
+
+int rlog_log_check_begin(struct rlog_log *l, struct rlog_log_check *c)
+{
+	*c = (struct rlog_log_check){
+		.segments = calloc(l->segment_count, sizeof(*l->segments)),
+		.segment_count = l->segment_count,
+		.written_seq = UINT64_MAX,
+		.meta_counter = l->meta.counter,
+		.tail_seq = l->tail.seq,
+		.noted_seq = l->checked.noted_seq ? l->checked.noted_seq : 1,
+		.batch = l->batch - (l->write.bytes > 0),
+		.has_snapshot = l->snapshot.image != NULL,
+		.syncs = l->lost.seq != 0 && !rlog_log_has_lost_segment(l),
+	};
+	if (!c->segments)
+		return -ENOMEM;
+	memcpy(c->segments, l->segments, l->segment_count * sizeof(*l->segments));
+	if (c->batch != l->checked.batch) {
+		c->written_seq = l->checked.seq;
+		rlog_places_find(l, l->durable, l->durable, &c->last);
+	}
+	return 0;
+}
+
+/* Creates the file of the term and vote again. Returns 0, or -errno without such a file: later votes would miss it. */
+static int renew_meta(struct rlog_log *l)
+{
+	char errmsg[RLOG_ERRMSG_SIZE];
+	struct rlog_meta stored;
+	int bad_slots, rv;
+
+	l->d->unlink(l->d, RLOG_META_NAME);
+	l->meta.durable_batch = l->batch - (l->write.bytes > 0);
+	rv = rlog_meta_create(l->d, &l->meta);
+	if (rv >= 0)
+		rv = l->d->sync_dir(l->d);
+	if (rv >= 0)
+		rv = rlog_meta_open(l->d, &stored, &bad_slots, errmsg);
+	if (rv < 0) {
+		l->d->unlink(l->d, RLOG_META_NAME);
+		l->d->sync_dir(l->d);
+		return rv;
+	}
+	l->d->close(l->d, l->meta_handle);
+	l->meta_handle = rv;
+	l->meta.counter = stored.counter;
+	log_line(l, 'W', "wrote a lost file again file=" RLOG_META_NAME);
+	return 0;
+}
+
+void rlog_log_check_end(struct rlog_log *l, struct rlog_log_check *c)
+{
+	l->checked.noted_seq = c->noted_seq;
+	c->has_loss = c->is_meta_lost || c->is_snapshot_lost;
+	/* Without a directory, the attempt at a new segment would stop the node. */
+	if (c->is_meta_lost && renew_meta(l) == -ENOENT)
+		return;
+	/* Compaction may have removed the segment during the check. */
+	if (c->lost_seq >= l->segments[0].seq && c->lost_seq >= l->kept_seq)
+		note_loss(l, c->lost_seq, 0);
+	if (c->error == 0) {
+		l->checked.seq = c->tail_seq;
+		l->checked.batch = c->batch;
+		if (c->syncs && !rlog_log_has_lost_segment(l))
+			l->lost.seq = 0;
+	}
+	l->lost.wants_snapshot = c->is_snapshot_lost || rlog_log_has_lost_segment(l);
+	c->has_loss |= l->lost.seq != 0;
 }
 
 /* ---- creating, opening and closing ---- */
@@ -1630,7 +1791,6 @@ static int open_record(void *arg, const struct rlog_record_header *r, const uint
 	struct opening *o = arg;
 	struct rlog_index *x = &o->l->index;
 
-	(void)payload;
 	if (r->type == RLOG_RECORD_TRUNCATE) {
 		if (r->index < x->first)
 			begin_at(o->l, r->index);
@@ -1644,6 +1804,8 @@ static int open_record(void *arg, const struct rlog_record_header *r, const uint
 		return -ENOMEM;
 	rlog_index_add(x, r->term, r->type, r->len);
 	rlog_index_place(x, r->index, seq, offset);
+	if (r->type == RAFT_CHANGE)
+		memberships_add(o->l, payload, r->len);
 	if (r->commit_lag != 0 && r->commit_lag < r->index)
 		rlog_log_note_committed(o->l, r->index - r->commit_lag);
 	if (r->term > o->term)
@@ -1890,6 +2052,7 @@ static void log_free(struct rlog_log *l)
 		cache_drop(l, l->cache.first);
 	rlog_index_free(&l->index);
 	rlog_snapshot_clear(&l->snapshot);
+	memberships_trim(l, 1, 0);
 	free(l->segments);
 	free(l->cache.bufs);
 	free(l->write.stage);

@@ -8,6 +8,7 @@
 #ifndef RAFTLOG_LOG_LOG_H
 #define RAFTLOG_LOG_LOG_H
 
+#include <errno.h>
 #include <sys/uio.h>
 #include "base/record.h"
 #include "log/disk.h"
@@ -234,5 +235,43 @@ uint64_t rlog_log_cluster(const struct rlog_log *l); /* its id */
 uint64_t rlog_log_bytes(const struct rlog_log *l);   /* of all segments */
 uint64_t rlog_log_bytes_since(
 	const struct rlog_log *l); /* of records after the snapshot, roughly */
+
+/* ---- lost files ---- */
+
+/* Does this error of a read mean that the bytes are gone for good? rlog_log_read() then notes its segment as lost. */
+static inline bool rlog_log_is_loss(int err)
+{
+	return err == -ENOENT || err == -EBADMSG;
+}
+
+struct rlog_log_segment {
+	uint64_t seq, bytes;
+};
+
+/* Checks the files in three calls, one check at a time. The first returns 0 or -ENOMEM. Any thread may make the second, while
+ * the log continues. The third writes a lost term and vote again, and begins the repair of the other files. */
+struct rlog_log_check {
+	/* What the disk must hold. */
+	struct rlog_log_segment *segments; /* the second call frees them */
+	size_t segment_count;
+	uint64_t written_seq;	 /* the first segment that was written since the last check */
+	struct rlog_places last; /* the last entry that was written since then, if any */
+	uint64_t meta_counter, tail_seq, batch;
+	uint64_t noted_seq; /* an opening would miss the segments up to this one; the second call may raise it */
+	bool has_snapshot;
+	bool syncs; /* lost segments were compacted, and a crash must not bring a part of them back */
+	/* What it lacks. */
+	uint64_t lost_seq; /* the last lost segment; 0: none */
+	bool is_meta_lost, is_snapshot_lost;
+	int error;     /* -errno of a file that could not be checked, or 0 */
+	bool has_loss; /* the third call's verdict: a file was lost, or its repair has not ended */
+};
+int rlog_log_check_begin(struct rlog_log *l, struct rlog_log_check *c);
+void rlog_log_check_make(struct rlog_disk *d, struct rlog_log_check *c);
+void rlog_log_check_end(struct rlog_log *l, struct rlog_log_check *c);
+/* Is a lost segment still part of the log? rlog_log_compact() drops it once the snapshot covers it, whatever it is to keep. */
+bool rlog_log_has_lost_segment(const struct rlog_log *l);
+/* Does a repair wait for the next snapshot? If that one is not enough, the next check asks for another. */
+bool rlog_log_wants_snapshot(const struct rlog_log *l);
 
 #endif

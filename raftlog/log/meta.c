@@ -29,6 +29,9 @@
  * and the node could vote twice in that term. log.c refuses the case it can prove (the log has an
  * entry of a later term than `term`); the rest is logged. Two bad slots are damage, never a crash.
  *
+ * A third block may follow, in the format of slot 0. Only its durable batch counts. Another thread writes it after the log
+ * has entered a new segment, so that the removal of that segment shows after a crash. Earlier releases ignore it.
+ *
  * Versions: 1, the first.
  *   2: the log needs a format level above 1. Builds that know no levels read version 1 only, and do not open
  *      such a log; one that needs level 1 stays what it was. */
@@ -142,11 +145,11 @@ int rlog_meta_create(struct rlog_disk *d, const struct rlog_meta *m)
 int rlog_meta_open(struct rlog_disk *d, struct rlog_meta *m, int *bad_slots,
 		   char errmsg[RLOG_ERRMSG_SIZE])
 {
-	struct rlog_meta slots[2];
+	struct rlog_meta slots[2], note;
 	bool valid[2];
 	int handle;
 	int64_t got;
-	uint8_t *blocks = aligned_alloc(RLOG_BLOCK, 2 * RLOG_BLOCK);
+	uint8_t *blocks = aligned_alloc(RLOG_BLOCK, 3 * RLOG_BLOCK);
 
 	if (!blocks) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "out of memory opening the raft log");
@@ -160,8 +163,10 @@ int rlog_meta_open(struct rlog_disk *d, struct rlog_meta *m, int *bad_slots,
 			 handle == -ENOENT ? ": " RLOG_RESTORE_HINT : "");
 		return handle;
 	}
-	memset(blocks, 0, 2 * RLOG_BLOCK);
-	got = d->pread(d, handle, blocks, 2 * RLOG_BLOCK, 0);
+	memset(blocks, 0, 3 * RLOG_BLOCK);
+	got = d->pread(d, handle, blocks, 3 * RLOG_BLOCK, 0);
+	if (slot_decode(blocks + 2 * RLOG_BLOCK, 0, &note) < 0)
+		note.durable_batch = 0;
 	for (unsigned i = 0; i < 2 && got >= 0; i++) {
 		int err = slot_decode(blocks + i * RLOG_BLOCK, i, &slots[i]);
 
@@ -192,6 +197,8 @@ int rlog_meta_open(struct rlog_disk *d, struct rlog_meta *m, int *bad_slots,
 		*m = slots[slots[1].counter > slots[0].counter];
 	else
 		*m = slots[valid[1]];
+	if (note.durable_batch > m->durable_batch)
+		m->durable_batch = note.durable_batch;
 	return handle;
 }
 
@@ -204,6 +211,16 @@ int rlog_meta_readable(const struct rlog_meta *m, unsigned reads, char errmsg[RL
 		 "this node",
 		 RLOG_META_NAME, m->format, reads);
 	return -ENOTSUP;
+}
+
+int rlog_meta_note_durable(struct rlog_disk *d, int handle, uint64_t batch)
+{
+	_Alignas(RLOG_BLOCK) uint8_t block[RLOG_BLOCK];
+	int64_t rv;
+
+	slot_encode(block, &(struct rlog_meta){.durable_batch = batch});
+	rv = d->pwritev(d, handle, &(struct iovec){block, RLOG_BLOCK}, 1, 2 * RLOG_BLOCK);
+	return rv < 0 ? (int)rv : 0;
 }
 
 int rlog_meta_store(struct rlog_disk *d, int handle, struct rlog_meta *m)

@@ -27,5 +27,7 @@ int rlog_meta_open(struct rlog_disk *d, struct rlog_meta *m, int *bad_slots,
 int rlog_meta_readable(const struct rlog_meta *m, unsigned reads, char errmsg[RLOG_ERRMSG_SIZE]);
 /* Write `m` with the next counter; durable on return, and `m->counter` is then the new one. */
 int rlog_meta_store(struct rlog_disk *d, int handle, struct rlog_meta *m);
+/* Raises the `durable_batch` that the next opening finds, and touches neither slot. 0 or -errno. [any thread, one at a time] */
+int rlog_meta_note_durable(struct rlog_disk *d, int handle, uint64_t batch);
 
 #endif

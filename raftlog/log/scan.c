@@ -62,7 +62,7 @@
  *
  * The limits. Damage within the very last batch cannot be told from a torn write, unless `meta`
  * notes the batch: it does from every change of term or vote and every orderly close on. The same
- * goes for a last segment that is missing altogether. */
+ * goes for a last segment that is missing altogether, until the next check of the files (check.c). */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>

@@ -131,6 +131,10 @@ uint64_t rlog_net_refused(const struct rlog_net *net);
 /* The loop's parts of rlog_hold_format() and rlog_close_joining(), with their results. */
 int rlog_net_hold_format(struct rlog_net *net, unsigned level);
 int rlog_net_close_joining(struct rlog_net *net);
+/* Has this node a policy that its file must hold? */
+bool rlog_net_has_stored_policy(const struct rlog_net *net);
+/* Writes the policy's file again. Returns 0 or -errno. */
+int rlog_net_store_policy(const struct rlog_net *net);
 /* Adds the policy and the members' profiles to a status that lists the members. */
 void rlog_net_describe(const struct rlog_net *net, struct rlog_status *status);
 

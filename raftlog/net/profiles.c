@@ -140,6 +140,16 @@ static int store(const struct rlog_net *net, struct rlog_policy policy)
 					       : 0;
 }
 
+bool rlog_net_has_stored_policy(const struct rlog_net *net)
+{
+	return !net->owes_policy && !rlog_policy_equal(net->policy, (struct rlog_policy){0});
+}
+
+int rlog_net_store_policy(const struct rlog_net *net)
+{
+	return store(net, net->policy);
+}
+
 static void adopt(struct rlog_net *net, struct rlog_policy policy, bool is_stored)
 {
 	if (policy.hold_level != net->policy.hold_level && policy.hold_level != 0)

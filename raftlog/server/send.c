@@ -254,8 +254,10 @@ static void send_some(struct rlog_server *s, struct peer *p)
 		p->pending = p->count > 0;
 	} else {
 		p->pending = false;
-		rlog_server_fail(s, "cannot read the log: %s index=%llu", strerror(-rv),
-				 (unsigned long long)p->prev + 1 + done);
+		/* The peer gets the snapshot that replaces a lost segment. */
+		if (!rlog_log_is_loss(rv) || !rlog_log_has_lost_segment(s->log))
+			rlog_server_fail(s, "cannot read the log: %s index=%llu", strerror(-rv),
+					 (unsigned long long)p->prev + 1 + done);
 	}
 	for (unsigned i = 0; i < done; i++)
 		rlog_buf_unref(m.append.records[i].buf);

@@ -154,6 +154,7 @@ uint64_t rlog_server_moved(const struct rlog_server *s)
 				  rlog_server_format(s),
 				  rlog_server_needs(s),
 				  rlog_log_is_contradicted(s->log),
+				  rlog_log_wants_snapshot(s->log),
 				  rlog_server_was_behind(s)};
 
 	return XXH3_64bits(parts, sizeof parts);
@@ -294,6 +295,7 @@ void rlog_server_status(struct rlog_server *s, struct rlog_status *out)
 	rlog_server_leader(s, &address);
 	snprintf(out->leader_address, sizeof out->leader_address, "%s", address);
 	out->first_index = rlog_log_first(s->log);
+	out->wants_snapshot = rlog_log_wants_snapshot(s->log);
 	out->snapshot_index =
 		rlog_log_snapshot(s->log) != NULL ? rlog_log_snapshot(s->log)->index : 0;
 	out->format_reads = s->format.reads;

@@ -105,6 +105,7 @@ static void step_snapshot(struct rlog_server *s)
 
 int rlog_server_snapshot(struct rlog_server *s, struct rlog_buf *image, uint64_t keep_bytes)
 {
+	const uint64_t first = rlog_log_first(s->log);
 	int rv;
 
 	if (rlog_server_failed(s))
@@ -116,6 +117,14 @@ int rlog_server_snapshot(struct rlog_server *s, struct rlog_buf *image, uint64_t
 	if (rlog_log_snapshot(s->log)->index > s->raft.trail.snapshot.index) {
 		rlog_log_compact(s->log, keep_bytes);
 		step_snapshot(s);
+	} else if (rlog_log_snapshot(s->log)->index == s->raft.trail.snapshot.index &&
+		   rlog_log_has_lost_segment(s->log)) {
+		/* An idle node gets no newer one, so libraft must take this one for new. */
+		rlog_log_compact(s->log, keep_bytes);
+		if (rlog_log_first(s->log) > first) {
+			s->raft.trail.snapshot.index--;
+			step_snapshot(s);
+		}
 	}
 	return 0;
 }

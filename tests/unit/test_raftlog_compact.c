@@ -825,6 +825,83 @@ static void orderly_end_in_a_used_file_is_no_torn_write(void **state)
 	memdisk_free(m);
 }
 
+/* ---- lost files ---- */
+
+/* Checks the files and leaves a lost tail, as the loop does. Returns whether anything is lost. */
+static bool check_files(struct memdisk *m, struct rlog_log *l)
+{
+	struct rlog_log_check check;
+	struct rlog_log_next next;
+
+	assert_int_equal(rlog_log_check_begin(l, &check), 0);
+	rlog_log_check_make(memdisk_disk(m), &check);
+	rlog_log_check_end(l, &check);
+	if (rlog_log_segment_begin(l, &next)) {
+		rlog_log_segment_make(memdisk_disk(m), &next);
+		rlog_log_segment_end(l, &next);
+	}
+	return check.has_loss;
+}
+
+static void repair_cut_short_at_each_call_forgets_no_entry_and_no_vote(void **state)
+{
+	static const char *const names[] = {SEGMENT_1, SEGMENT_2, SEGMENT_3, "meta"};
+	char errmsg[RLOG_ERRMSG_SIZE];
+
+	for (unsigned round = 0; round < 8; round++) {
+		for (unsigned call = 1, is_cut = true; is_cut; call++) {
+			struct memdisk *m = disk_with(call, 10);
+			struct rlog_log *l = open_log(m);
+			uint64_t term, vote;
+
+			assert_int_equal(rlog_log_set_meta(l, 10, 5), 0);
+			append_many(m, l, 1, 30);
+			assert_false(check_files(m, l));
+			if (round % 2)
+				memdisk_file_cut(m, names[round / 2], 0);
+			else
+				memdisk_file_remove(m, names[round / 2]);
+			memdisk_power_fail_at(m, call);
+			assert_true(check_files(m, l));
+			if (rlog_log_wants_snapshot(l) && take_snapshot(m, l, 40, 1) == 0)
+				rlog_log_compact(l, UINT64_MAX);
+			assert_true(!check_files(m, l) || memdisk_is_off(m));
+			is_cut = memdisk_is_off(m);
+			memdisk_crash(m);
+			rlog_log_close(l);
+			if (try_open(m, &l, errmsg) == 0) {
+				rlog_log_meta(l, &term, &vote);
+				assert_true(term == 10 && vote == 5 && rlog_log_last(l) == 40);
+				assert_entries(l, snapshot_index(l) + 1, 40, 1);
+				rlog_log_close(l);
+			} else {
+				assert_true(is_cut);
+			}
+			memdisk_free(m);
+		}
+	}
+}
+
+static void lost_segment_stays_until_a_snapshot_covers_it(void **state)
+{
+	struct memdisk *m = disk_with(1, 20);
+	struct rlog_log *l = open_log(m);
+
+	memdisk_file_cut(m, SEGMENT_2, 0);
+	append_many(m, l, 1, 20); /* which gives the file its size back */
+	for (uint64_t index = 25; index <= 35; index += 10) {
+		assert_true(check_files(m, l));
+		assert_int_equal(take_snapshot(m, l, index, 1), 0);
+		rlog_log_compact(l, UINT64_MAX);
+		assert_in_range(rlog_log_first(l), 26, index + 1);
+	}
+	assert_false(check_files(m, l));
+	l = crash(m, l);
+	assert_entries(l, 36, 40, 1);
+	rlog_log_close(l);
+	memdisk_free(m);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -850,6 +927,8 @@ int main(void)
 		cmocka_unit_test(crash_while_a_file_is_used_again_loses_nothing),
 		cmocka_unit_test(torn_write_in_a_used_file_is_whole_or_gone),
 		cmocka_unit_test(orderly_end_in_a_used_file_is_no_torn_write),
+		cmocka_unit_test(repair_cut_short_at_each_call_forgets_no_entry_and_no_vote),
+		cmocka_unit_test(lost_segment_stays_until_a_snapshot_covers_it),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

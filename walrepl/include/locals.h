@@ -19,4 +19,8 @@ bool wrep_file_look(struct wrep_file *f);
 /* The attributes of the data directory, with times that ignore the daemon's hidden side files. 0 or -errno. [any thread] */
 int wrep_top_stat(struct wrep *w, struct stat *st);
 
+/* Creates the directory of the local files again if another program has removed it. Returns whether it was missing. [any
+ * thread] */
+bool wrep_locals_keep_directory(struct wrep *w);
+
 #endif

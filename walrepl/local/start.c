@@ -15,6 +15,7 @@
 #include "local/inside.h"
 #include "local/lock_file.h"
 #include "local/tree.h"
+#include "locals.h"
 #include "scope.h"
 #include "sqlite/names.h"
 #include "unnamed.h"
@@ -220,16 +221,33 @@ static void report_unreplicated(struct wrep_locals *l)
 				one->path);
 }
 
+/* Returns a descriptor of the directory, which it creates if necessary, or -1 with errno. */
+static int open_directory(int state_fd)
+{
+	if (mkdirat(state_fd, DIRECTORY, 0700) < 0 && errno != EEXIST)
+		return -1;
+	return openat(state_fd, DIRECTORY, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+}
+
+bool wrep_locals_keep_directory(struct wrep *w)
+{
+	AUTO_CLOSE int fd = -1;
+	struct stat st;
+
+	if (fstat(w->locals->fd, &st) < 0 || st.st_nlink)
+		return false;
+	fd = open_directory(w->config.state_fd);
+	if (fd >= 0 && fsync(w->config.state_fd) == 0)
+		dup3(fd, w->locals->fd, O_CLOEXEC);
+	return true;
+}
+
 static int prepare(struct wrep_locals *l)
 {
-	const int state_fd = l->w->config.state_fd;
-
 	l->lock_files = wrep_lock_files_new();
 	if (!l->lock_files)
 		return -ENOMEM;
-	if (mkdirat(state_fd, DIRECTORY, 0700) < 0 && errno != EEXIST)
-		return -errno;
-	l->fd = openat(state_fd, DIRECTORY, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	l->fd = open_directory(l->w->config.state_fd);
 	if (l->fd < 0)
 		return -errno;
 	remove_unnamed(l);

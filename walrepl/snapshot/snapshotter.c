@@ -577,7 +577,9 @@ static uint64_t last_delivered(struct wrep *w)
 	struct rlog_status status;
 
 	rlog_status(w->log, &status);
-	return own && status.delivered_index > own ? status.delivered_index : own;
+	if (!own && !status.wants_snapshot)
+		return 0;
+	return status.delivered_index > own ? status.delivered_index : own;
 }
 
 /* Is what limited the last snapshot still there, so that a new one would end at the same entry? */
@@ -597,6 +599,15 @@ static bool still_held(struct wrep_snapshotter *k)
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 	return held;
+}
+
+/* Does the Raft log need a snapshot in place of a lost file? That comes before any peer's hold. */
+static bool repair_waits(struct wrep *w)
+{
+	struct rlog_status status;
+
+	rlog_status(w->log, &status);
+	return status.wants_snapshot;
 }
 
 static bool transfer_waits(const struct wrep *w)
@@ -686,7 +697,8 @@ static void begin_point(struct wrep_snapshotter *k)
 	k->point_generation = wrep_current_manifest_await_turn(w);
 	can = can_point(w);
 	go = can && (wanted || (wrep_now_ms() >= k->not_before_ms &&
-				(transfer_waits(w) || (!held && point_due(w) && !still_held(k)))));
+				(transfer_waits(w) || repair_waits(w) ||
+				 (!held && point_due(w) && !still_held(k)))));
 	k->point_index = last_delivered(w);
 	pthread_mutex_lock(&k->lock);
 	if (!can || !k->point_index) /* not now, or nothing to make durable yet */

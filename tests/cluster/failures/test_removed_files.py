@@ -1,0 +1,186 @@
+"""A cleaner or a virus scanner removes or empties files in the data directories of running nodes."""
+
+import json
+import os
+import shutil
+
+import pytest
+from conditions import provokes, seen_everywhere, strict
+from harness import PROGRAM, Cluster, Node, Writer, run, sql, until
+
+UPLOAD = bytes(range(256)) * 100
+SEGMENTS = ".dqlitefs/raft/segment-*"
+# The running node writes these again.
+RENEWED = [SEGMENTS] + [
+    f".dqlitefs/{name}"
+    for name in ["raft/meta", "raft/snapshot", "raft", "node", "policy", "lock", "control", "last-mount", "mounts", "top", "local"]
+]
+# The node does without these, or creates them when it needs them.
+DISPENSABLE = [
+    f".dqlitefs/{name}" for name in ["raft/spare-*", "lost-commits", "running", "scrub", "unsynced", "sums-*"]
+]
+BACKING = ["kept.db", "upload"]
+KINDS = RENEWED + DISPENSABLE + BACKING
+
+
+def remove(path):
+    if path.is_dir():
+        shutil.rmtree(path)
+    else:
+        path.unlink()
+
+
+def empty(path):
+    for file in [path, *path.rglob("*")]:
+        if file.is_file():
+            os.truncate(file, 0)
+
+
+def hit(nodes, kind, harm):
+    """Harms the files while the daemons stand still, so that none is repaired before the last is hit."""
+    for node in nodes:
+        until(f"{node} has {kind}", lambda node=node: list(node.data.glob(kind)))
+    for node in nodes:
+        node.pause()
+    for node in nodes:
+        for path in list(node.data.glob(kind)):
+            harm(path)
+    for node in nodes:
+        node.resume()
+
+
+def succeeds(*words):
+    result = run([PROGRAM, *words], timeout=120)
+    assert result.code == 0, result
+    return result
+
+
+def wait_sound(nodes):
+    for node in nodes:
+        until(f"verify passes on {node}", lambda node=node: succeeds("verify", node.mnt), 60, 0.2)
+        until(f"{node} has no warning", lambda node=node: strict(node.mnt)[0] == 0, 60, 0.2)
+
+
+def restart(cluster, end=Node.kill9):
+    for node in cluster.nodes:
+        end(node)
+    cluster.restart_dead()
+    cluster.wait_voters()
+    return cluster.wait_follows()
+
+
+def filled_cluster(workspace):
+    """A cluster whose data directories have every kind of file."""
+    cluster = Cluster(workspace, options=["--election-timeout", "1000"]).start()
+    leader = cluster.wait_leader()
+    sql(leader, "kept.db", "CREATE TABLE t(a); INSERT INTO t VALUES(zeroblob(20000))")
+    sql(leader, "rounds.db", "CREATE TABLE t(a)")
+    for node in cluster.nodes:  # only a writer has "unsynced"
+        node.path("upload").write_bytes(UPLOAD)
+    succeeds("member", "close", leader.mnt)
+    cluster.wait_equal()
+    restart(cluster, Node.stop)  # which takes a snapshot
+    return cluster
+
+
+def lasting_state(node):
+    state = node.data / ".dqlitefs"
+    return [(state / name).read_text() for name in ["node", "policy", "last-mount"]], node.mnt.stat().st_mode
+
+
+@pytest.mark.parametrize(
+    ("count", "harm"),
+    [(3, remove), (1, empty), *(pytest.param(*case, marks=pytest.mark.soak) for case in [(3, empty), (1, remove)])],
+)
+def test_each_kind_of_file_is_repaired_or_has_a_remedy(workspace, harm, count):
+    cluster = filled_cluster(workspace)
+    leader, backup = cluster.wait_leader(), workspace.base / "backup"
+    succeeds("backup", leader.mnt, backup)
+    before = [lasting_state(node) for node in cluster.nodes]
+    for number, kind in enumerate(KINDS, 1):
+        print("round", kind)
+        sql(leader, "rounds.db", "INSERT INTO t VALUES(1)", busy_ms=30000)
+        cluster.wait_equal()
+        hit([leader, *cluster.followers()][:count], kind, harm)
+        if kind in BACKING and count == 3:
+            assert run([PROGRAM, "verify", leader.mnt], timeout=120).code == 6
+            until("a condition names it", lambda kind=kind: kind in json.dumps(cluster.wait_leader().status()["conditions"]), 60)
+            succeeds("restore", backup, cluster.wait_leader().mnt, "--force", "--only", kind)
+        wait_sound(cluster.nodes)
+        assert [lasting_state(node) for node in cluster.nodes] == before
+        for node in cluster.nodes:
+            assert int((node.data / ".dqlitefs/lock").read_text()) == node.process.pid
+            node.path("local.pid").write_text("1")
+            node.path("local.pid").unlink()
+        leader = restart(cluster)
+        assert int(cluster.wait_same("rounds.db", "SELECT count(*) FROM t")) == number
+        assert int(cluster.wait_same("kept.db", "SELECT length(a) FROM t")) == 20000
+        assert all(node.path("upload").read_bytes() == UPLOAD for node in cluster.nodes)
+    known = {path for kind in KINDS for path in leader.data.glob(kind)}
+    assert {*leader.data.glob(".dqlitefs/*"), *leader.data.glob(".dqlitefs/raft/*")} <= known
+
+
+@pytest.mark.parametrize("harm", [remove, empty])
+def test_busy_nodes_repair_their_logs_unasked_and_lose_no_commit(workspace, db, harm):
+    cluster = Cluster(workspace).start()
+    writer = Writer([cluster.wait_leader()], db)
+    writer.wait_acks(50)
+    hit(cluster.nodes, ".dqlitefs/raft/*", harm)
+    until("all are repaired", lambda: all("has all its files again" in node.log_text() for node in cluster.nodes), 60)
+    writer.wait_acks(50)
+    writer.stop()
+    assert not writer.fails()
+    restart(cluster)
+    cluster.check_rows(db, [writer])
+
+
+def test_stop_repairs_the_log_even_of_a_cluster_without_files(workspace):
+    cluster = Cluster(workspace).start()
+    hit(cluster.nodes, SEGMENTS, remove)
+    restart(cluster, Node.stop)
+    wait_sound(cluster.nodes)
+
+
+def test_follower_gets_a_snapshot_for_entries_that_the_leader_has_lost(workspace, db):
+    cluster = Cluster(workspace).start()
+    leader, (late, other) = cluster.wait_leader(), cluster.followers()
+    late.stop()
+    sql(leader, db, "CREATE TABLE t(a); INSERT INTO t VALUES(randomblob(500000)); INSERT INTO t VALUES(1)")
+    hit([leader], SEGMENTS, empty)
+    other.kill9()
+    late.start()
+    assert int(cluster.wait_same(db, "SELECT count(*) FROM t", 60)) == 2
+    assert leader.running and late.running
+
+
+def test_idle_node_repairs_its_log_without_a_newer_snapshot(node, db):
+    sql(node, db, "CREATE TABLE t(a)")
+    node.stop()
+    sql(node.start(), db, "INSERT INTO t VALUES(8)")
+    for kind in [".dqlitefs/raft/snapshot", SEGMENTS, SEGMENTS]:
+        hit([node], kind, remove)
+        until("verify passes", lambda: succeeds("verify", node.mnt), 60)
+    node.kill9()
+    assert int(sql(node.start(), db, "SELECT a FROM t")) == 8
+
+
+@provokes("own-file-lost")
+def test_loss_fails_verify_and_the_strict_check_until_it_is_repaired(workspace):
+    cluster = Cluster(workspace).start()
+    leader, victim = cluster.wait_leader(), cluster.followers()[0]
+    obstacle = victim.data / ".dqlitefs/raft/snapshot.tmp"
+    obstacle.mkdir()
+    hit([victim], SEGMENTS, remove)
+    result = run([PROGRAM, "verify", leader.mnt, "--json"])
+    found = [(line["name"], line["address"], line["result"]) for line in json.loads(result.out)]
+    assert result.code == 6 and found == [(".dqlitefs/raft", victim.address, "DAMAGED")], result
+    seen_everywhere(cluster.nodes, "own-file-lost")
+    obstacle.rmdir()
+    wait_sound(cluster.nodes)
+
+
+def test_removed_daemon_log_begins_again(workspace):
+    log = workspace.base / "daemon.log"
+    Node(workspace, "n1", options=["--log", str(log)]).start()
+    log.unlink()
+    until("it is back", lambda: log.exists() and "the daemon log was removed" in log.read_text(), 60)
