@@ -3,6 +3,7 @@
 import os
 import shlex
 import signal
+from contextlib import contextmanager
 from pathlib import Path
 
 import fossil_site
@@ -21,17 +22,33 @@ def wait(what, check):
     return until(what, check, PATIENCE, 0.2)
 
 
-def users_of_fossil(machine):
-    """The user IDs of the processes of Fossil on that machine."""
-    users = set()
+@contextmanager
+def machines_with_journals(directory, system):
+    """After a failure, prints the end of each machine's journal."""
+    with lan.booted_machines(directory, system) as machines:
+        try:
+            yield machines
+        except Exception:
+            for machine in filter(lambda machine: machine.is_on(), machines):
+                print(f"=== {machine}\n{machine.run('journalctl -n 60 -o short-precise -u dqlitefs* -u app').out}")
+            raise
+
+
+def processes_of_fossil(machine):
+    """{process ID: user ID} of Fossil on that machine."""
+    users = {}
     for _, pid in members(machine.group):
         try:
             status = dict(line.split(":\t", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
         except (FileNotFoundError, ProcessLookupError):
             continue
         if status["Name"] == "fossil":
-            users.add(int(status["Uid"].split()[0]))
+            users[pid] = int(status["Uid"].split()[0])
     return users
+
+
+def users_of_fossil(machine):
+    return set(processes_of_fossil(machine).values())
 
 
 def has_address(machine):

@@ -2,12 +2,11 @@
 
 import re
 import time
-from contextlib import contextmanager
 
 import pytest
-from failovers import ADDRESS, ADDRESS_6, Site, wait
+from failovers import ADDRESS, ADDRESS_6, Site, machines_with_journals, wait
 from fossil_site import DIRECTORY, FIRST_PAGES, REPOSITORY, store
-from lan import booted_machines, image
+from lan import image
 from systems import Borrowed, Stock
 from visitors import Visitors
 
@@ -18,18 +17,6 @@ TIEBREAKER = """podman run -d --name tiebreaker --restart always -v data:/var/li
     -p 7000:7000 "$(podman images -q localhost/dqlitefs)" dqlitefs-node --role=tiebreaker --secret /secret \\
     --listen 0.0.0.0:7000 --advertise 10.0.0.3:7000 --join 10.0.0.1:7000,10.0.0.2:7000
 """
-
-
-@contextmanager
-def machines_with_journals(directory, system):
-    """After a failure, prints the end of each machine's journal."""
-    with booted_machines(directory, system) as machines:
-        try:
-            yield machines
-        except Exception:
-            for machine in filter(lambda machine: machine.is_on(), machines):
-                print(f"=== {machine}\n{machine.run('journalctl -n 60 -o short-precise -u dqlitefs* -u app').out}")
-            raise
 
 
 def survive(site, hosts, events):
