@@ -123,14 +123,17 @@ class Simulator(NamedTuple):
     high_seeds: int  # from FIRST_HIGH_SEED on, also in the quick tier
     soak_suites: int  # of the release build. The sanitized build has one.
     soak_seeds: tuple[int, int]  # for one suite of each build: about two minutes of processor time
+    seed_seconds: float = 1  # for one seed of the release build
 
 
 FIRST_HIGH_SEED = 10_000_000  # lower seeds draw no tiebreaker and no settings: see tests/sim/seeds.h
 WORLD = "tests/sim/dqlitefs-world"
+PLACEMENT = "tests/sim/dqlitefs-placement"
 SIMULATORS = {
     "log": Simulator(["dqlitefs-sim"], (4, 8, 1), 6, 2, (350, 40)),
     "replica": Simulator([WORLD], (16, 64, 2), 8, 10, (170, 30)),
     "cluster-locks": Simulator([WORLD, "--set", "cluster-locks=1"], (4, 6, 1), 4, 4, (120, 20)),
+    "placement": Simulator([PLACEMENT], (4000, 40_000, 300), 1000, 4, (250_000, 5000), 0.0005),
 }
 
 # Inputs without --soak: about a second for each fuzzer.
@@ -275,7 +278,8 @@ class Catalog:
         needs = [self.build(self.instrumented)] if is_sanitized or self.options.coverage else []
         program = (self.instrumented.directory if needs else builds.RELEASE) / simulator.command[0]
         command = [program, *simulator.command[1:], "--first", first, "--seeds", count]
-        limit, guess = (self.limit, 180) if self.soak else (2 * self.limit, 60 + count * (10 if needs else 1))
+        seconds = count * simulator.seed_seconds * (10 if needs else 1)
+        limit, guess = (self.limit, 180) if self.soak else (2 * self.limit, 60 + seconds)
         suite = Suite(f"simulator/{name}", command, count_summary, limit, guess, needs, SANITIZERS | FAST_MALLOC)
         suite.slots, suite.seeds = self.core, count
         return suite
@@ -301,7 +305,7 @@ class Catalog:
                 first = SEED if self.soak else 1 + few + more
                 yield self.simulation(f"{name}-sanitized", simulator, True, first, sanitized)
         if not self.options.coverage:
-            plants = self.pytest("simulator/plants", [TOP / "tests" / "test_plants.py"])
+            plants = self.pytest("simulator/plants", [TOP / "tests/test_plants.py", TOP / "tests/test_placement.py"])
             plants.guess, plants.slots = 60, self.core
             plants.env |= FAST_MALLOC
             yield plants

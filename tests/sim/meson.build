@@ -37,3 +37,8 @@ if import('fs').exists('clients/meson.build')
     link_args: world_link_args,
     export_dynamic: true) # names in call stacks
 endif
+
+# Where the application runs, in build/tests/sim/dqlitefs-placement.
+executable('dqlitefs-placement',
+  files('placement/check.c', 'placement/daemon.c', 'placement/faults.c', 'placement/main.c', 'placement/run.c'),
+  dependencies: fusefs)

@@ -1,0 +1,139 @@
+/* The loop of fusefs/supervise/run.c, in its order, and the application under it. See model.h. */
+#include "model.h"
+
+#define BRIEF_MS 2000 /* at most, for a proof, and for a start or a stop that does not hang */
+
+void run_restart(struct cluster *c, struct member *m)
+{
+	m->run = (struct run){.backoff.limit = FAILOVER_AFTER,
+			      .proved_ms = c->now_ms + draw(c, BRIEF_MS)};
+	m->has_processes = false;
+	m->frozen_until_ms = 0;
+}
+
+static bool has_instance(const struct run *r)
+{
+	return r->state >= STARTING;
+}
+
+static bool is_moving(const struct cluster *c, const struct member *m)
+{
+	return m == c->leader && c->now_ms < m->daemon.moves_until_ms;
+}
+
+static const struct fsd_turn *turn_of(const struct cluster *c, struct member *m)
+{
+	struct fsd_turn *t = &m->run.turn;
+
+	t->now_ms = c->now_ms;
+	t->has_processes = m->has_processes;
+	t->is_paused = m->run.state == PAUSED;
+	t->is_unbound = m->is_unbound;
+	t->awaits_proof = c->now_ms < m->run.proved_ms;
+	t->is_unfit = !t->awaits_proof && (m->is_unfit || m->is_replaced || m->is_unbound);
+	t->is_replaced = t->is_unfit && c->plant != REPLACED_VERSION_STARTS &&
+			 (m->is_replaced || c->plant == ANY_PACKAGE_BANS);
+	return t;
+}
+
+static enum fsd_application_state shown_state(const struct cluster *c, const struct member *m)
+{
+	static const enum fsd_application_state states[] =
+		{[WAITING] = FSD_APP_STANDBY,	[FAILED] = FSD_APP_FAILED,
+		 [STOPPING] = FSD_APP_STOPPING, [STARTING] = FSD_APP_STARTING,
+		 [RUNNING] = FSD_APP_RUNNING,	[PAUSED] = FSD_APP_FAILED};
+
+	if (m->run.state == WAITING && m->run.turn.is_in_place)
+		return is_moving(c, m) ? FSD_APP_STOPPING : FSD_APP_STARTING;
+	return states[m->run.state];
+}
+
+static void report(struct cluster *c, struct member *m)
+{
+	fsd_turn_report(turn_of(c, m), &m->run.backoff, shown_state(c, m), &m->run.report);
+	m->run.turn.hands_over = daemon_take_report(c, m);
+}
+
+/* Begins to end the instance. `state` is STOPPING or FAILED. */
+static void stop(struct cluster *c, struct member *m, enum run_state state)
+{
+	const uint64_t stated_ms = state == FAILED ? FSD_STOP_MS : FSD_STALL_MS;
+	const uint64_t limit_ms = c->plant == STOP_WITHOUT_LIMIT ? NEVER : stated_ms;
+
+	trace(c, m, state == FAILED ? "fails" : "stops");
+	if (state == FAILED)
+		fsd_backoff_fail(&m->run.backoff, c->now_ms);
+	m->run.state = state;
+	m->run.due_ms = c->now_ms + (m->behaviour == HANGS ? limit_ms : draw(c, BRIEF_MS));
+	report(c, m);
+}
+
+static void start(struct cluster *c, struct member *m)
+{
+	const uint64_t limit_ms = c->plant == START_WITHOUT_LIMIT ? NEVER : FSD_STALL_MS;
+
+	trace(c, m, "starts");
+	check_start(c, m);
+	m->has_processes = true;
+	m->run.state = STARTING;
+	m->run.due_ms = c->now_ms + (m->behaviour == HANGS ? limit_ms : draw(c, BRIEF_MS));
+}
+
+static void follow_node(struct cluster *c, struct member *m)
+{
+	struct run *r = &m->run;
+	const bool is_down = c->is_in_maintenance, is_in_place = m == c->leader && !is_down;
+	const bool has_changed = is_down != r->turn.is_down || is_in_place != r->turn.is_in_place;
+
+	r->turn.is_down = is_down;
+	r->turn.is_in_place = is_in_place;
+	if (has_changed)
+		r->turn.since_ms = c->now_ms;
+	if (!is_in_place)
+		fsd_backoff_stand_by(&r->backoff);
+	if (has_instance(r) && (is_moving(c, m) || !is_in_place))
+		stop(c, m, STOPPING);
+	else if (!has_instance(r) && !is_moving(c, m) &&
+		 !(has_changed && r->report.failover == FSD_FAILOVER_YIELDS) &&
+		 fsd_turn_may_start(turn_of(c, m), &r->backoff))
+		start(c, m);
+}
+
+static void watch_instance(struct cluster *c, struct member *m)
+{
+	struct run *r = &m->run;
+
+	if ((r->state != STARTING && r->state != RUNNING) || c->now_ms < r->due_ms)
+		return;
+	if (r->state == STARTING && (m->behaviour == WORKS || m->behaviour == CRASHES)) {
+		trace(c, m, "is healthy");
+		r->state = RUNNING;
+		r->due_ms = c->now_ms + CRASH_MS;
+	} else if (m->behaviour != WORKS || m->is_full) {
+		stop(c, m, FAILED);
+	}
+}
+
+void run_step(struct cluster *c, struct member *m)
+{
+	struct run *r = &m->run;
+
+	if (c->now_ms < m->frozen_until_ms)
+		return;
+	if (m->frozen_until_ms)
+		run_restart(c, m);
+	if (!has_instance(r) && m->has_processes && c->now_ms < r->due_ms) {
+		report(c, m); /* a stop holds up the rest of the loop */
+		return;
+	}
+	if (!has_instance(r)) {
+		m->has_processes = false;
+		if (fsd_turn_refusal(turn_of(c, m), &r->backoff))
+			r->state = FAILED;
+		else if (r->state == STOPPING || !r->turn.is_in_place)
+			r->state = WAITING;
+	}
+	report(c, m);
+	follow_node(c, m);
+	watch_instance(c, m);
+}

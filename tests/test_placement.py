@@ -1,0 +1,46 @@
+"""The placement policy holds in every state of three members, and its simulator finds each planted fault."""
+
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
+SIMULATOR = Path(__file__).resolve().parents[1] / "build/tests/sim/dqlitefs-placement"
+DOWN = "not exactly one instance runs"
+FINDINGS = {
+    "drained-never-tries": DOWN,
+    "unfit-never-tries": DOWN,
+    "any-package-bans": DOWN,
+    "replaced-version-starts": "a banned machine starts",
+    "start-without-limit": DOWN,
+    "stop-without-limit": DOWN,
+    "no-watchdog": DOWN,
+    "turns-forgotten": DOWN,
+    "doubts-not-shared": "a healthy application moves",
+}
+
+
+def simulate(*words):
+    result = subprocess.run([SIMULATOR, *words], stdout=subprocess.PIPE, text=True)
+    return result.returncode, result.stdout
+
+
+def test_invariant_holds_in_every_state_of_three_members():
+    code, printed = simulate("--states")
+    assert code == 0, printed
+    played, running = map(int, re.search(r"(\d+) histories, of which (\d+)", printed).groups())
+    assert played > running > played / 2
+
+
+def test_every_plant_has_a_test():
+    assert simulate("--plants")[1].split() == list(FINDINGS)
+
+
+@pytest.mark.parametrize("plant", FINDINGS)
+def test_planted_fault_is_found_and_its_seed_repeats(plant):
+    code, printed = simulate("--plant", plant, "--seeds", "10000")
+    found = re.search(f"{FINDINGS[plant]}.*to repeat it: (.*)", printed)
+    assert code == 1 and found, printed
+    assert FINDINGS[plant] in simulate("--plant", plant, *found[1].split())[1]
+    assert simulate(*found[1].split())[0] == 0
