@@ -402,7 +402,7 @@ void fsd_prover_exclude(struct fsd_prover *p, const char *outdated, uint64_t led
 	snprintf(p->outdated, sizeof(p->outdated), "%s", outdated);
 	p->led_term = led_term;
 	p->round++;
-	if (is_new && p->is_banned)
+	if (p->is_banned) /* any other ban awaits the next proof */
 		p->is_banned = own_ban(p);
 	if (is_new || fsd_prover_forbids_start(p))
 		fsd_prover_hurry(p);

@@ -111,7 +111,7 @@ def test_upgrade_and_rollback_never_start_an_old_version_on_new_data(site):
     install(m3, replace, 2)
     await_health(m1, 2)
 
-    m1.sh(f"dqlitefs app stop {DIRECTORY}; dqlitefs restore /root/before-upgrade.tar.gz {DIRECTORY} --force")
+    m1.sh(f"dqlitefs app stop {DIRECTORY}; dqlitefs restore /root/before-upgrade.tar.gz {DIRECTORY} --exact")
     for machine in (m1, m2, m3):
         assert "stays stopped" in install(machine, replace, 1)
     m1.sh(f"dqlitefs app start {DIRECTORY}")
