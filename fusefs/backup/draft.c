@@ -70,28 +70,63 @@ void fsd_draft_end(const struct fsd_draft *draft)
 
 bool fsd_draft_has_key(const char *name, const char *key)
 {
-	char prefix[sizeof(PREFIX) + 8] = PREFIX;
+	char prefix[sizeof(PREFIX) + 8];
 
-	if (key)
-		snprintf(prefix, sizeof(prefix), PREFIX "%08" PRIx32, hash_of(key));
+	snprintf(prefix, sizeof(prefix), PREFIX "%08" PRIx32, hash_of(key));
 	return !strncmp(name, prefix, strlen(prefix));
 }
 
-static int add_bytes(void *sum, struct fsd_entry *e)
+struct search {
+	fsd_draft_filter *is_left;
+	const void *ctx;
+	int top_fd;
+	uint64_t bytes;
+};
+
+static bool is_selected(const struct search *s, const char *name)
 {
-	*(uint64_t *)sum += fsd_holes_stored_bytes(&e->st);
+	return !strncmp(name, PREFIX, strlen(PREFIX)) && s->is_left(s->ctx, name);
+}
+
+static int add_bytes(void *search, struct fsd_entry *e)
+{
+	((struct search *)search)->bytes += fsd_holes_stored_bytes(&e->st);
 	return 0;
 }
 
-uint64_t fsd_draft_stored_bytes(int top_fd, const char *name)
+static int measure(void *search, const char *name)
 {
-	AUTO_CLOSE const int fd = openat(top_fd, name, FSD_OPEN_DIRECTORY);
-	uint64_t bytes = 0;
+	struct search *s = search;
 	struct stat st;
 
+	if (!is_selected(s, name))
+		return 0;
+	AUTO_CLOSE const int fd = openat(s->top_fd, name, FSD_OPEN_DIRECTORY);
+
 	if (fd >= 0)
-		fsd_walk(&(struct fsd_walk){add_bytes, .ctx = &bytes, .root = name}, fd);
-	else if (!fstatat(top_fd, name, &st, AT_SYMLINK_NOFOLLOW))
-		bytes = fsd_holes_stored_bytes(&st);
-	return bytes;
+		fsd_walk(&(struct fsd_walk){add_bytes, .ctx = s, .root = name}, fd);
+	else if (!fstatat(s->top_fd, name, &st, AT_SYMLINK_NOFOLLOW))
+		s->bytes += fsd_holes_stored_bytes(&st);
+	return 0;
+}
+
+uint64_t fsd_drafts_stored_bytes(const char *data, fsd_draft_filter *is_left, const void *ctx)
+{
+	AUTO_CLOSE const int fd = open(data, O_PATH | O_CLOEXEC);
+	struct search s = {is_left, ctx, .top_fd = fd};
+
+	fsd_each_name(fd, measure, &s);
+	return s.bytes;
+}
+
+static int remove_selected(void *search, const char *name)
+{
+	if (is_selected(search, name))
+		fsd_tree_remove(((const struct search *)search)->top_fd, name);
+	return 0;
+}
+
+void fsd_drafts_remove(int top_fd, fsd_draft_filter *is_left, const void *ctx)
+{
+	fsd_each_name(top_fd, remove_selected, &(struct search){is_left, ctx, .top_fd = top_fd});
 }

@@ -30,10 +30,16 @@ int fsd_draft_finish(const struct fsd_draft *draft, const struct fsd_sink *to, i
 /* Closes a private draft, and removes it if it is empty. */
 void fsd_draft_end(const struct fsd_draft *draft);
 
-/* Is `name` that of a draft with this key? NULL stands for any key. */
+/* Is `name` that of a draft with this key? */
 bool fsd_draft_has_key(const char *name, const char *key);
 
-/* The bytes that the draft `name` in the directory `top_fd` takes on the disk. */
-uint64_t fsd_draft_stored_bytes(int top_fd, const char *name);
+/* Selects the drafts that a killed command has left, and that this one removes. */
+typedef bool fsd_draft_filter(const void *ctx, const char *name);
+
+/* The bytes that the selected drafts take in the data directory `data`, as far as they can be read. */
+uint64_t fsd_drafts_stored_bytes(const char *data, fsd_draft_filter *is_left, const void *ctx);
+
+/* Removes the selected drafts from the directory `top_fd`. One that stays does no harm, so no failure is reported. */
+void fsd_drafts_remove(int top_fd, fsd_draft_filter *is_left, const void *ctx);
 
 #endif

@@ -77,10 +77,9 @@ static const char *protection(const struct search *f, const struct fsd_entry *e)
 		return "the source of this restore";
 	if (S_ISDIR(e->st.st_mode) && is_left_folder(f, e->path))
 		return "a left folder";
-	if (!statx(e->dir_fd, e->name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT, 0, &about) &&
-	    (about.stx_attributes & STATX_ATTR_MOUNT_ROOT))
-		return "a mount point";
-	return NULL;
+	if (statx(e->dir_fd, e->name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT, 0, &about))
+		return "possibly a mount point";
+	return about.stx_attributes & STATX_ATTR_MOUNT_ROOT ? "a mount point" : NULL;
 }
 
 /* If the entry is in the way of the source, the length of the path that it blocks, with which its own begins. Otherwise 0. The

@@ -44,6 +44,7 @@
 
 #define SHOWN 10		      /* lines about local files, and about access control lists */
 #define BATCHED_HOLE_BYTES (64 << 10) /* a batch fills holes, so it takes only smaller ones */
+#define DRAFT ".dqlitefs-export"      /* the one copy of an export that is not complete yet */
 #define WRITER_ADVICE "check whether a program is writing to it"
 
 struct copy {
@@ -65,6 +66,7 @@ struct copy {
 	struct fsd_draft draft; /* of an import, once a file has needed it */
 	bool has_draft;
 	struct fsd_demand demand;
+	int data_fd; /* the data directory, while that demand is added up */
 	struct fsd_part part;
 
 	dev_t device, to_device;
@@ -237,6 +239,14 @@ static void leave(void *copy, const struct fsd_entry *e)
 	sync_directory(c, fd, e->path);
 }
 
+/* Replaces the symbolic link of an earlier export, by one rename. 0 or -errno. */
+static int replace_link(const struct fsd_sink *to, struct fsd_entry *e)
+{
+	const struct fsd_draft draft = {.file = {to->dir_fd, DRAFT, .overwrites = true}};
+
+	return fsd_draft_finish(&draft, to, fsd_sink_store(&draft.file, e));
+}
+
 static int copy_link(struct copy *c, struct fsd_entry *e)
 {
 	int rv = fsd_entry_open(e);
@@ -248,7 +258,8 @@ static int copy_link(struct copy *c, struct fsd_entry *e)
 			      !fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) &&
 			      S_ISLNK(there.st_mode);
 	if (!rv)
-		rv = fsd_sink_store(&c->place, e);
+		rv = c->place.overwrites ? replace_link(&c->place, e)
+					 : fsd_sink_store(&c->place, e);
 	if (rv)
 		leave_out(c, e->path, "the link cannot be made: %s", strerror(-rv));
 	else
@@ -472,8 +483,6 @@ static int copy_all(struct copy *c, int from_fd, int to_fd)
 /* ---- export ------------------------------------------------------------------------------------- */
 
 /* Each copy shows a database between two transactions, while applications continue. It replaces an earlier copy atomically. */
-
-#define DRAFT ".dqlitefs-export" /* the one copy that is not complete yet */
 
 static void show_position(void *progress, uint64_t bytes)
 {
@@ -825,8 +834,8 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 
 /* ---- import ------------------------------------------------------------------------------------- */
 
-/* A file gets its name when it is complete. The copy is read back and compared,
- * and SQLite checks it. DIR is not changed. copies.h describes how a database with a -wal or a -journal is read. */
+/* A file gets its name when it is complete. The copy is read back and compared, and SQLite checks it. DIR is not changed.
+ * copies.h describes how a database with a -wal or a -journal is read. */
 
 #define PIECE_BYTES (1u << 20)
 
@@ -1075,47 +1084,40 @@ static int import_top(struct copy *c, const struct fsd_mountinfo *mount, int fro
 static int add_demand(void *copy, struct fsd_entry *e)
 {
 	struct copy *c = copy;
-	char backing[3 * PATH_MAX + 1];
+	struct fsd_sink backing;
 
 	if (is_skipped(c, e) || is_own_data(c, &e->st))
 		return FSD_WALK_SKIP;
-	snprintf(backing, sizeof(backing), "%s/%s", c->own_data, in_mount(c, e->path));
-	if (!may_exist(AT_FDCWD, backing) && !is_side_file_of_database(e) &&
-	    !fsd_hard_links_first(c->firsts, &e->st))
+	AUTO_CLOSE const int dir_fd =
+		fsd_sink_find(&backing, c->data_fd, in_mount(c, e->path), false);
+	const bool is_new = dir_fd < 0 ? dir_fd == -ENOENT : !may_exist(dir_fd, backing.name);
+
+	if (is_new && !is_side_file_of_database(e) && !fsd_hard_links_first(c->firsts, &e->st))
 		fsd_demand_add(&c->demand,
 			       S_ISREG(e->st.st_mode) ? fsd_holes_stored_bytes(&e->st) : 0, false);
 	return fsd_hard_links_note(&c->firsts, e->path, &e->st);
 }
 
-static int discount_draft(void *copy, const char *name)
+/* Is it the draft of a killed import of the directory `from`? */
+static bool is_left_draft(const void *from, const char *name)
 {
-	struct copy *c = copy;
-
-	if (fsd_draft_has_key(name, c->from))
-		c->demand.grown_bytes -= (int64_t)fsd_draft_stored_bytes(c->root_fd, name);
-	return 0;
+	return fsd_draft_has_key(name, from);
 }
 
 /* Has the mount room for the directory? False after an error message. */
 static bool has_room(struct copy *c, int from_fd)
 {
-	fsd_each_name(c->root_fd, discount_draft, c);
+	AUTO_CLOSE const int data_fd = open(c->own_data, O_PATH | O_CLOEXEC);
+
+	c->data_fd = data_fd;
+	c->demand.grown_bytes -=
+		(int64_t)fsd_drafts_stored_bytes(c->own_data, is_left_draft, c->from);
 	fsd_walk(&(struct fsd_walk){add_demand, .fail = ignore, .ctx = c}, from_fd);
 	json_decref(TAKE_POINTER(c->firsts));
 	if (fsd_demand_fits(&c->demand, c->root_fd, c->own_data))
 		return true;
 	fsd_complain("nothing was changed");
 	return false;
-}
-
-/* Removes the draft of a killed import of the same directory. */
-static int remove_draft(void *copy, const char *name)
-{
-	const struct copy *c = copy;
-
-	if (fsd_draft_has_key(name, c->from))
-		fsd_tree_remove(c->root_fd, name);
-	return 0;
 }
 
 /* Imports the directory, and returns the command's exit code. */
@@ -1129,7 +1131,7 @@ static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int fro
 	    (!c->part.is_for_setup && fsd_each_name(from_fd, is_any_name, NULL) &&
 	     (!has_room(c, from_fd) || fsd_access_begin(&access))))
 		return FSD_EXIT_FAILED;
-	fsd_each_name(c->root_fd, remove_draft, c);
+	fsd_drafts_remove(c->root_fd, is_left_draft, c->from);
 	code = import_top(c, mount, from_fd, to_fd) ? FSD_EXIT_FAILED : copy_all(c, from_fd, to_fd);
 	if (c->has_draft)
 		fsd_draft_end(&c->draft);

@@ -110,7 +110,7 @@ struct restore {
 	uint64_t source_bytes; /* for the progress */
 	struct fsd_demand demand;
 	bool replaces_files; /* by a rename, which an open descriptor does not follow */
-	bool refuses_files;  /* the mount replicates no regular files */
+	bool refuses_files;  /* with --force: the mount replicates no regular files */
 	unsigned databases, files, unsound, local_files;
 };
 
@@ -669,24 +669,14 @@ static const char *obstacle(struct restore *r, struct cursor *c, struct member *
 }
 
 /* Is `name` a draft that a killed command has left, and that this restore removes? */
-static bool is_left_draft(const struct restore *r, const char *name)
+static bool is_left_draft(const void *restore, const char *name)
 {
+	const struct restore *r = restore;
 	bool is_own = r->marker_fd >= 0 || r->is_exact;
 
-	if (!fsd_draft_has_key(name, NULL))
-		return false;
 	for (size_t i = 0; i < r->count && !is_own; i++)
 		is_own = fsd_draft_has_key(name, r->members[i].path);
 	return is_own;
-}
-
-static int discount_draft(void *restore, const char *name)
-{
-	struct restore *r = restore;
-
-	if (is_left_draft(r, name))
-		r->demand.grown_bytes -= (int64_t)fsd_draft_stored_bytes(r->mount_fd, name);
-	return 0;
 }
 
 /* Sorts the members, and drops those that --only excludes. 0, or -ENOENT after an error message. */
@@ -743,7 +733,8 @@ static int judge(struct restore *r)
 	r->source_bytes = 0;
 	r->replaces_files = false;
 	r->demand = (struct fsd_demand){0};
-	fsd_each_name(r->mount_fd, discount_draft, r);
+	r->demand.grown_bytes -=
+		(int64_t)fsd_drafts_stored_bytes(r->mount.source, is_left_draft, r);
 	fsd_client_node(r->mount.source, r->node);
 	find_obstacles(r, true);
 	r->obstacles += !fsd_demand_fits(&r->demand, r->mount_fd, r->mount.source);
@@ -901,15 +892,6 @@ static bool is_public(int dir_fd, const char *path)
 		    (st.st_mode & 055) != 055)
 			return false;
 	return true;
-}
-
-static int remove_draft(void *restore, const char *name)
-{
-	const struct restore *r = restore;
-
-	if (is_left_draft(r, name))
-		fsd_tree_remove(r->mount_fd, name);
-	return 0;
 }
 
 /* Must the member be written under another name first? */
@@ -1627,9 +1609,10 @@ static int store_source(struct restore *r)
 {
 	const bool is_marked = r->marker_fd >= 0;
 
-	fsd_each_name(r->mount_fd, remove_draft, r);
-	r->refuses_files =
-		ask_daemon(r, &(struct member){.path = (char *)MARKER ".db", .bytes = 1}) == -EPERM;
+	fsd_drafts_remove(r->mount_fd, is_left_draft, r);
+	/* Such a name is never local. */
+	r->refuses_files = r->force && ask_daemon(r, &(struct member){.path = (char *)MARKER ".db",
+								      .bytes = 1}) == -EPERM;
 	query_replaced(r);
 	if (set_top(r) || store_members(r) || remove_extraneous(r) || set_times(r) ||
 	    record_origin(r)) {

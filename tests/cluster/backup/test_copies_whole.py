@@ -80,6 +80,15 @@ def test_import_keeps_a_file_that_it_cannot_look_up(node, tmp_path):
     assert "left out a: Input/output error" in result.err and contents(node.mnt) == {"a": b"old"}, result
 
 
+def test_failed_export_keeps_the_previous_link(node, tmp_path):
+    out = put(tmp_path / "out", {"link": "old"})
+    put(node.mnt, {"link": "new"})
+    assert traced(tmp_path, "symlinkat", "error=ENOSPC", "export", node.mnt, out).code == 1
+    assert os.readlink(out / "link") == "old"
+    succeeds("export", node.mnt, out)
+    assert contents(out) == contents(node.mnt)
+
+
 def test_backup_keeps_a_file_that_it_cannot_read(node, tmp_path, image):
     file = tmp_path / "image"
     strace = ["strace", "-o", tmp_path / "trace", "-P", file, "--inject=pread64:error=EIO"]
