@@ -13,7 +13,7 @@ KILLED = "makes no progress, and is killed"
 
 
 class Site:
-    """An archiver whose command `option` first reads a named pipe to its end, in a grandchild, as long as the pipe exists."""
+    """An archiver whose command `option` first reads a named pipe to its end, in a grandchild, if that exists."""
 
     def __init__(self, workspace, node, library, option):
         self.node = node

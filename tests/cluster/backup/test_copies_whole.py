@@ -1,4 +1,4 @@
-"""`restore` and `import` leave each file whole, old or new, and `restore --exact` replaces any kind of file with any other."""
+"""The commands that copy leave each file whole, and `restore --exact` replaces any kind of file with any other."""
 
 import itertools
 import os
