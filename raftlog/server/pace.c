@@ -337,8 +337,12 @@ static void judge_write(struct rlog_server *s, uint64_t others_ms)
 void rlog_server_pace_written(struct rlog_server *s, uint64_t write_ms)
 {
 	s->disk.longest_ms = MAX(s->disk.longest_ms, write_ms);
-	if (!is_timed(s) || (s->guests.are_refused && s->disk.write_bytes >= LARGE_BYTES))
+	if (!is_timed(s))
 		return;
+	if (s->guests.are_refused && s->disk.write_bytes >= LARGE_BYTES) {
+		s->pace.stalls_fade_ms = 0; /* a rate limit would drop its packets on any node */
+		return;
+	}
 	if (s->pace.write_ms != 0)
 		judge_write(s, reported_write_ms(s));
 	if (write_ms < timeout_ms(s) / DISK_PART) {

@@ -268,6 +268,17 @@ static void stalls_on_a_saturated_link_move_nothing(void **state)
 	assert_false(stall(*state, 50, 400, 1));
 }
 
+/* A rate limit drops the packets of an import, and would do so on any node. */
+static void packets_that_large_writes_lose_move_nothing(void **state)
+{
+	struct rig *r = *state;
+
+	lose_packets(r, 20, 20);
+	r->server->guests.are_refused = true;
+	entry_bytes = 256U << 10;
+	assert_false(work(r, 10000, (struct speeds){5, 5, 600, 1}));
+}
+
 static void packets_that_one_follower_loses_move_nothing(void **state)
 {
 	lose_packets(*state, 20, 0);
@@ -376,6 +387,7 @@ int main(void)
 		TEST(large_writes_of_a_sole_writer_move_nothing),
 		TEST(stalls_by_lost_packets_end_the_leadership),
 		TEST(stalls_on_a_saturated_link_move_nothing),
+		TEST(packets_that_large_writes_lose_move_nothing),
 		TEST(packets_that_one_follower_loses_move_nothing),
 		TEST(few_pauses_of_the_network_move_nothing),
 		TEST(packets_that_all_nodes_lose_move_nothing),
