@@ -144,7 +144,6 @@ static void prepare(const struct members *m) UNCHECKED
 		if (!m->of[i].db)
 			continue;
 		c->v = &m->of[i].db->state;
-		c->lost = m->of[i].db->local.lost;
 		if (own)
 			c->pages = (struct wrep_pages){
 				.known = true,

@@ -43,6 +43,7 @@
 #include "record/entry.h"
 #include "record/manifest.h"
 #include "repair/fetch.h"
+#include "repair/mender.h"
 #include "repair/page_check.h"
 #include "repair/page_server.h"
 #include "repair/scrubber.h"
@@ -305,6 +306,7 @@ static void stop(struct wrep *w)
 	wrep_exclusive_stop(w);
 	wrep_page_servers_stop(w);
 	wrep_fetch_stop(w);
+	wrep_mender_stop(w);
 	wrep_snapshotter_stop(w);
 	if (w->log)
 		rlog_stop(w->log); /* pending commits end as unknown */
@@ -347,7 +349,7 @@ static void db_freed(struct wrep_db *db) UNCHECKED /* the last reference needs n
 }
 
 static const struct wrep_up up = {
-	.damaged = wrep_fetch_wanted,
+	.damaged = wrep_damage_found,
 	.suspected = wrep_scrub_beginning,
 	.base_is_sound = wrep_base_is_sound,
 	.repair_noted = wrep_noted_damage_repair,
@@ -445,6 +447,8 @@ static int start(struct wrep *w, bool marked)
 		rc = wrep_dir_move_finish(w);
 	if (!rc)
 		rc = wrep_snapshotter_start(w);
+	if (!rc)
+		rc = wrep_mender_start(w);
 	if (!rc)
 		rc = w->config.scrub_rate == WREP_NEVER ? 0 : wrep_scrub_start(w);
 	if (!rc)
@@ -567,7 +571,7 @@ static void fill_status(struct wrep_db *db, struct wrep_db_status *s) REQUIRES(d
 	s->behind = wrep_db_lag(db);
 	s->backlog_bytes = wrep_backlog_bytes(db);
 	wrep_delegation_describe(db->w, db->id, &s->delegation);
-	s->damaged = db->local.damaged;
+	s->damaged = db->local.is_unrepaired;
 	s->cipher_refusal = wrep_encrypted_refusal(db);
 	s->uncommitted = db->txn.kind == WREP_TXN_UNJOURNALED && db->overlay;
 	s->mode = !db->state.sum.page_count ? "empty"

@@ -50,11 +50,11 @@ const struct fsd_condition fsd_conditions[] = {
 	 .find = fsd_find_database_damaged,
 	 .scope = FSD_OF_NODE,
 	 .severity = FSD_CRITICAL,
-	 .effect = FSD_DISABLES_NODE,
 	 .is_private = true,
 	 .code = FSD_DAMAGED,
 	 .summary = "a database is damaged, and no other node has a copy",
-	 .remedy = "see the daemon log, and restore it from a backup",
+	 .remedy =
+		 "see the daemon log, and restore it from a backup or remove it; first start any node that is down",
 	 .command = "journalctl -n 50 -u dqlitefs@{instance}"},
 	{.name = "request-stuck",
 	 .find = fsd_find_request_stuck,

@@ -479,7 +479,9 @@ static void look_at_databases(struct fsd_watch *w)
 		tell(w, w->was_damaged ? "damage-repaired" : "fetched",
 		     w->was_damaged ? "the damage was repaired from another node"
 				    : "the snapshot transfer has finished");
-	if (now->fetches != last.fetches)
+	else if (now->repairs != last.repairs)
+		tell(w, "damage-repaired", "the damage was repaired from another node");
+	if (now->fetches != last.fetches || now->repairs != last.repairs)
 		w->was_damaged = false;
 	if (now->state == WREP_SERVING && (last.state != WREP_SERVING || !w->has_looked))
 		tell(w, "ready", "applications can open databases");

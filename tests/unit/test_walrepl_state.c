@@ -784,9 +784,9 @@ static void list_of_multi_commits_begins_behind_the_snapshot(void **state)
 
 /* ---- checksums behind a restart ------------------------------------------------------------------ */
 
-static int commit_to(struct wrep_version *v, uint64_t index, struct transaction t, bool lost)
+static int commit_to(struct wrep_version *v, uint64_t index, struct transaction t)
 {
-	struct wrep_change c = {.e = commit_of(&t), .v = v, .lost = lost};
+	struct wrep_change c = {.e = commit_of(&t), .v = v};
 	struct rlog_buf *buf = wrep_entry_alloc(&c.e);
 	int rc;
 
@@ -803,7 +803,7 @@ static void checksums_are_compared_once_the_redo_is_over(void **state)
 	struct transaction t = {.id = 2, .base = 4, .pages = 2, .seed = 1};
 
 	(void)state;
-	for (int what = 0; what < 3; what++) { /* sound, damaged, its file is lost */
+	for (int what = 0; what < 3; what++) { /* sound, its hashes are lost, its content differs */
 		struct wrep_version v = {0};
 		uint64_t *hash = calloc(2, sizeof *hash);
 
@@ -818,15 +818,16 @@ static void checksums_are_compared_once_the_redo_is_over(void **state)
 						      hash),
 				 0);
 		t.base = 4;
-		assert_int_equal(commit_to(&v, 20, t, what == 2), WREP_TAKES_EFFECT);
+		assert_int_equal(commit_to(&v, 20, t), WREP_TAKES_EFFECT);
 		assert_true(v.unverified);
-		if (what == 1)
+		if (what == 2)
+			assert_true(wrep_version_verify(&v));
+		if (what)
 			v.sum.hash[1]++;
 		t.base = 5;
-		assert_int_equal(commit_to(&v, 21, t, what == 2),
-				 what ? -EUCLEAN : (int)WREP_TAKES_EFFECT);
-		assert_int_equal(v.unverified, what != 0);
-		assert_int_equal(v.version, what ? 5 : 6);
+		assert_int_equal(commit_to(&v, 21, t), what == 2 ? -EUCLEAN : (int)WREP_TAKES_EFFECT);
+		assert_int_equal(v.unverified, what == 1);
+		assert_int_equal(v.version, what == 2 ? 5 : 6);
 		wrep_version_clear(&v);
 	}
 }

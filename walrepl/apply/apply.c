@@ -29,6 +29,7 @@
 #include "apply/applier.h"
 #include "apply/fence.h"
 #include "apply/inside.h"
+#include "apply/salvage.h"
 #include "apply/witness.h"
 #include "base/attr.h"
 #include "base/io.h"
@@ -817,7 +818,7 @@ static bool needs_revocation(const struct wrep_db *db, const struct wrep_gathere
 
 int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 {
-	bool open, undecided, noticed;
+	bool open, undecided, noticed, is_damaged;
 	int rc;
 
 	g->needs_locks = false;
@@ -826,12 +827,18 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	pthread_mutex_lock(&db->lock);
 	open = db->opens > 0 && !(g->mode == WREP_COMMIT_REPLACE && outlasts_copy(db));
 	undecided = db->pending;
-	db->apply.found_unused = !open && !undecided && g->mode != WREP_COMMIT_PLAIN;
+	is_damaged = db->local.damaged;
+	db->apply.found_unused = !open && !undecided && !is_damaged && g->mode != WREP_COMMIT_PLAIN;
 	/* After a failed attempt, the file may have this transaction's own counter. */
 	noticed = !open || db->local.half_applied || g->was_written || is_noticed(db, g);
 	pthread_mutex_unlock(&db->lock);
 	if (undecided) /* that commit will be refused: its base is outdated */
 		return -EBUSY;
+	if (is_damaged) {
+		wrep_txn_abort_plain(db);
+		rc = wrep_salvage_isolate(db);
+		return rc ? rc : WREP_APPLY_TO_FILE;
+	}
 	if (g->mode == WREP_COMMIT_PLAIN)
 		return make_plain_ready(db);
 	if (!noticed && !g->only_free_pages)
@@ -924,11 +931,11 @@ void wrep_cannot_apply(struct wrep_db *db, int rc)
 	if (wrep_db_passes_over(db))
 		return; /* its removal is queued, or all databases end */
 	if (rc == -ENOENT) {
-		if (!wrep_db_is_removed(db))
-			wrep_db_missing(db);
 		pthread_mutex_lock(&db->lock);
 		db->local.left_behind = true;
 		pthread_mutex_unlock(&db->lock);
+		if (!wrep_db_is_removed(db))
+			wrep_db_missing(db);
 	} else if (!wrep_closing(db->w)) {
 		uint64_t version;
 
@@ -1381,6 +1388,11 @@ static void run_transaction(struct wrep *w, struct wrep_work *work)
 	rc = gather_once(w, t);
 	if (!rc && !t->changes_nothing)
 		rc = apply_once(w, t);
+	if ((rc == -ENOENT || rc == -EUCLEAN || rc == -EBADMSG) && !wrep_db_is_removed(work->db) &&
+	    t->is_gathered && wrep_goes_on(w)) {
+		w->up->damaged(w, "the database file is missing or damaged", work->db);
+		rc = apply_once(w, t); /* without SQLite now */
+	}
 	if (rc == -EINPROGRESS) {
 		t->may_starve = wrep_ask_room(w->config.data_fd, PLENTY) != 0;
 		wrep_reader_progress(t->work.db);
@@ -1456,7 +1468,8 @@ void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 	t->spool = spool;
 	t->changes_nothing = changes_nothing;
 	pthread_mutex_lock(&db->lock);
-	t->work.can_wait = !spool && !e.plain && !db->opens && !db->extra->question.node;
+	t->work.can_wait =
+		!spool && !e.plain && !db->opens && !db->extra->question.node && !db->local.damaged;
 	pthread_mutex_unlock(&db->lock);
 	wrep_work_is_about(&t->work, db->id);
 	if (spool)

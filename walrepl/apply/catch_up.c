@@ -23,7 +23,6 @@
 #include "delegation/delegation.h"
 #include "local/tree.h"
 #include "scope.h"
-#include "snapshot/restore.h"
 #include "txn/waits.h"
 
 bool wrep_knows_names(struct wrep *w)
@@ -176,9 +175,10 @@ static bool file_is_whole(struct wrep_db *db) REQUIRES(db->lock)
 }
 
 /* Is what was restored, and brought up to date since, what the checksums say? False: what is not is
- * being fetched. */
+ * being repaired, and this comes again. A file that stays unrepaired does not hold the node up. */
 static bool prove_all(struct wrep *w)
 {
+	bool are_sound = true;
 	struct wrep_db **all;
 	size_t count;
 
@@ -189,16 +189,20 @@ static bool prove_all(struct wrep *w)
 		bool sound;
 
 		pthread_mutex_lock(&db->lock);
-		sound = db->life != WREP_LIVE || db->local.damaged ||
-			(wrep_verify(db) && file_is_whole(db) &&
+		sound = db->life != WREP_LIVE || db->local.is_unrepaired ||
+			(wrep_version_verify(&db->state) && !db->local.lost && !db->local.damaged &&
+			 file_is_whole(db) &&
 			 !(wrep_db_is_kept(db) && db->local.is_suspect));
 		pthread_mutex_unlock(&db->lock);
-		if (!sound)
+		if (!sound) {
+			atomic_store(&w->transfer.proof_awaits_repair, true);
 			w->up->damaged(w, "the database file is damaged", db);
+		}
+		are_sound &= sound;
 		wrep_db_unref(db);
 	}
 	free(all);
-	return !wrep_fetching(w);
+	return are_sound && !wrep_fetching(w);
 }
 
 /* Are the files sound, and as new as those of a snapshot transfer must be? False: this comes again. */

@@ -125,6 +125,7 @@ void wrep_health(struct wrep *w, struct wrep_health *out)
 	out->fetched_files = atomic_load(&w->transfer.fetched_files);
 	out->bytes_to_compare = atomic_load(&w->transfer.bytes_to_compare);
 	out->files_to_fetch = atomic_load(&w->transfer.files_to_fetch);
+	out->repairs = atomic_load(&w->transfer.repairs);
 	out->fetches = atomic_load(&w->transfer.fetches);
 	pthread_mutex_lock(&w->report->lock);
 	out->damages = w->report->damages;

@@ -16,7 +16,7 @@ struct wrep_db;
 
 /* What lower floors ask of upper ones: the only calls that go up. replica.c hands them down at open. */
 struct wrep_up {
-	/* This node's files are unfit, for the reason given: as wrep_fetch_wanted(). No lock held. [any thread] */
+	/* A file is damaged, for the reason given: as wrep_damage_found(). No lock held. [any thread] */
 	void (*damaged)(struct wrep *w, const char *reason, struct wrep_db *db);
 	/* SQLite does not take its file for a database. Is that damage? Then it is as with damaged(). No lock held. [any
 	 * thread] */
@@ -95,6 +95,8 @@ struct wrep_transfer {
 	_Atomic uint64_t compared_bytes, fetched_bytes, bytes_to_compare;
 	_Atomic size_t fetched_files, files_to_fetch; /* in this attempt */
 	_Atomic unsigned fetches;		      /* transfers that have succeeded */
+	_Atomic unsigned repairs;		      /* files that the mender has repaired */
+	_Atomic bool proof_awaits_repair;	      /* the node serves after the mender's next round */
 };
 
 /* A replica has what all folders share, and then a pointer to the private state of each. */

@@ -177,8 +177,9 @@ struct wrep_db_local {
 	/* Independent reasons why the files are not as `version` says: */
 	bool half_applied; /* part of a transaction is in the file, so nobody may read it */
 	bool left_behind;  /* the file is gone, and the applier skips all further transactions */
-	bool lost;	   /* restored without its file */
-	bool damaged;	   /* and no other node has a copy, so nobody can open it */
+	bool lost;	   /* its backing file is a substitute, perhaps without a name */
+	bool damaged;	   /* nobody can open or read it until its repair (repair/mender.h) */
+	bool is_unrepaired; /* it is damaged, and the last attempt at a repair has failed */
 	bool is_suspect;   /* damage was reported, so no snapshot transfer keeps it */
 };
 

@@ -61,6 +61,16 @@ static int last_seen(struct wrep_dir *d, struct stat *st)
 	return st->st_mode ? 0 : -ESTALE;
 }
 
+static int stat_or_remake(struct wrep_dir *d, struct stat *st)
+{
+	const int rc = stat_shown(d->w, d, st);
+
+	if (rc != -ENOENT)
+		return rc;
+	wrep_dirs_remake(d->w, d->path);
+	return stat_shown(d->w, d, st);
+}
+
 int wrep_dir_stat(struct wrep_dir *d, struct stat *st)
 {
 	int rc = 0;
@@ -68,7 +78,7 @@ int wrep_dir_stat(struct wrep_dir *d, struct stat *st)
 	wrep_paths_hold(d->w);
 	if (wrep_dir_is_gone(d))
 		rc = last_seen(d, st);
-	else if ((rc = stat_shown(d->w, d, st)))
+	else if ((rc = stat_or_remake(d, st)))
 		rc = rc == -ENOENT ? -ESTALE : rc;
 	else
 		st->st_nlink = 2 + wrep_dir_count(d->w, d->path);

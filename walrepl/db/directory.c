@@ -335,6 +335,10 @@ int wrep_dir_ensure(struct wrep *w, const char *path, const struct wrep_entry *e
 {
 	int rc = ensure(w->config.data_fd, path), fd = -1;
 
+	if (rc == -ENOENT) {
+		wrep_dirs_remake(w, path);
+		rc = ensure(w->config.data_fd, path);
+	}
 	if (!rc)
 		rc = ensure(w->config.shm_fd, path);
 	if (rc || !e)
@@ -347,10 +351,55 @@ int wrep_dir_ensure(struct wrep *w, const char *path, const struct wrep_entry *e
 	return rc;
 }
 
+void wrep_dir_remember(struct wrep_dir *d)
+{
+	struct stat st;
+
+	if (fstatat(d->w->config.data_fd, d->path, &st, AT_SYMLINK_NOFOLLOW) < 0)
+		return;
+	LOCK_SCOPE(d->w->lock);
+	d->mode = st.st_mode & 07777;
+	d->uid = st.st_uid;
+	d->gid = st.st_gid;
+}
+
+/* Makes the shown directory `path` again. The lock keeps its removal out. Returns whether it was missing. */
+static bool remake(struct wrep *w, const char *path)
+{
+	LOCK_SCOPE(w->lock);
+	struct wrep_dir *d = find_shown(w, path, strlen(path));
+	AUTO_CLOSE int fd = -1;
+
+	if (!d || mkdirat(w->config.data_fd, path, 0700) < 0)
+		return false;
+	d->changed = true;
+	fd = wrep_dir_open(w->config.data_fd, path);
+	return fd >= 0 && !wrep_attr_own(fd, d->mode, d->uid, d->gid);
+}
+
+void wrep_dirs_remake(struct wrep *w, const char *path)
+{
+	char above[WREP_PATH_MAX + 1];
+	const char *slash = strrchr(path, '/');
+	const char *end = path;
+
+	/* Usually the parent is there, which saves a look at each of its ancestors. */
+	*(char *)mempcpy(above, path, slash ? (size_t)(slash - path) : 0) = '\0';
+	if (slash && faccessat(w->config.data_fd, above, F_OK, 0) == 0)
+		end = slash;
+	while (*end) {
+		end = strchrnul(end + 1, '/');
+		*(char *)mempcpy(above, path, (size_t)(end - path)) = '\0';
+		if (faccessat(w->config.data_fd, above, F_OK, 0) < 0 && remake(w, above))
+			wrep_dir_touch(w, above);
+	}
+}
+
 void wrep_dir_show(struct wrep_dir *d, uint64_t index)
 {
 	struct wrep *w = d->w;
 
+	wrep_dir_remember(d);
 	pthread_mutex_lock(&w->lock);
 	d->shown = d->changed = true;
 	enter(w, wrep_dir_ref(d));
@@ -398,6 +447,9 @@ int wrep_dirs_note(struct wrep *w, struct wrep_manifest *m)
 		if (!md || !md->path)
 			return -ENOMEM;
 		md->id = d->id;
+		md->mode = d->mode;
+		md->uid = d->uid;
+		md->gid = d->gid;
 		if (wrep_manifest_add_xattrs(m, d->id, d->xattrs))
 			return -ENOMEM;
 	}
@@ -408,8 +460,8 @@ int wrep_dirs_describe(struct wrep *w, struct wrep_manifest *m)
 {
 	for (size_t i = 0; i < m->dir_count; i++) {
 		struct wrep_manifest_dir *md = &m->dirs[i];
-		struct stat st = {
-			.st_mode = 0755}; /* removed meanwhile, by an entry that comes again */
+		/* These stay if the backing directory is gone. */
+		struct stat st = {.st_mode = md->mode, .st_uid = md->uid, .st_gid = md->gid};
 
 		if (fstatat(w->config.data_fd, md->path, &st, AT_SYMLINK_NOFOLLOW) < 0 &&
 		    errno != ENOENT && errno != ENOTDIR)
@@ -495,7 +547,9 @@ int wrep_dirs_restore(struct wrep *w, const struct wrep_manifest *m,
 			return rc;
 		}
 		rc = returns(w, md->id, md->path);
-		if (!has_stayed)
+		if (has_stayed)
+			wrep_dir_remember(d);
+		else
 			wrep_dir_show(d, m->names_index);
 		if (moved)
 			has_moved(d);

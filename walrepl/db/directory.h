@@ -27,11 +27,18 @@ struct wrep_dir {
 	struct wrep_dir *next;	   /* w->lock: in w->tables->retired_dirs */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
 	struct stat last;	   /* w->lock: if it is removed; else zeros */
+	uint32_t mode, uid, gid;   /* w->lock: for wrep_dirs_remake() */
 	struct wrep_dir_times times;
 	_Atomic(void *) host_data;
 	const char *_Atomic path; /* changed by the applier, w->lock held */
 	struct wrep_name *names;  /* w->lock; this and former ones */
 };
+
+/* Remembers the mode and owner of the backing directory, after they were set. [applier] */
+void wrep_dir_remember(struct wrep_dir *d);
+/* Makes the backing directories at and above `path` again, if another program has removed them.
+ * [applier, or with the paths held] */
+void wrep_dirs_remake(struct wrep *w, const char *path);
 
 struct wrep_shown {
 	const char *path;     /* lasts as long as the reference */

@@ -578,13 +578,21 @@ void wrep_file_unpin(struct wrep_file *f)
 		close_file(f);
 }
 
+bool wrep_db_is_cut(const struct wrep_db *db, uint64_t size_bytes)
+{
+	if (db->life != WREP_LIVE || !wrep_db_is_current(db) || db->pending || db->state.unverified)
+		return false;
+	return size_bytes < wrep_version_bytes(&db->state) && (db->state.plain || !size_bytes);
+}
+
 void wrep_db_missing(struct wrep_db *db)
 {
 	/* A stop cancels a rename that waits for space. Its file stays aside until the next start. On a full disk, a
 	 * removed file goes before its name. */
 	if (wrep_stopping(db->w) || wrep_db_is_removed(db))
 		return;
-	db->w->up->damaged(db->w, "the database file is gone from the data directory", db);
+	db->w->up->damaged(db->w, "the database file is gone from the data directory, or was cut",
+			   db);
 }
 
 /* ---- the snapshotter's part --------------------------------------------------------------------------- */

@@ -48,6 +48,8 @@ void wrep_db_unpin(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_file_unpin(struct wrep_file *f) REQUIRES(f->db->lock);
 /* Closes the database's files, unless a pin, a transaction or unsynced writes still keep them open. */
 void wrep_db_close_unpinned(struct wrep_db *db) REQUIRES(db->lock);
+/* Is a backing file of `size_bytes` certainly too short? A database's later pages may be unwritten, or in its -wal. */
+bool wrep_db_is_cut(const struct wrep_db *db, uint64_t size_bytes) REQUIRES(db->lock);
 /* Reports the database file as missing, which starts a repair. No lock held. */
 void wrep_db_missing(struct wrep_db *db);
 /* Is `error` EMFILE or ENFILE? Then it counts the shortage, and logs it at most once a minute. */

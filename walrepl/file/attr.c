@@ -36,7 +36,7 @@ static void as_written(const struct wrep_db *db, struct stat *st) REQUIRES(db->l
 int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 {
 	struct wrep_db *db = f->db;
-	bool stale = false;
+	bool stale = false, is_lost = false;
 	int rc = 0;
 
 	pthread_mutex_lock(&db->lock);
@@ -52,10 +52,18 @@ int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 		rc = -ESTALE;
 	else if (fstatat(wrep_dir_fd(db->w, f->kind), f->name, st, AT_SYMLINK_NOFOLLOW) < 0)
 		rc = -errno;
-	if (rc == -ENOENT && f->kind == WREP_DB && db->local.damaged) {
-		/* Nobody has a copy: it can be removed, and so it must be found. */
-		*st = (struct stat){.st_mode = S_IFREG, .st_nlink = 1};
+	if (rc == -ENOENT && f->kind == WREP_DB && db->life == WREP_LIVE &&
+	    !db->names.renames_pending && !wrep_stopping(db->w)) {
+		/* It can be removed or replaced, and so it must be found. */
+		*st = (struct stat){.st_mode = S_IFREG};
+		is_lost = true;
 		rc = 0;
+	}
+	if (!rc && db->files[WREP_DB] == f && db->life == WREP_LIVE) {
+		is_lost |= wrep_db_is_cut(db, (uint64_t)st->st_size);
+		st->st_nlink = 1;
+		if (is_lost || db->local.damaged) /* or the kernel would end reads early, without an error */
+			st->st_size = (off_t)wrep_version_bytes(&db->state);
 	}
 	if (!rc && wrep_seen_is(db, f)) {
 		/* as it was */
@@ -76,12 +84,9 @@ int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 		st->st_mode = S_IFLNK | 0777;
 		st->st_size = (off_t)strlen(db->link);
 	}
-	if (rc == -ENOENT) { /* somebody's hand, in the data directory */
-		if (f->kind == WREP_DB)
-			wrep_db_missing(db);
-		rc = -ESTALE;
-	}
-	return stale ? -ESTALE : rc;
+	if (is_lost)
+		wrep_db_missing(db);
+	return stale || rc == -ENOENT ? -ESTALE : rc;
 }
 
 int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin, uid_t *owner)

@@ -29,6 +29,7 @@
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
+#include "txn/waits.h"
 
 static const struct wrep_content_ops *ops_of(const struct wrep_db *db) REQUIRES(db->lock)
 {
@@ -111,6 +112,8 @@ static bool may_be_late(struct wrep *w, const struct wrep_op *op)
 	return wrep_handle_may_write(op->handle) && wrep_stale_now(w);
 }
 
+#define REPAIR_POLL_MS 5 /* an open waits briefly for the repair of a damaged file */
+
 int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
 			 struct wrep_op *op)
 {
@@ -123,6 +126,9 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 		rc = internal ? wrep_file_opened(f, flags, true, op) : wrep_file_admit_open(f);
 		if (rc == -ESTALE && !internal && wrep_file_await_rename(db, op))
 			rc = WREP_AGAIN;
+		else if (rc == -EBADMSG && !internal && !db->local.is_unrepaired && op->request &&
+			 !wrep_wait_is_late(op))
+			rc = wrep_wait_change(op, NULL, 0, REPAIR_POLL_MS);
 		else if (rc && (flags & O_TRUNC))
 			rc = wrep_idle_open_result(db, rc, op);
 		pthread_mutex_unlock(&db->lock);

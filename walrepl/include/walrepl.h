@@ -695,6 +695,7 @@ struct wrep_health {
 	uint64_t fetched_files, files_to_fetch;
 	unsigned fetches;		    /* that have ended well since the start */
 	unsigned damages;		    /* found since then */
+	unsigned repairs;		    /* of single files, since then */
 	char last_damage[WREP_DAMAGE_SIZE]; /* one line, or ""; names in it are as they are */
 	int64_t last_damage_at;		    /* seconds since 1970 */
 	bool has_xattrs; /* something has extended attributes, or had since the start */

@@ -131,6 +131,10 @@ static int make_file(struct change_work *c, mode_t mode, int *fd)
 	if (!c->work.op && wrep_room_delays_name(w))
 		return -ENOSPC;
 	*fd = open_new(w, name, mode);
+	if (*fd == -ENOENT) {
+		wrep_dirs_remake(w, name);
+		*fd = open_new(w, name, mode);
+	}
 	if (*fd == -EEXIST) {
 		rc = free_name(w, name, c->work.index);
 		if (!rc)

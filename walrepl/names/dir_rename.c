@@ -340,6 +340,8 @@ static int move(struct dir_rename *r, const struct wrep_move *m)
 	struct wrep *w = r->w;
 	int rc;
 
+	wrep_dirs_remake(w, m->from);
+	wrep_dirs_remake(w, m->to);
 	pthread_rwlock_wrlock(&w->paths);
 	for (size_t i = 0; i < r->count; i++)
 		if (r->dbs[i].goes_on)

@@ -185,8 +185,10 @@ static void run_dirattr(struct wrep *w, struct wrep_work *work)
 	if (!rc && wrep_dir_is_gone(d))
 		rc = -ENOENT;
 	if (!rc) {
+		wrep_dirs_remake(w, d->path);
 		fd = wrep_dir_open(w->config.data_fd, d->path);
 		rc = fd < 0 ? fd : wrep_dir_apply_attributes(fd, &e);
+		wrep_dir_remember(d);
 	}
 	if (fd >= 0)
 		close(fd);

@@ -6,11 +6,10 @@
 #include "names/former.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "apply/salvage.h"
 #include "base/wrep.h"
-#include "bytes.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/previous.h"
@@ -18,16 +17,12 @@
 #include "db/users.h"
 #include "local/orphan.h"
 #include "pages/capture.h"
-#include "pages/wal_chain.h"
 #include "snapshot/current_manifest.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/streaming.h"
-#include "whole.h"
-
-#define COPIED_PAGES 64u
 
 static void invalidate(struct wrep *w, struct wrep_file *f)
 {
@@ -125,63 +120,12 @@ void wrep_former_clear(struct wrep_former *old)
 		wrep_file_unref(old->files[k]);
 }
 
-/* How long the database is behind the last committed frame. 0 or -errno. */
-static int last_size(int wal_fd, const struct wrep_wal_position *at, uint32_t *page_count)
-{
-	uint8_t head[WREP_FRAME_HEADER_BYTES];
-	int rc = rlog_read_exact(wal_fd, head, sizeof head,
-				 wrep_wal_frame_offset(at->page_size, at->frame_count - 1));
-
-	*page_count = rlog_get_be32(head + 4);
-	return rc ? rc : *page_count ? 0 : -EBADMSG;
-}
-
-/* Copy what is committed in the -wal into the database file. */
-static int copy_wal(struct wrep_former *old)
-{
-	uint32_t pgno[COPIED_PAGES], page_count;
-	uint64_t offset[COPIED_PAGES];
-	struct wrep_wal_position at;
-	uint8_t *page;
-	int rc;
-
-	if (!old->capture || !old->files[WREP_DB] || !old->held)
-		return 0;
-	rc = wrep_wal_content_position(old->capture, &at);
-	if (rc || !at.frame_count)
-		return rc;
-	rc = last_size(old->files[WREP_WAL]->fd, &at, &page_count);
-	page = malloc(at.page_size);
-	if (!page)
-		rc = -ENOMEM;
-	for (uint64_t first = 1; first <= page_count && !rc; first += COPIED_PAGES) {
-		uint32_t n = page_count - first + 1 < COPIED_PAGES
-				     ? (uint32_t)(page_count - first + 1)
-				     : COPIED_PAGES;
-
-		for (uint32_t i = 0; i < n; i++)
-			pgno[i] = (uint32_t)first + i;
-		rc = wrep_wal_content_find(old->capture, at.page_size, pgno, n, offset);
-		for (uint32_t i = 0; i < n && !rc; i++) {
-			if (!offset[i])
-				continue;
-			rc = rlog_read_exact(old->files[WREP_WAL]->fd, page, at.page_size,
-					     offset[i]);
-			if (!rc)
-				rc = rlog_write_all(old->files[WREP_DB]->fd, page, at.page_size,
-						    (uint64_t)(pgno[i] - 1) * at.page_size);
-		}
-	}
-	free(page);
-	if (!rc && ftruncate(old->files[WREP_DB]->fd, (off_t)page_count * at.page_size) < 0)
-		rc = -errno;
-	return rc;
-}
-
 int wrep_former_complete(struct wrep_former *old)
 {
-	int rc = copy_wal(old);
+	int rc = 0;
 
+	if (old->capture && old->files[WREP_DB] && old->held)
+		rc = wrep_wal_copy(old->capture, old->files[WREP_WAL]->fd, old->files[WREP_DB]->fd);
 	if (!rc && old->files[WREP_DB] && old->held && fsync(old->files[WREP_DB]->fd) < 0)
 		rc = -EIO; /* never to be believed again: not -ENOSPC */
 	return rc;

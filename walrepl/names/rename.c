@@ -564,6 +564,7 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 		wrep_orphans_meet(w, to, r->work.index, false);
 		if (r->work.op)
 			wrep_orphans_doubt(w, to, db->id);
+		wrep_dirs_remake(w, to);
 		rc = wrep_moved_place(w, db->id, to, r->work.index);
 		wrep_dir_touch(w, to);
 	}

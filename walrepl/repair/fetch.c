@@ -1,5 +1,6 @@
 /* Getting the databases from the leader, when this node's own are unfit: the log no longer holds what
- * this node lacks (it is new, or was away for long), or a file is damaged.
+ * this node lacks (it is new, or was away for long), or an entry contradicts them. A file that is damaged on the leader is left
+ * as it is here, for the mender (repair/mender.h).
  *
  * From wrep_fetch_wanted() on nothing more is delivered, and the jobs of earlier entries are cancelled (apply/applier.c).
  * Peers that fetch from here are sent away, and new opens wait. A file that applications have open is *kept*: they go on
@@ -48,6 +49,7 @@
 #include "apply/apply.h"
 #include "apply/catch_up.h"
 #include "apply/fence.h"
+#include "apply/salvage.h"
 #include "base/attr.h"
 #include "base/holes.h"
 #include "base/io.h"
@@ -263,6 +265,8 @@ static int receive(struct wrep_fetch *f, enum wrep_wire_type expected)
 		return -ENOENT;
 	case WREP_STREAM_CHANGED:
 		return -ESTALE;
+	case WREP_STREAM_DAMAGED:
+		return expected == WREP_STREAM_SUMS ? -EUCLEAN : -EBADMSG;
 	case WREP_STREAM_REFUSED:
 		return -EAGAIN;
 	default:
@@ -597,6 +601,26 @@ static int note_gone(struct wrep_fetch *f, struct wrep_manifest_db *d)
 	return wrep_sumfile_remove(f->w->config.state_fd, d->id);
 }
 
+static void retire(struct wrep_db *db, const char *cause);
+
+/* Leaves a file that the leader cannot send as it is: it may be the last good copy. Without its hashes it fails the proof, also
+ * after a restart, so the mender checks it. 0 or -errno. */
+static int leave_to_mender(struct wrep_fetch *f, const struct file *file)
+{
+	struct wrep_db *kept = wrep_db_by_id(f->w, file->d->id);
+	const int rc = kept ? wrep_salvage_isolate(kept) : 0;
+
+	if (kept && !rc)
+		retire(kept, "it is damaged on the leader");
+	wrep_db_unref(kept);
+	if (rc)
+		return rc;
+	if ((!file->size || !file->d->page_count) &&
+	    unlinkat(f->w->config.data_fd, file->d->name, 0) < 0)
+		return -errno;
+	return wrep_sumfile_remove(f->w->config.state_fd, file->d->id);
+}
+
 /* ---- one file of any size ---------------------------------------------------------------------- */
 
 static int fetch_content(struct wrep_fetch *f, struct file *file)
@@ -647,6 +671,8 @@ static int fetch_alone(struct wrep_fetch *f, struct wrep_manifest_db *d)
 		rc = complete(f, &file);
 	else if (rc == -ENOENT)
 		rc = note_gone(f, d);
+	else if (rc == -EUCLEAN && f->stream.type == WREP_STREAM_DAMAGED)
+		rc = leave_to_mender(f, &file);
 	close_file(&file);
 	return rc;
 }
@@ -655,7 +681,7 @@ static int fetch_alone(struct wrep_fetch *f, struct wrep_manifest_db *d)
 
 struct member {
 	struct file file;
-	/* -ENOENT: it is gone; -ESTALE: it has changed too much, and is fetched alone; else 0. */
+	/* -ENOENT: it is gone; -ESTALE: it is damaged or has changed too much, and is fetched alone; else 0. */
 	int verdict;
 	uint8_t pgnos[SMALL_PAGES * 4]; /* of the wanted pages */
 };
@@ -682,7 +708,7 @@ static int compare_member(struct wrep_fetch *f, struct member *m)
 	struct file *file = &m->file;
 	int rc = receive_sums(f, file, &theirs);
 
-	if (!rc && (!is_small(file->d) || theirs.count != file->d->page_count))
+	if (rc == -EUCLEAN || (!rc && (!is_small(file->d) || theirs.count != file->d->page_count)))
 		rc = -ESTALE;
 	if (rc)
 		return judge(m, rc);
@@ -1330,6 +1356,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	atomic_store(&w->transfer.bytes_to_compare, 0);
 	atomic_store(&w->transfer.fetched_files, 0);
 	atomic_store(&w->transfer.files_to_fetch, 0);
+	atomic_store(&w->transfer.proof_awaits_repair, false);
 	wrep_snapshotter_void(w);
 	atomic_store(&w->transfer.keeping, WREP_KEEPING_COLLECTING);
 	wrep_page_servers_stop(w);
@@ -1417,8 +1444,8 @@ void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 	first = wrep_phase_can_be_unfit(w);
 	if (first && db && wrep_has_only_copy(w)) {
 		pthread_mutex_lock(&db->lock);
-		given_up = !db->local.damaged;
-		db->local.damaged = true;
+		given_up = !db->local.is_unrepaired;
+		db->local.damaged = db->local.is_unrepaired = true;
 		pthread_mutex_unlock(&db->lock);
 		first = false;
 	}
@@ -1507,6 +1534,7 @@ int wrep_repair_new(struct wrep *w)
 	*w->repair = (struct wrep_repair){.fetch_fd = -1};
 	pthread_mutex_init(&w->repair->lock, NULL);
 	pthread_cond_init(&w->repair->peers_gone, NULL);
+	pthread_cond_init(&w->repair->wake_mender, NULL);
 	return 0;
 }
 
@@ -1515,6 +1543,7 @@ void wrep_repair_free(struct wrep *w)
 	if (!w->repair)
 		return;
 	pthread_cond_destroy(&w->repair->peers_gone);
+	pthread_cond_destroy(&w->repair->wake_mender);
 	pthread_mutex_destroy(&w->repair->lock);
 	free(w->repair);
 }

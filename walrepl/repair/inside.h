@@ -11,7 +11,11 @@ struct wrep_repair {
 	/* A damaged page that was found under its database's lock, and is not reported yet. An id of 0: none. */
 	_Atomic uint64_t noted_id;
 	_Atomic uint32_t noted_page;
-	_Atomic bool looks; /* a job is queued that asks the leader for the databases */
+	_Atomic bool looks;  /* a job is queued that asks the leader for the databases */
+	uint64_t watched_ms; /* when the names of open files were last checked [snapshotter] */
+	pthread_t mender;
+	bool has_mender;
+	_Atomic int step_result; /* of the mender's job on the applier, or WREP_PENDING */
 
 	pthread_mutex_t lock; /* before the phase's */
 	int fetch_fd
@@ -21,6 +25,8 @@ struct wrep_repair {
 	unsigned page_server_count GUARDED_BY(lock);
 	struct rlog_allowance broken_lines GUARDED_BY(lock); /* about those that broke off */
 	pthread_cond_t peers_gone;			     /* one has ended */
+	bool has_new_damage GUARDED_BY(lock);
+	pthread_cond_t wake_mender;
 };
 
 #endif

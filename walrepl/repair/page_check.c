@@ -3,8 +3,7 @@
  *
  * Every page has its hash in memory (pagesum.h), so every page that is read can be told from a damaged
  * one: those that applications read, before they get it, and all others by a thread that reads the
- * databases from the disk, slowly, once in a period (scrubber.c). What is found makes this node get its databases from
- * the leader (fetch.c), which moves the damaged pages only.
+ * databases from the disk, slowly, once in a period (scrubber.c). The mender repairs what is found (mender.h).
  *
  * One read proves nothing: a page counts as damaged only if further reads from the disk fail or differ too. A read that fails
  * says nothing about the content, so it never takes the only copy of a database out of service.
@@ -18,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "apply/salvage.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
@@ -26,9 +26,11 @@
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "repair/inside.h"
+#include "scope.h"
 #include "txn/side_files.h"
 
 #define READS 3 /* of a page, before it counts as damaged */
+#define WATCH_MS 5000 /* between two checks that the open files still have their names */
 
 enum verdict { SOUND, DIFFERS, UNREADABLE };
 
@@ -55,12 +57,8 @@ bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t 
 	return !hash || hash == wrep_page_hash(pgno, page, db->state.sum.page_size);
 }
 
-/* Is the page, read from the file under this hold of db->lock, what it may be? */
-static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)
+bool wrep_page_is_in_wal(struct wrep_db *db, uint32_t pgno)
 {
-	if (wrep_page_is_newest(db, pgno, page))
-		return true;
-	/* The newest is in the -wal, so the file may hold an older one. */
 	if (!db->capture)
 		wrep_file_unref(wrep_db_file(db, WREP_WAL));
 	if (!db->capture)
@@ -68,6 +66,12 @@ static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page
 	if (wrep_db_is_fenced(db))
 		wrep_capture_forget(db->capture);
 	return wrep_wal_content_holds(db->capture, pgno, db->state.sum.hash[pgno - 1]);
+}
+
+/* Is the page, read from the file under this hold of db->lock, what it may be? */
+static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)
+{
+	return wrep_page_is_newest(db, pgno, page) || wrep_page_is_in_wal(db, pgno);
 }
 
 void wrep_page_damaged(struct wrep_db *db, uint32_t pgno)
@@ -276,6 +280,11 @@ void wrep_noted_damage_repair(struct wrep *w)
 	if (db)
 		wrep_page_damaged(db, atomic_load(&w->repair->noted_page));
 	wrep_db_unref(db);
+	if (rlog_clock_ms() - w->repair->watched_ms < WATCH_MS || !wrep_is_ready(w))
+		return;
+	w->repair->watched_ms = rlog_clock_ms();
+	WREP_EACH_USED_DB(db, w)
+		wrep_salvage_watch(db);
 }
 
 void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found)
@@ -293,5 +302,8 @@ bool wrep_pages_are_sound(struct wrep_file *f, uint8_t *buf, size_t got, size_t 
 	const struct wrep_found found = wrep_pages_look(f, buf, got, len, off);
 
 	wrep_found_repair(f->db, &found);
-	return !found.damaged;
+	if (!found.in_motion || found.damaged)
+		return !found.damaged;
+	LOCK_SCOPE(f->db->lock);
+	return !f->db->local.damaged; /* another thread has just found that, so nothing was checked */
 }

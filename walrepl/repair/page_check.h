@@ -24,6 +24,8 @@ void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found);
 /* Is this the newest content of the page, as far as that can be said now? db->lock held. */
 bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t *page)
 	REQUIRES(db->lock);
+/* Is the newest content of the page in the -wal, so that the file may hold an older one? */
+bool wrep_page_is_in_wal(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock);
 void wrep_page_damaged(struct wrep_db *db, uint32_t pgno); /* say so, and repair; no lock held */
 /* Makes the next read of a page, at `off` in the file `fd`, come from the disk, unless the page is dirty. */
 void wrep_page_uncache(int fd, uint64_t off, uint32_t size);

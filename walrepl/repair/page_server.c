@@ -289,18 +289,34 @@ static int send_failure(struct wrep_page_server *o, int rc)
 {
 	if (rc == -EAGAIN)
 		return refuse(o, "a database is being renamed");
+	if (rc == -EBADMSG)
+		return refuse(o, "a page is damaged here");
 	if (rc != -ENOENT && rc != -ESTALE)
 		return rc;
 	return wrep_wire_send(&o->stream, rc == -ENOENT ? WREP_STREAM_GONE : WREP_STREAM_CHANGED,
 			      "", 0);
 }
 
+/* Reads the attributes of the backing file, unless it `*is_missing`. 0 or -EIO. */
+static int stat_file(struct wrep_db *db, struct stat *st, bool *is_missing) REQUIRES(db->lock)
+{
+	int rc = wrep_db_pin(db, true);
+
+	*is_missing = rc == -ENOENT && !db->names.renames_pending;
+	if (rc)
+		return *is_missing ? 0 : -EIO;
+	rc = fstat(db->files[WREP_DB]->fd, st) < 0 ? -EIO : 0;
+	wrep_db_unpin(db);
+	return rc;
+}
+
 static int send_sums(struct wrep_page_server *o)
 {
 	uint32_t first, count = 0;
 	struct wrep_db *db;
-	struct stat st;
+	struct stat st = {0};
 	uint8_t *a = o->answer;
+	bool is_missing = false, is_damaged, has_mode;
 	int rc = 0;
 
 	if (o->stream.len != 12)
@@ -314,12 +330,10 @@ static int send_sums(struct wrep_page_server *o)
 	memset(a, 0, WREP_STREAM_SUMS_HEAD);
 	pthread_mutex_lock(&db->lock);
 	rc = await_file(db);
-	if (!rc && wrep_db_pin(db, true)) {
-		rc = -EIO;
-	} else if (!rc) {
-		rc = fstat(db->files[WREP_DB]->fd, &st) < 0 ? -EIO : 0;
-		wrep_db_unpin(db);
-	}
+	if (!rc)
+		rc = stat_file(db, &st, &is_missing);
+	is_damaged = is_missing || db->local.damaged || db->local.lost;
+	has_mode = !is_damaged || (st.st_nlink && !db->state.unverified);
 	rlog_put32(a, db->state.sum.page_size);
 	rlog_put32(a + 4, db->state.sum.page_count);
 	rlog_put16(a + 20, db->state.tail);
@@ -332,20 +346,25 @@ static int send_sums(struct wrep_page_server *o)
 		       (size_t)count * 8);
 	}
 	pthread_mutex_unlock(&db->lock);
+	if (is_missing)
+		wrep_db_missing(db);
 	wrep_db_unref(db);
+	if (!rc && is_damaged && o->from == o->w->node_id) /* an archive needs every file */
+		rc = -EBADMSG;
 	if (rc)
 		return send_failure(o, rc);
-	rlog_put32(a + 8, st.st_mode & 07777);
+	rlog_put32(a + 8, has_mode ? st.st_mode & 07777 : WREP_STREAM_NO_MODE);
 	rlog_put32(a + 12, st.st_uid);
 	rlog_put32(a + 16, st.st_gid);
 	rlog_put64(a + 24, (uint64_t)st.st_mtim.tv_sec * 1000000000 + (uint64_t)st.st_mtim.tv_nsec);
-	return wrep_wire_queue(&o->stream, WREP_STREAM_SUMS, a,
+	return wrep_wire_queue(&o->stream, is_damaged ? WREP_STREAM_DAMAGED : WREP_STREAM_SUMS, a,
 			       WREP_STREAM_SUMS_HEAD + (size_t)count * 8);
 }
 
 struct wanted {
 	uint32_t page_size, count;
 	const uint8_t *pgnos; /* 4 bytes each */
+	bool takes_damaged;
 };
 
 /* Reads a page, and checks it. 0; -EBADMSG: it is not the newest content; -EIO. */
@@ -362,7 +381,7 @@ static int read_page(struct wrep_db *db, uint32_t pgno, int fd, uint64_t off, ui
 }
 
 /* Reads the newest committed pages: from the -wal where it has them, else from the file. 0, -ESTALE
- * (the page size has changed), -EBADMSG (`*bad` is damaged here), as await_file(), -errno. */
+ * (the page size has changed), -EBADMSG (damage), as await_file(), -errno. `*bad`: a page that was found damaged. */
 static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *out, uint32_t *bad)
 {
 	const uint32_t page_size = wanted->page_size, count = wanted->count;
@@ -378,8 +397,8 @@ static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *
 	rc = await_file(db);
 	if (!rc && db->state.sum.page_size != page_size)
 		rc = -ESTALE;
-	if (!rc)
-		rc = wrep_db_pin(db, true);
+	if (!rc && ((db->local.damaged && !wanted->takes_damaged) || wrep_db_pin(db, true)))
+		rc = -EBADMSG; /* never -ENOENT, for which the peer would drop its copy */
 	held = !rc;
 	wal = rc ? NULL : wrep_db_file(db, WREP_WAL);
 	memset(offset, 0, sizeof offset);
@@ -399,6 +418,8 @@ static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *
 		}
 		if (rc == -EBADMSG)
 			*bad = pgno[i];
+		if (rc == -EBADMSG && wanted->takes_damaged)
+			rc = 0;
 		out += page_size;
 	}
 	if (held)
@@ -446,6 +467,7 @@ static int send_pages(struct wrep_page_server *o)
 			.page_size = page_size,
 			.count = count - done < PAGES_LOCKED ? count - done : PAGES_LOCKED,
 			.pgnos = b + WREP_STREAM_PAGES_HEAD + (size_t)done * 4,
+			.takes_damaged = rlog_get32(b + 12) & WREP_STREAM_UNCHECKED,
 		};
 
 		rc = read_pages(db, &wanted, o->answer + (size_t)done * page_size, &bad);
@@ -454,8 +476,6 @@ static int send_pages(struct wrep_page_server *o)
 	if (bad)
 		wrep_page_damaged(db, bad);
 	wrep_db_unref(db);
-	if (bad)
-		return refuse(o, "a page is damaged here");
 	if (rc)
 		return send_failure(o, rc);
 	rc = wrep_wire_queue(&o->stream, WREP_STREAM_PAGES, o->answer, (size_t)count * page_size);

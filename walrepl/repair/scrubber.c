@@ -10,6 +10,7 @@
 #include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
+#include "apply/salvage.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -79,7 +80,7 @@ static ssize_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off
 	*found = (struct wrep_found){0};
 	pthread_mutex_lock(&db->lock);
 	end = (uint64_t)db->state.sum.page_count * db->state.sum.page_size;
-	f = *off >= end ? NULL : wrep_db_file(db, WREP_DB);
+	f = *off && *off >= end ? NULL : wrep_db_file(db, WREP_DB);
 	rc = f ? wrep_db_pin(db, true) : 0;
 	pthread_mutex_unlock(&db->lock);
 	if (!f || rc) {
@@ -88,6 +89,8 @@ static ssize_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off
 		found->in_motion = !rc && *off < end;
 		return found->missing ? 0 : rc;
 	}
+	if (!*off)
+		wrep_salvage_watch(db);
 	if (len > end - *off)
 		len = (size_t)(end - *off);
 	if (source == FROM_DISK)
@@ -98,6 +101,7 @@ static ssize_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off
 	wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
+	found->in_motion &= len > 0;
 	*off += len;
 	return (ssize_t)len;
 }
@@ -377,7 +381,7 @@ static int read_pages(struct wrep_db *db, uint8_t *chunk, struct wrep_verified *
 	page_size = db->state.sum.page_size;
 	pthread_mutex_unlock(&db->lock);
 	off = (uint64_t)(v->page - 1) * page_size;
-	while (!end && !found->damaged && rlog_clock_ms() < until_ms) {
+	while (!end && !found->damaged && !is_damaged(db) && rlog_clock_ms() < until_ms) {
 		const uint64_t from = off;
 		const ssize_t done = scrub_chunk(db, FROM_DISK, &off, chunk, found);
 
@@ -441,7 +445,7 @@ int wrep_verify_answer(struct wrep *w, struct wrep_wire *asked)
 		rc = wrep_wire_send(asked, WREP_STREAM_GONE, "", 0);
 	else if (!rc)
 		rc = wrep_wire_send(asked, WREP_STREAM_VERIFY, answer, sizeof answer);
-	/* A repair ends all streams: the answer goes first. */
+	/* A snapshot transfer would end the stream, so the answer goes first. */
 	if (db)
 		wrep_found_repair(db, &found);
 	wrep_db_unref(db);

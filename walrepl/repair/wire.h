@@ -15,7 +15,7 @@
  *                                                        24: i64 mtime_ns
  *                                                        32: hashes from that page on
  *   PAGES  0: u64 id | 8: u32 page_size            PAGES  the pages, one behind the other
- *         12: u32 0 | 16: page numbers, u32
+ *         12: u32 flags | 16: page numbers, u32
  *   END    nothing, or u8 1: with verdicts         END    0: u64 index; with verdicts:
  *                                                         8: u64 judged_until | 16: indices, u64
  *   VERIFY 0: u64 id | 8: u32 page                 VERIFY 0: u32 next page, 0: that was all
@@ -38,6 +38,7 @@
  * greetings (rlog_format_of()): a later form may be sent where both read its level.
  *
  * Instead of an answer: GONE (the database is no more), CHANGED (its page size has), REFUSED (a line).
+ * DAMAGED replaces SUMS for a damaged file, with the same body. A release that does not know it ends its attempt.
  * All numbers are little-endian. What comes from a peer is checked.
  */
 #ifndef WALREPL_STREAM_H
@@ -58,6 +59,7 @@ enum wrep_wire_type {
 	WREP_STREAM_REFUSED,
 	WREP_STREAM_VERIFY,
 	WREP_STREAM_LOG,
+	WREP_STREAM_DAMAGED,
 };
 
 #define WREP_STREAM_SUMS_HEAD 32u
@@ -69,6 +71,8 @@ enum wrep_wire_type {
 #define WREP_STREAM_BODY_MAX (256u << 20)  /* an image, which holds the names of all databases */
 #define WREP_STREAM_ASKED_MAX (16u << 10)  /* a question */
 #define WREP_STREAM_WITH_VERDICTS 1u
+#define WREP_STREAM_UNCHECKED 1u /* a flag of PAGES: send damaged pages too, because the receiver checks them */
+#define WREP_STREAM_NO_MODE UINT32_MAX /* in DAMAGED: the file's attributes are lost */
 #define WREP_VERIFY_LEVEL 4u
 /* After an image, this line of REFUSED asks the peer to let its log go on from that image. */
 #define WREP_REFUSAL_NOT_READY "this node has not caught up itself"

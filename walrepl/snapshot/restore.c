@@ -11,7 +11,7 @@
  * written since `version` makes all of that right, and what a page held in between does not matter. All
  * of it was delivered to this process's predecessor, so it is in the local log: no index above the last
  * one in there (`redo_until`). Until a database has got there it is *unverified*: its checksum is taken
- * from the entries and not compared. Then the hashes, added up anew, must give it: wrep_verify(). That
+ * from the entries and not compared. Then the hashes, added up anew, must give it (apply/catch_up.c). That
  * finds a lost or flipped hash, and a write of the log's that did not come through; a flipped bit in a
  * page is found when the page is read (repair/page_check.c).
  *
@@ -432,7 +432,7 @@ static int restore_content(struct wrep_db *db, const struct wrep_manifest_db *d)
 	db->sync.noted = d->wal_frames || d->backlog ? WREP_NOTED_CHANGED : WREP_NOTED_CURRENT;
 	fd = d->gone ? -1 : openat(w->config.data_fd, d->name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0 && (d->gone || errno == ENOENT)) {
-		/* Removed by an entry that comes yet, or by somebody: then it is fetched. What stands in
+		/* Removed by an entry that comes yet, or by somebody: then it is repaired. What stands in
 		 * for it has no name: the next start must not find it. */
 		db->local.lost = true;
 		fd = openat(w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
@@ -649,11 +649,4 @@ int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_in
 	w->restart.verify_from = m->redo_until;
 	pthread_mutex_unlock(&w->lock);
 	return rc ? rc : wrep_restore_nothing(w);
-}
-
-bool wrep_verify(struct wrep_db *db)
-{
-	if (db->local.lost && db->state.unverified)
-		return false;
-	return wrep_version_verify(&db->state);
 }

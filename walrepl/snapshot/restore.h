@@ -36,8 +36,6 @@ void wrep_retired_forget(struct wrep *w);
 int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_index);
 /* Removes all leftover files that belong to no known database. 0 or -errno. */
 int wrep_restore_nothing(struct wrep *w);
-/* Do the hashes of this database add up to its checksum, now that the log's tail is applied? */
-bool wrep_verify(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_wal_aside_remove(struct wrep *w, uint64_t id);
 
 #endif

@@ -198,7 +198,7 @@ static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_
 	if (d->backlog)
 		s->backlog = wrep_backlog_ref(db->extra->backlog);
 	if (rc)
-		return 0; /* its file is gone, and no other node has a copy */
+		return 0; /* its file is gone, which a restart finds again */
 	wrep_synced_take(db, s, true);
 	note_wal(db, d, s);
 	db->sync.unsynced = false;

@@ -449,10 +449,8 @@ static bool checksum_holds(const struct wrep_replicated *s, uint64_t index, stru
 {
 	if (c->v->without_sums || (c->v->unverified && index <= s->redo_until))
 		return true;
-	if (c->v->unverified && c->lost)
-		return false;
-	/* The redo was over with the entry before: now they must add up. */
-	return wrep_version_verify(c->v) && c->sum == c->e.checksum;
+	/* The redo was over with the entry before. Hashes that do not add up are lost, which the proof reports. */
+	return !wrep_version_verify(c->v) || c->sum == c->e.checksum;
 }
 
 /* All of them are to take effect: does that lead where the entry says? 0, -EUCLEAN, -EBADMSG, -ENOMEM. */

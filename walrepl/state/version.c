@@ -63,6 +63,22 @@ bool wrep_version_verify(struct wrep_version *v)
 	return true;
 }
 
+void wrep_version_guess(struct wrep_version *v, uint32_t pgno, uint64_t hash)
+{
+	assert(pgno && pgno <= v->sum.page_count);
+	if (!v->unverified)
+		return;
+	v->sum.hash[pgno - 1] = hash;
+	wrep_pagesum_mark(&v->sum, pgno);
+}
+
+uint64_t wrep_version_bytes(const struct wrep_version *v)
+{
+	const uint64_t whole = (uint64_t)v->sum.page_count * v->sum.page_size;
+
+	return whole && v->tail ? whole - v->sum.page_size + v->tail : whole;
+}
+
 /* ---- parts ------------------------------------------------------------------------------------- */
 
 struct wrep_parts *wrep_version_take_parts(struct wrep_version *v)

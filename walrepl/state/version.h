@@ -51,7 +51,6 @@ struct wrep_pages {
  * (of `pages`: what is known), state/state.c the rest. */
 struct wrep_change {
 	struct wrep_version *v;	  /* NULL: there is no such database (any more) */
-	bool lost;		  /* its file is not there: it cannot be verified */
 	struct wrep_pages pages;  /* `changes` may point into `parts` */
 	bool past;		  /* the database has it already: it was restored with it */
 	bool holds;		  /* it may take effect, as far as this database goes */
@@ -77,6 +76,10 @@ void wrep_version_clear(struct wrep_version *v);
 
 /* A restored version: do its page hashes add up to its checksum, now that the tail is applied? */
 bool wrep_version_verify(struct wrep_version *v);
+/* Sets the hash of an existing page, for wrep_version_verify() to judge. Does nothing once that has succeeded. */
+void wrep_version_guess(struct wrep_version *v, uint32_t pgno, uint64_t hash);
+/* The size of the file's committed content. */
+uint64_t wrep_version_bytes(const struct wrep_version *v);
 
 /* PAGES entry `e`. A verdict, or -ENOMEM. `*given_up`: the transaction that was open until now and has no
  * COMMIT to come, the caller's, or NULL. */

@@ -80,6 +80,9 @@ int wrep_txn_begin(struct wrep_db *db, enum wrep_txn_kind kind)
 	wrep_streaming_forget(db);
 	if (fstat(db->files[WREP_DB]->fd, &st) < 0)
 		return -errno;
+	/* The commit would cut the sound copies of the other nodes too. */
+	if (db->local.damaged || wrep_db_is_cut(db, (uint64_t)st.st_size))
+		return -EIO;
 	if (!db->writing)
 		db->writing = calloc(1, sizeof *db->writing);
 	if (!db->writing)

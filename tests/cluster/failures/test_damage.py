@@ -107,9 +107,7 @@ def test_flipped_byte_that_is_read_is_an_error_and_repaired(hurt, where):
     with pytest.raises(SqlError, match="I/O|malformed|open"):
         sql(node, LARGE, SUM)
     read_until_right(node, LARGE, SUM, right)
-    compared, fetched = seen.wait()
-    assert 1 <= fetched < 100
-    assert len(seen.done()) == 1, seen.text()
+    assert seen.wait_repaired() == 1
     assert "page=278" in seen.text()
     leader = hurt.wait_leader(30)
     sql(leader, LARGE, "UPDATE t SET x = x || 'more' WHERE i = 5;", busy_ms=20000)
@@ -194,8 +192,7 @@ def test_flipped_byte_that_nobody_reads_is_found_and_repaired(hurt, victim):
     victim.options += ["--scrub-rate", "1G"]
     victim.start(timeout=60)
     del victim.options[-2:]
-    compared, fetched = seen.wait()
-    assert 1 <= fetched < 100 and "page=351" in seen.text()
+    assert seen.wait_repaired() == 1 and "page=351" in seen.text()
     finish(hurt)
 
 
@@ -270,7 +267,7 @@ def test_removed_file_of_an_idle_database_is_fetched(hurt, victim, db, asks):
         until("it is fetched", lambda: (victim.data / db).exists())
     read_until_right(victim, db, "SELECT count(*) > 29 FROM t", "1")
     # (who looks first may be the proof at the end of the restart)
-    assert "getting it from the leader" in seen.text()
+    assert "repairing it" in seen.text()
     hurt.check_sound(db, 60)
     check_backing(hurt, db)
 
@@ -521,6 +518,7 @@ def test_node_alone_starts_without_a_file_of_one_database(workspace, which):
     else:
         first = min((node.data / ".dqlitefs").glob("sums-*"), key=lambda p: int(p.name[5:]))
         flip(first, 300)
+        flip(node.data / "bad.db", PAGE * 50)  # or the file would give the hashes again
     node.start()
     seen = sql(node, "good.db", "SELECT count(*) FROM t; PRAGMA integrity_check;", busy_ms=5000)
     assert seen == "100\nok"
@@ -536,7 +534,6 @@ def test_node_alone_starts_without_a_file_of_one_database(workspace, which):
 
 
 def test_follower_writes_again_after_a_repair_that_takes_a_moment(hurt, soak):
-    """Such a snapshot transfer can begin and end between two ticks of the delegations."""
     node = hurt.followers()[0]
     sql(node, "small.db", "CREATE TABLE t(x); INSERT INTO t VALUES(zeroblob(20000))", busy_ms=20000)
     for number in range(8 if soak else 3):
@@ -544,6 +541,6 @@ def test_follower_writes_again_after_a_repair_that_takes_a_moment(hurt, soak):
         seen = Fetches(node)
         flip(node.data / "small.db", PAGE * 3 + 100)
         run([PROGRAM, "verify", node.mnt])
-        seen.wait()
+        seen.wait_repaired()
         until("the node serves", lambda: node.status()["state"] == "serving")
-        sql(node, "other.db", f"CREATE TABLE t{number}(x)", busy_ms=20000)
+        sql(node, "small.db", f"CREATE TABLE t{number}(x)", busy_ms=20000)

@@ -17,7 +17,7 @@ def cluster(workspace):
 
 
 def check_repaired(cluster, seen, name, content):
-    seen.wait()
+    seen.wait_repaired()
     for node in cluster.running:
         until(f"{node} has the right content", lambda: node.path(name).read_bytes() == content)
 

@@ -460,7 +460,7 @@ def fetch_new(cluster):
     # The scrub comes by once a minute; a reader finds it now. It gets an error, or, where the kernel's read-ahead
     # found it and the repair was quicker than the read itself, what is right.
     assert run(["cmp", leader.path("a.db"), node.path("a.db")]).code != 1
-    seen.wait()
+    seen.wait_repaired()
     cluster.wait_equal()
     cluster.note()
     follow(cluster)

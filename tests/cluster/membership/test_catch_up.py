@@ -53,8 +53,9 @@ def size_of(node, names):
 
 
 def spoil(node, names):
-    """Stop the node and take its files away: it has to get all of these."""
+    """Stop the node and take its files away: it has to get all of these, by a snapshot transfer."""
     node.stop()
+    mark(node).touch()
     for name in names:
         (node.data / name).unlink()
 
@@ -420,7 +421,7 @@ def test_applications_wait_for_the_fetch_and_see_nothing_half_made(loaded, busy)
 def test_open_connection_of_a_damaged_node_is_not_lied_to(loaded, busy):
     """Damage comes to light while an application has databases open: a sound one goes on, what it
     opens waits and is right. Nobody sees an old page or another database's."""
-    leader = loaded.wait_leader()
+    loaded.wait_leader()
     victim = loaded.followers()[0]
     expected = sql(victim, BIG[1], "SELECT count(*), sum(length(x)) FROM t")
     with Connection(victim, BIG[1], busy_ms=10000, timeout=60) as reader:
@@ -430,15 +431,13 @@ def test_open_connection_of_a_damaged_node_is_not_lied_to(loaded, busy):
         flip(victim.data / BIG[0], PAGE * 700 + 100)
         with pytest.raises(SqlError):
             sql(victim, BIG[0], "SELECT sum(length(x)) FROM t")
-        compared, fetched = seen.wait()
-        small = leader.database(Path(writer_path(busy)).name)["pages"]
-        assert 1 <= fetched <= 1 + small, f"one page was damaged, {fetched} were fetched"
+        assert seen.wait_repaired() == 1
         rows = reader.execute("SELECT count(*), sum(length(x)) FROM t")
         assert "|".join(map(str, rows[0])) == expected
     assert sql(victim, BIG[1], "SELECT count(*), sum(length(x)) FROM t") == expected
     busy.wait_acks(3)
     finish(loaded, busy)
-    assert len(seen.done()) == 1 and seen.begun() <= 2, seen.text()
+    assert not seen.begun(), seen.text()
 
 
 def test_commits_and_changes_of_every_kind_go_on_beside_a_fetch(loaded, busy):
@@ -532,7 +531,7 @@ def test_changes_of_every_kind_at_random_beside_fetches(loaded, busy):
 
 
 def test_leader_that_finds_damage_while_it_serves_a_peer_loses_nothing(loaded, db):
-    """It has to fetch itself. The peer must not take the databases for removed."""
+    """The peer must not take the databases for removed."""
     leader = loaded.wait_leader()
     victim = loaded.followers()[0]
     hurt = "hurt.db"
@@ -548,10 +547,9 @@ def test_leader_that_finds_damage_while_it_serves_a_peer_loses_nothing(loaded, d
     of_leader = Fetches(leader)
     with pytest.raises(SqlError):
         sql(leader, hurt, "SELECT sum(length(x)) FROM t")
-    until("the leader wants the databases itself", of_leader.begun)
     victim.resume()
     seen.wait(90)
-    of_leader.wait(90)
+    of_leader.wait_repaired(90)
     writer.kill9()
     for node in loaded.nodes:
         node.wait_mounted(60)

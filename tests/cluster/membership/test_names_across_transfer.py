@@ -7,10 +7,10 @@ import subprocess
 import pytest
 
 from fetching import PAGE, Fetches, mark, outgrow
-from harness import PYTHON, Cluster, until
+from harness import PYTHON, Cluster, sql, until
 from preloads import preloaded
 from same_files import files_below
-from transfers import away, repair, wait_serving
+from transfers import away, restart_with_transfer, wait_serving
 
 # It lists, or looks up the given files, without a pause until its input ends.
 LISTER = """
@@ -119,16 +119,20 @@ def test_file_that_changed_since_it_was_copied_is_not_removed(trio):
 
 def test_copied_file_that_is_newer_than_the_snapshot_is_not_removed(trio):
     leader, node = trio.wait_leader(), trio.followers()[0]
-    leader.path("victim").write_bytes(os.urandom(4 * PAGE))
+    both = f"ATTACH '{leader.path('second.db')}' AS second; BEGIN; CREATE TABLE %s(x); CREATE TABLE second.%s(x); COMMIT"
+    sql(leader, "first.db", both % ("a", "a"), busy_ms=20000)
     leader.path("d").mkdir()
     trio.wait_equal()
-    repair(node, "victim")  # the next one gets the same snapshot
+    restart_with_transfer(node)  # the next one gets the same snapshot
     for name in ("d/changed", "d/same"):
         leader.path(name).write_text("copied")
     trio.wait_equal()
     mover = child(MOVER, node.path("d"), "changed", "same")
     leader.path("d/changed").write_text("later")
-    repair(node, "victim")
+    seen = Fetches(node)
+    (node.data / "first.db").unlink()  # a transaction over both databases then needs a transfer
+    sql(leader, "first.db", both % ("b", "b"), busy_ms=20000)
+    wait_serving(node, seen)
     assert mover.communicate(timeout=60)[0] == "changed EBUSY\n"
     assert files_below(leader.path("d")) == {"changed": b"later"}
 

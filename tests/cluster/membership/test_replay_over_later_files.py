@@ -8,10 +8,9 @@ import struct
 import pytest
 
 from archives import Archiver, restore
-from fetching import PAGE
 from harness import Cluster, sql, until
 from same_files import files_below
-from transfers import repair
+from transfers import restart_with_transfer
 
 OPEN, IMAGE = 1, 2  # walrepl/repair/wire.h
 HASH_OF_ZERO = 0xC77B3ABB6F87ACD9  # XXH3-64 of eight zero bytes
@@ -74,12 +73,11 @@ def test_transfer_and_restore_reach_the_names_of_the_leader(workspace):
     trio = Cluster(workspace).start()
     leader, node = trio.wait_leader(), trio.followers()[0]
     archive, restored = workspace.base / "archive", workspace.base / "restored"
-    leader.path("victim").write_bytes(os.urandom(4 * PAGE))
     prepare(leader)
     with held_snapshot(leader):
         change_names_and_then_kinds(leader)
         trio.wait_caught_up()
-        repair(node, "victim")
+        restart_with_transfer(node)
         archiver = Archiver(workspace, leader, archive)
         archiver.wait_base()
     leader.path("last").mkdir()

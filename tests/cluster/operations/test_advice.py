@@ -48,6 +48,7 @@ def test_mounting_again_is_advised_first_and_helps(alone):
     flip(alone.data / "faulty.db", 50000)
     with pytest.raises(SqlError):
         sql(alone, "faulty.db", COUNT)
+    until("the repair fails", lambda: "no other node has a copy" in alone.log_text())
     line = next(line for line in alone.log_text().splitlines() if "no other node has a copy" in line)
     assert "check the disk and mount again" in line and "remove" not in line, line
     alone.stop()

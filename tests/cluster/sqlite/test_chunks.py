@@ -172,11 +172,11 @@ def test_copy_restart_repair_and_another_leader(cluster, workspace, db):
     flip(victim.data / db, pages + 1000)
     fetches = Fetches(victim)
     assert sql(victim, db, query, busy_ms=5000) == rows
-    assert not fetches.begun()
+    assert "damaged" not in fetches.text()
     drop_cache(victim, db)
     flip(victim.data / db, 4096 * 10 + 100)
     run(["cat", victim.path(db)])
-    fetches.wait()
+    fetches.wait_repaired()
     until("it is repaired", lambda: sql(victim, db, query, busy_ms=5000) == rows, 30)
     sql(leader_now, db, "INSERT INTO t VALUES(0, 'x')", busy_ms=10000)
     cluster.check_sound(db)

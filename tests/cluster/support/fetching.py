@@ -12,6 +12,7 @@ QUEUE_BYTES = 8 << 20  # that a node keeps for a peer, see raftlog/net/links.c
 # scripts/test --soak uses the default size.
 LARGE_PAGES = f"PRAGMA page_size={PAGE if os.environ.get('DQLITEFS_SOAK') == '1' else 65536};"
 BEGUN = re.compile(r"; getting (?:it|the databases) from the leader")
+REPAIRED = re.compile(r"a damaged file is repaired .* fetched_bytes=(\d+)")
 DONE = re.compile(
     # The second wording is that of release 0.1.0.
     r"(?:the snapshot transfer has finished|the databases are the leader's now).*"
@@ -126,3 +127,8 @@ class Fetches:
     def wait(self, timeout=60):
         until(f"{self.node} has its databases", self.done, timeout)
         return self.done()[-1]
+
+    def wait_repaired(self, timeout=60):
+        """The pages that the repair of a damaged file has fetched."""
+        until(f"{self.node} has repaired a file", lambda: REPAIRED.search(self.text()), timeout)
+        return int(REPAIRED.search(self.text())[1]) // PAGE

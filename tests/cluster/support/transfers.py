@@ -2,8 +2,8 @@
 
 import contextlib
 
-from fetching import PAGE, Fetches, mark, outgrow
-from harness import drop_cache, flip, sql, until
+from fetching import Fetches, mark, outgrow
+from harness import sql, until
 from pauses import shut_connections
 
 OPTIONS = ["--log-size", "8M", "--xattrs"]
@@ -33,11 +33,10 @@ def wait_serving(node, seen):
     assert not mark(node).exists()
 
 
-def repair(node, name):
-    """The node finds that file damaged, and goes back to the leader's snapshot."""
+def restart_with_transfer(node):
+    """The node goes back to the leader's snapshot, as after an interrupted transfer."""
+    node.stop()
+    mark(node).touch()
     seen = Fetches(node)
-    drop_cache(node, name)
-    flip(node.data / name, PAGE + 1)
-    with contextlib.suppress(OSError):
-        node.path(name).read_bytes()
+    node.start(timeout=120)
     wait_serving(node, seen)

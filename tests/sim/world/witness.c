@@ -6,6 +6,7 @@
  *  - No node finds a database damaged unless its disk has flipped a bit or failed a call. Otherwise the repair from
  *    another node would hide every mistake in what a crash leaves behind.
  */
+#include "repair/mender.h"
 #include "world/witness.h"
 
 #include <errno.h>
@@ -222,16 +223,28 @@ void __wrap_wrep_fetch_offered(struct wrep *w, uint64_t leader)
 	__real_wrep_fetch_offered(w, leader);
 }
 
-SIM_WRAPS(wrep_fetch_wanted);
-void __wrap_wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
+static void judge_damage(const char *reason, const struct wrep_db *db)
 {
-	struct sim_node *node = sim_machine()->node;
+	const struct sim_node *node = sim_machine()->node;
 
 	if (db && !node->flipped_since && !node->failed_since)
 		sim_finding("%s is found damaged on a sound disk: %s", db->name,
 			    reason ? reason : "again");
 	if (db)
 		sim_count("disk: damage found");
-	sim_nemesis_node_fetches(node);
+}
+
+SIM_WRAPS(wrep_damage_found);
+void __wrap_wrep_damage_found(struct wrep *w, const char *reason, struct wrep_db *db)
+{
+	judge_damage(reason, db);
+	__real_wrep_damage_found(w, reason, db);
+}
+
+SIM_WRAPS(wrep_fetch_wanted);
+void __wrap_wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
+{
+	judge_damage(reason, db);
+	sim_nemesis_node_fetches(sim_machine()->node);
 	__real_wrep_fetch_wanted(w, reason, db);
 }

@@ -1,0 +1,283 @@
+"""Another program removes, empties or damages backing files. Any member's copy repairs a file, and one that no member has
+harms no other."""
+
+import contextlib
+import errno
+import os
+import shutil
+
+import pytest
+
+from fetching import PAGE, Fetches, fill, outgrow
+from harness import PROGRAM, Cluster, Connection, Node, SqlError, Writer, drop_cache, flip, run, sql, until
+
+OPTIONS = ["--log-size", "4M", "--scrub-rate", "0", "--election-timeout", "2000"]
+CONTENT = bytes(range(251)) * 200
+FILES = ["folder/a", "folder/b", "folder/deep/c"]
+ROWS = "SELECT count(*), sum(length(x)) FROM t"
+HARMS = {"removed": os.unlink, "emptied": lambda path: os.truncate(path, 0), "flipped": lambda path: flip(path, 2 * PAGE + 9)}
+
+
+@contextlib.contextmanager
+def stopped(cluster, how="stop"):
+    for node in [*cluster.followers(), cluster.leader()]:
+        getattr(node, how)()
+    yield
+    for node in cluster.nodes:
+        node.launch()
+    for node in cluster.nodes:
+        node.wait_mounted(60)
+    cluster.wait_follows()
+    until("all serve", lambda: all(node.status()["state"] == "serving" for node in cluster.nodes))
+
+
+def restart(cluster):
+    with stopped(cluster):
+        pass
+
+
+@pytest.fixture
+def trio(workspace):
+    """No daemon has a file open, and no start replays their content."""
+    cluster = Cluster(workspace, options=OPTIONS).start()
+    leader = cluster.leader()
+    leader.path("folder/deep").mkdir(parents=True)
+    for name in FILES:
+        leader.path(name).write_bytes(CONTENT)
+    leader.path("folder/empty").touch()
+    leader.path("folder/link").symlink_to("a")
+    os.link(leader.path("folder/b"), leader.path("folder/hard"))
+    for name in (*FILES, "folder/empty", "folder/deep"):
+        os.chown(leader.path(name), 12, 34)
+        os.chmod(leader.path(name), 0o750)
+    fill(leader, "app.db", 20)
+    cluster.wait_equal()
+    restart(cluster)
+    return cluster
+
+
+def wait_content(node, name, content=CONTENT):
+    def reads():
+        with contextlib.suppress(OSError):
+            assert node.path(name).read_bytes() == content
+            return True
+        return False
+
+    until(f"{node} reads {name}", reads)
+
+
+def wait_rows(node, rows="20|78000"):
+    def reads():
+        with contextlib.suppress(SqlError):
+            assert sql(node, "app.db", ROWS, busy_ms=5000) == rows
+            return True
+        return False
+
+    until(f"{node} reads the database", reads)
+
+
+def wait_verified(cluster):
+    until("all copies are sound", lambda: run([PROGRAM, "verify", cluster.nodes[0].mnt]).code == 0)
+
+
+def unrepaired(node):
+    return {database["name"] for database in node.status()["databases"] if database["damaged"]}
+
+
+def attributes(path):
+    found = path.stat()
+    return found.st_mode & 0o777, found.st_uid, found.st_gid
+
+
+@pytest.mark.parametrize("when", ["running", "stopped"])
+def test_last_copy_repairs_all_others_wherever_it_is(trio, when):
+    time_ns = trio.leader().path(FILES[0]).stat().st_mtime_ns
+    seen = [Fetches(node) for node in trio.nodes]
+    with stopped(trio) if when == "stopped" else contextlib.nullcontext():
+        for name, keeper in zip([*FILES, "app.db"], [*trio.nodes, trio.nodes[2]]):
+            for node, harm in zip([node for node in trio.nodes if node is not keeper], HARMS.values()):
+                harm(node.data / name)
+    for node in trio.nodes:
+        for name in FILES:
+            wait_content(node, name)
+            assert attributes(node.path(name)) == (0o750, 12, 34)
+        assert node.path(FILES[0]).stat().st_mtime_ns == time_ns
+        wait_rows(node)
+    assert not any(each.begun() for each in seen)
+
+
+def test_pages_come_from_copies_that_are_all_damaged(trio):
+    for number, node in enumerate(trio.nodes):
+        for page in {0, 1, 2} - {number}:
+            flip(node.data / FILES[0], page * PAGE)
+    for node in trio.nodes:
+        wait_content(node, FILES[0])
+
+
+@pytest.mark.parametrize("when", ["running", "stopped"])
+def test_file_that_no_node_has_harms_no_other(trio, workspace, when):
+    with stopped(trio) if when == "stopped" else contextlib.nullcontext():
+        for node in trio.nodes:
+            for name, harm in zip(FILES, HARMS.values()):
+                harm(node.data / name)
+            (node.data / "app.db").unlink()
+    lost = {*FILES, "app.db"}
+    outgrow(trio.wait_leader(), "other.db")
+    joined = Node(workspace, "joined", options=OPTIONS).start(join=trio.leader().address, timeout=60)
+    for node in (*trio.nodes, joined):
+        for name in lost:
+            with pytest.raises(OSError) as failure:
+                node.path(name).read_bytes()
+            assert failure.value.errno == errno.EBADMSG
+        until("the status names them", lambda: unrepaired(node) == lost)
+        assert run([PROGRAM, "status", node.mnt, "--check"]).code == 6
+    previous = trio.leader()
+    previous.kill9()
+    sql(joined, "other.db", "DELETE FROM t", busy_ms=20000)
+    previous.start()
+    joined.path("draft").write_bytes(b"new")
+    joined.path("draft").rename(joined.path(FILES[0]))
+    for name in (*FILES[1:], "folder/hard", "app.db"):
+        joined.path(name).unlink()
+    wait_verified(trio)
+    for node in (*trio.nodes, joined):
+        assert not unrepaired(node)
+        wait_content(node, FILES[0], b"new")
+
+
+def test_transfer_spares_the_last_copy(trio):
+    leader, (keeper, other) = trio.leader(), trio.followers()
+    keeper.stop()
+    outgrow(leader, "other.db")
+    for node in leader, other:
+        for name, harm in zip(FILES, HARMS.values()):
+            harm(node.data / name)
+    with pytest.raises(OSError):
+        leader.path(FILES[0]).read_bytes()
+    until("the log has the remedy", lambda: "start the other nodes" in leader.log_text())
+    seen = Fetches(keeper)
+    keeper.start(timeout=60)
+    seen.wait()
+    for node in trio.nodes:
+        for name in FILES:
+            wait_content(node, name)
+            assert attributes(node.path(name)) == (0o750, 12, 34)
+
+
+def test_file_that_is_put_back_is_used(trio):
+    for node in trio.nodes:
+        (node.data / FILES[0]).unlink()
+    assert run([PROGRAM, "verify", trio.leader().mnt]).code == 6
+    until("all give up", lambda: all(map(unrepaired, trio.nodes)))
+    (trio.followers()[0].data / FILES[0]).write_bytes(CONTENT)
+    for node in trio.nodes:
+        wait_content(node, FILES[0])
+
+
+@pytest.mark.parametrize("count", [2, 3])
+def test_removed_folder_takes_new_files(trio, count):
+    leader = trio.leader()
+    for node in [leader, *trio.followers()][:count]:
+        shutil.rmtree(node.data / "folder")
+    leader.path("folder/deep/new").write_bytes(CONTENT)
+    if count == 3:
+        for name in (*FILES, "folder/hard"):
+            leader.path(name).unlink()
+    wait_verified(trio)
+    restart(trio)
+    for node in trio.nodes:
+        assert attributes(node.path("folder/deep")) == (0o750, 12, 34)
+        assert os.readlink(node.path("folder/link")) == "a"
+        assert node.path("folder/empty").read_bytes() == b""
+        for name in ["folder/deep/new"] + [*FILES, "folder/hard"] * (count == 2):
+            assert node.path(name).read_bytes() == CONTENT
+
+
+def test_hashes_that_all_nodes_have_lost_come_from_the_files(trio):
+    sparse = bytes(PAGE) + b"x" + bytes(99 * PAGE - 1) + b"y"
+    with open(trio.leader().path("sparse"), "wb") as file:
+        file.write(sparse[: PAGE + 1])
+        file.seek(100 * PAGE)
+        file.write(b"y")
+    trio.wait_equal()
+    with stopped(trio):
+        for node in trio.nodes:
+            for path in node.data.glob(".dqlitefs/sums-*"):
+                path.unlink()
+        (trio.nodes[0].data / FILES[0]).unlink()
+    for node in trio.nodes:
+        wait_content(node, FILES[0])
+        wait_content(node, "sparse", sparse)
+        wait_rows(node)
+
+
+def test_append_to_an_emptied_file_cuts_no_other_copy(trio):
+    leader = trio.leader()
+    with open(leader.path(FILES[0]), "ab", buffering=0) as file:
+        os.truncate(leader.data / FILES[0], 0)
+        with contextlib.suppress(OSError):
+            file.write(b"more")
+        with contextlib.suppress(OSError):
+            file.close()
+    wait_verified(trio)
+    assert all(node.path(FILES[0]).read_bytes().startswith(CONTENT) for node in trio.nodes)
+
+
+def test_open_database_survives_its_removal_from_all_nodes(trio):
+    with Connection(trio.leader(), "app.db", busy_ms=20000) as connection:
+        connection.execute("INSERT INTO t VALUES(21, 'x')")
+        trio.wait_equal()
+        for node in trio.nodes:
+            for path in node.data.glob("app.db*"):
+                path.unlink()
+        wait_verified(trio)
+        until("all have it", lambda: all((node.data / "app.db").exists() for node in trio.nodes))
+        connection.execute("INSERT INTO t VALUES(22, 'x')")
+        with stopped(trio, "kill9"):
+            connection.kill9()
+    for node in trio.nodes:
+        wait_rows(node, "22|78002")
+
+
+@pytest.mark.parametrize("name", ["app.db", "app.db-wal"])
+def test_open_database_that_is_emptied_is_repaired(trio, name):
+    leader = trio.leader()
+    with Connection(leader, "app.db", busy_ms=20000) as connection:
+        connection.execute("INSERT INTO t VALUES(21, 'x')")
+        trio.wait_equal()
+        os.truncate(leader.data / name, 0)
+        wait_verified(trio)
+        wait_rows(leader, "21|78001")
+
+
+def test_connection_of_the_leader_continues_after_a_damaged_page(trio):
+    leader = trio.leader()
+    with Connection(leader, "app.db", busy_ms=20000) as connection:
+        connection.execute("INSERT INTO t VALUES(21, 'x')")
+        drop_cache(leader, "app.db")
+        flip(leader.data / "app.db", 5 * PAGE)
+        wait_verified(trio)
+        connection.execute("INSERT INTO t VALUES(22, 'x')")
+        assert connection.value("PRAGMA integrity_check") == "ok"
+    assert trio.leader() is leader
+
+
+def test_database_is_repaired_while_another_node_writes_it(trio):
+    leader, (first, second) = trio.leader(), trio.followers()
+    fill(leader, "app.db", 500, first=21)
+    trio.wait_equal()
+    first.stop()
+    for path in [first.data / "app.db", *first.data.glob(".dqlitefs/sums-*")]:
+        path.unlink()
+    with Connection(leader, "app.db", busy_ms=20000) as connection:
+        connection.execute("ALTER TABLE t RENAME TO old")
+    writer = Writer([leader], "app.db", "--pause-ms", 2, "--busy-ms", 20000)
+    writer.wait_acks(5)
+    with Connection(second, "app.db", busy_ms=20000) as reader:
+        reader.execute("SELECT count(*) FROM old")
+        os.truncate(second.data / "app.db", 0)
+        first.start(timeout=60)
+        wait_verified(trio)
+    writer.stop()
+    trio.check_rows("app.db", [writer])
+    trio.check_sound("app.db")

@@ -1,0 +1,28 @@
+/* Saves what is left of backing files that another program has removed or damaged. No lock held. [applier] */
+#ifndef WALREPL_APPLY_SALVAGE_H
+#define WALREPL_APPLY_SALVAGE_H
+
+#include "db/db.h"
+
+/* Copies the committed pages of a -wal into the database file, without SQLite. 0 or -errno. */
+int wrep_wal_copy(struct wrep_capture *capture, int wal_fd, int db_fd);
+
+/* Has the open -wal lost its header, while the wal-index still names frames of it? [any thread] */
+bool wrep_wal_is_emptied(struct wrep_db *db) REQUIRES(db->lock);
+
+/* Reduces a damaged file to one backing file, which can be written without SQLite. A database's handles are revoked, and its
+ * -wal is copied and removed. A missing file gets an empty one without a name, so that a restart finds it missing again.
+ * 0; -EBUSY: a commit is undecided; -errno. */
+int wrep_salvage_isolate(struct wrep_db *db);
+
+/* Uses the file that lies under the name of a missing one, if there is any. Its pages are still to be checked. 0 or -errno. */
+int wrep_salvage_adopt(struct wrep_db *db);
+
+/* Puts the open file and its -wal back into the data directory, if their names are gone. Handles stay valid. Returns how many
+ * files it has put back, or -errno. */
+int wrep_salvage_names(struct wrep_db *db);
+
+/* Checks an open file: reports it if it was cut, and queues wrep_salvage_names() if it has lost a name. [any thread] */
+void wrep_salvage_watch(struct wrep_db *db);
+
+#endif

@@ -1,0 +1,735 @@
+/* See mender.h. Every step returns 0; -EBUSY: the file is changing; -ENODATA: no member has what it lacks; or -errno. */
+#include "repair/mender.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+#include "apply/catch_up.h"
+#include "apply/fence.h"
+#include "apply/salvage.h"
+#include "base/attr.h"
+#include "base/holes.h"
+#include "base/io.h"
+#include "base/phase.h"
+#include "base/report.h"
+#include "base/work.h"
+#include "bytes.h"
+#include "db/attach.h"
+#include "db/directory.h"
+#include "db/files.h"
+#include "db/sync.h"
+#include "locals.h"
+#include "repair/fetch.h"
+#include "repair/inside.h"
+#include "repair/page_check.h"
+#include "repair/wire.h"
+#include "scope.h"
+#include "whole.h"
+
+#define DIAL_MS 1000
+#define PAGE_MAX 65536u
+#define WANTED_MAX 256u /* pages in one question */
+#define LOOKS 1000	/* at a file that is changing, a millisecond apart */
+#define ATTEMPTS 5	/* in a row, at a file that commits change meanwhile */
+/* The pause before unrepaired files are tried again: a multiple of the time that they took, within limits. */
+#define PAUSE_TIMES 20
+#define PAUSE_MIN_MS 2000
+#define PAUSE_MAX_MS 600000
+
+/* One pass over the damaged files. */
+struct round {
+	struct wrep *w;
+	struct rlog_status status; /* a member that does not answer loses `connected` */
+	struct wrep_wire wires[RLOG_MEMBERS_MAX];
+	uint8_t page[PAGE_MAX];
+};
+
+/* The repair of one file. */
+struct repair {
+	struct round *round;
+	struct wrep_db *db;
+	bool is_isolated;
+	bool needs_attributes; /* those of the backing file may be wrong */
+	bool has_attributes;   /* `st` has a member's mode, owner and time */
+	struct stat st;
+	uint32_t page_size, wanted[WANTED_MAX], wanted_count;
+	uint64_t fetched_bytes;
+};
+
+/* ---- the other members ---- */
+
+static bool has_ended(void *w)
+{
+	return !wrep_goes_on(w);
+}
+
+static void hang_up(struct wrep_wire *wire)
+{
+	if (wire->fd >= 0)
+		close(wire->fd);
+	wire->fd = -1;
+	wrep_wire_clear(wire);
+}
+
+/* Asks the `i`-th member. Returns the connection that holds its answer, or NULL. */
+static const struct wrep_wire *ask(struct round *round, unsigned i, enum wrep_wire_type type,
+				   const void *question, size_t len)
+{
+	struct rlog_member *member = &round->status.members[i];
+	struct wrep_wire *wire = &round->wires[i];
+	char errmsg[RLOG_ERRMSG_SIZE];
+
+	/* Twice, because a member ends a connection that is idle, or on which it has refused something. */
+	for (int tries = 0; tries < 2 && member->connected && !member->is_self; tries++) {
+		int rc;
+
+		if (wire->fd < 0)
+			wire->fd = rlog_dial(round->w->log, member->id, member->address, DIAL_MS,
+					     errmsg);
+		rc = wire->fd < 0 ? -ETIMEDOUT : wrep_wire_send(wire, type, question, len);
+		if (!rc)
+			rc = wrep_wire_receive(wire);
+		if (!rc)
+			return wire;
+		member->connected = rc != -ETIMEDOUT && rc != -ECANCELED;
+		hang_up(wire);
+	}
+	return NULL;
+}
+
+static bool have_all_answered(const struct round *round)
+{
+	for (unsigned i = 0; i < round->status.member_count; i++)
+		if (!round->status.members[i].connected)
+			return false;
+	return true;
+}
+
+/* Asks the `i`-th member for the file's attributes, and its hashes from page `first` on. As ask(). */
+static const struct wrep_wire *ask_sums(struct repair *r, unsigned i, uint32_t first)
+{
+	const struct wrep_wire *answer;
+	uint8_t question[12];
+
+	rlog_put64(question, r->db->id);
+	rlog_put32(question + 8, first);
+	answer = ask(r->round, i, WREP_STREAM_SUMS, question, sizeof question);
+	if (!answer || answer->len < WREP_STREAM_SUMS_HEAD)
+		return NULL;
+	return answer->type == WREP_STREAM_SUMS || answer->type == WREP_STREAM_DAMAGED ? answer
+										       : NULL;
+}
+
+/* Only a backing file stores mode, owner and time, so they are lost with it. */
+static void fetch_attributes(struct repair *r)
+{
+	for (unsigned i = 0; i < r->round->status.member_count; i++) {
+		const struct wrep_wire *answer = ask_sums(r, i, UINT32_MAX);
+
+		if (!answer || rlog_get32(answer->body + 8) == WREP_STREAM_NO_MODE)
+			continue;
+		r->has_attributes = true;
+		r->st.st_mode = rlog_get32(answer->body + 8);
+		r->st.st_uid = rlog_get32(answer->body + 12);
+		r->st.st_gid = rlog_get32(answer->body + 16);
+		r->st.st_mtim = wrep_attr_time((int64_t)rlog_get64(answer->body + 24), false);
+		if (answer->type == WREP_STREAM_SUMS)
+			return;
+	}
+}
+
+/* ---- steps between two commits ---- */
+
+/* Do the hashes describe what the files should hold now? 0, -EBUSY or -ECANCELED. */
+static int check_rest(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (db->life != WREP_LIVE || has_ended(db->w))
+		return -ECANCELED;
+	if (!wrep_db_is_current(db) || db->pending || db->names.renames_pending)
+		return -EBUSY;
+	return db->files[WREP_DB] ? 0 : -EBUSY;
+}
+
+/* Waits for check_rest(), and releases the lock meanwhile. */
+static int await_rest(struct wrep_db *db) REQUIRES(db->lock)
+{
+	for (int i = 0; i < LOOKS && check_rest(db) == -EBUSY; i++) {
+		pthread_mutex_unlock(&db->lock);
+		usleep(1000);
+		pthread_mutex_lock(&db->lock);
+	}
+	return check_rest(db);
+}
+
+struct step_work {
+	struct wrep_work work; /* first */
+	int (*step)(struct repair *r);
+	struct repair *repair;
+	int result;
+};
+
+static void run_step(struct wrep *w, struct wrep_work *work)
+{
+	struct step_work *s = (struct step_work *)work;
+
+	(void)w;
+	pthread_mutex_lock(&work->db->lock);
+	s->result = check_rest(work->db);
+	pthread_mutex_unlock(&work->db->lock);
+	if (!s->result)
+		s->result = s->step(s->repair);
+}
+
+static void release_step(struct wrep_work *work)
+{
+	const struct step_work *s = (struct step_work *)work;
+	struct wrep_repair *shared = s->repair->round->w->repair;
+	LOCK_SCOPE(shared->lock);
+
+	shared->step_result = s->result;
+	pthread_cond_broadcast(&shared->wake_mender);
+}
+
+/* Runs `step` on the applier while the file is at rest, and waits for its result. */
+static int on_applier(struct repair *r, int (*step)(struct repair *r))
+{
+	static const struct wrep_work_ops ops = {.name = "mend",
+						 .run = run_step,
+						 .release = release_step,
+						 .follows_log = true};
+	struct wrep_repair *shared = r->db->w->repair;
+	int rc = -EBUSY;
+
+	for (int i = 0; i < LOOKS && rc == -EBUSY; i++) {
+		struct step_work *s = wrep_db_work_make(sizeof *s, &ops, r->db);
+
+		if (i)
+			usleep(1000);
+		s->step = step;
+		s->repair = r;
+		s->result = -ECANCELED;
+		shared->step_result = WREP_PENDING;
+		wrep_queue_push(r->db->w->queue, &s->work);
+		LOCK_SCOPE(shared->lock);
+		while ((rc = shared->step_result) == WREP_PENDING)
+			pthread_cond_wait(&shared->wake_mender, &shared->lock);
+	}
+	return rc;
+}
+
+static int isolate(struct repair *r)
+{
+	r->is_isolated = true;
+	return wrep_salvage_isolate(r->db);
+}
+
+static int replace_missing(struct repair *r)
+{
+	const int rc = wrep_salvage_adopt(r->db);
+
+	return rc ? rc : isolate(r);
+}
+
+/* Reads a page of the pinned file into the round's buffer. What cannot be read is zeros. Returns whether all of it is. */
+static bool read_is_blank(struct repair *r, uint32_t pgno) REQUIRES(r->db->lock)
+{
+	const uint32_t size = r->db->state.sum.page_size;
+	uint8_t *page = r->round->page;
+
+	memset(page, 0, size);
+	rlog_read_some(r->db->files[WREP_DB]->fd, page, size, (uint64_t)(pgno - 1) * size);
+	return !page[0] && !memcmp(page, page + 1, size - 1);
+}
+
+/* ---- hashes ---- */
+
+/* Which pages of zeros were never written, and so have no hash? The file does not record that. */
+enum unwritten { NO_ZEROS, HOLES, ALL_ZEROS };
+
+static bool has_hashes(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return wrep_version_verify(&db->state);
+}
+
+static void hash_file(struct repair *r, enum unwritten unwritten)
+{
+	struct wrep_db *db = r->db;
+
+	for (uint32_t pgno = 1;; pgno++) {
+		LOCK_SCOPE(db->lock);
+		uint64_t hash = 0;
+		off_t off;
+
+		if (await_rest(db) || pgno > db->state.sum.page_count)
+			return;
+		off = (off_t)(pgno - 1) * db->state.sum.page_size;
+		if (!read_is_blank(r, pgno) || unwritten == NO_ZEROS ||
+		    (unwritten == HOLES && lseek(db->files[WREP_DB]->fd, off, SEEK_DATA) == off))
+			hash = wrep_page_hash(pgno, r->round->page, db->state.sum.page_size);
+		wrep_version_guess(&db->state, pgno, hash);
+	}
+}
+
+/* Takes the `i`-th member's hashes from page `first` on, except those that a commit sets meanwhile. Returns their count. */
+static uint32_t fetch_hashes(struct repair *r, unsigned i, uint32_t first)
+{
+	struct wrep_db *db = r->db;
+	const struct wrep_wire *answer;
+	uint32_t count;
+
+	pthread_mutex_lock(&db->lock);
+	for (uint32_t k = 0; k < WREP_STREAM_SUMS_MAX && first + k <= db->state.sum.page_count; k++)
+		wrep_version_guess(&db->state, first + k, 0);
+	pthread_mutex_unlock(&db->lock);
+	answer = ask_sums(r, i, first);
+	count = answer ? (uint32_t)((answer->len - WREP_STREAM_SUMS_HEAD) / 8) : 0;
+	LOCK_SCOPE(db->lock);
+	for (uint32_t k = 0; k < count; k++) {
+		if (first + k > db->state.sum.page_count)
+			return 0;
+		if (!db->state.sum.hash[first + k - 1])
+			wrep_version_guess(&db->state, first + k,
+					   rlog_get64(answer->body + WREP_STREAM_SUMS_HEAD +
+						      (size_t)k * 8));
+	}
+	return count;
+}
+
+static int mend_hashes(struct repair *r)
+{
+	for (unsigned i = 0; i < r->round->status.member_count && !has_hashes(r->db); i++)
+		for (uint32_t first = 1, count = 1; count; first += count)
+			count = fetch_hashes(r, i, first);
+	for (enum unwritten guess = NO_ZEROS; guess <= ALL_ZEROS && !has_hashes(r->db); guess++)
+		hash_file(r, guess);
+	return has_hashes(r->db) ? 0 : -ENODATA;
+}
+
+/* ---- pages ---- */
+
+/* Adds the page to the wanted ones if it is damaged. Also 1: the file has ended; -ESTALE: it must be isolated first. */
+static int check_page(struct repair *r, uint32_t pgno)
+{
+	struct wrep_db *db = r->db;
+	LOCK_SCOPE(db->lock);
+	const int rc = await_rest(db);
+	const uint64_t off = (uint64_t)(pgno - 1) * r->page_size;
+	uint64_t hash;
+	bool is_blank;
+
+	if (rc || db->state.sum.page_size != r->page_size)
+		return rc ? rc : -EBUSY;
+	if (pgno > db->state.sum.page_count)
+		return 1;
+	hash = db->state.sum.hash[pgno - 1];
+	is_blank = read_is_blank(r, pgno);
+	if (!hash && db->state.plain && !is_blank)
+		return wrep_holes_punch(db->files[WREP_DB]->fd, off, off + r->page_size);
+	if (!hash || hash == wrep_page_hash(pgno, r->round->page, r->page_size))
+		return 0;
+	/* SQLite also reads from the file what a checkpoint has copied, and a file that was cut has lost those pages too. */
+	if (wrep_page_is_in_wal(db, pgno) && !(is_blank && pgno == 1))
+		return 0;
+	if (is_blank && db->capture && !r->is_isolated)
+		return -ESTALE;
+	r->wanted[r->wanted_count++] = pgno;
+	return 0;
+}
+
+/* Writes a member's page if it has the right hash. */
+static int store_page(struct repair *r, uint32_t pgno, const uint8_t *page)
+{
+	struct wrep_db *db = r->db;
+	LOCK_SCOPE(db->lock);
+	const uint64_t off = (uint64_t)(pgno - 1) * r->page_size;
+	int rc = await_rest(db);
+	struct stat st;
+	int fd;
+
+	if (rc || pgno > db->state.sum.page_count || wrep_page_is_in_wal(db, pgno))
+		return rc;
+	if (wrep_page_hash(pgno, page, r->page_size) != db->state.sum.hash[pgno - 1])
+		return -ENODATA;
+	fd = db->files[WREP_DB]->fd;
+	if (fstat(fd, &st) < 0)
+		return -errno;
+	wrep_db_written(db);
+	r->fetched_bytes += r->page_size;
+	rc = rlog_write_all(fd, page, MIN(r->page_size, wrep_version_bytes(&db->state) - off), off);
+	if (!rc && futimens(fd, (struct timespec[]){st.st_atim, st.st_mtim}) < 0)
+		rc = -errno;
+	return rc;
+}
+
+/* Asks one member after the other for the pages that are still wanted. */
+static int fetch_wanted(struct repair *r)
+{
+	uint8_t question[WREP_STREAM_PAGES_HEAD + WANTED_MAX * 4];
+
+	rlog_put64(question, r->db->id);
+	rlog_put32(question + 8, r->page_size);
+	rlog_put32(question + 12, WREP_STREAM_UNCHECKED);
+	for (unsigned i = 0; i < r->round->status.member_count && r->wanted_count; i++) {
+		const size_t count = r->wanted_count;
+		const struct wrep_wire *answer;
+
+		for (size_t k = 0; k < count; k++)
+			rlog_put32(question + WREP_STREAM_PAGES_HEAD + k * 4, r->wanted[k]);
+		answer = ask(r->round, i, WREP_STREAM_PAGES, question,
+			     WREP_STREAM_PAGES_HEAD + count * 4);
+		if (!answer || answer->type != WREP_STREAM_PAGES ||
+		    answer->len != count * r->page_size)
+			continue;
+		r->wanted_count = 0;
+		for (size_t k = 0; k < count; k++) {
+			const int rc = store_page(r, r->wanted[k], answer->body + k * r->page_size);
+
+			if (rc == -ENODATA)
+				r->wanted[r->wanted_count++] = r->wanted[k];
+			else if (rc)
+				return rc;
+		}
+	}
+	return r->wanted_count ? -ENODATA : 0;
+}
+
+static int mend_pages(struct repair *r)
+{
+	int rc = 0;
+
+	r->wanted_count = 0;
+	for (uint32_t pgno = 1; !rc; pgno++) {
+		rc = check_page(r, pgno);
+		if (!rc &&
+		    r->wanted_count == MIN(WANTED_MAX, WREP_STREAM_PAGES_BYTES / r->page_size))
+			rc = fetch_wanted(r);
+	}
+	return rc < 0 ? rc : fetch_wanted(r);
+}
+
+/* ---- one file ---- */
+
+/* Isolates the file, unless it has connections that can continue after the repair. */
+static int isolate_unless_usable(struct repair *r)
+{
+	bool keeps;
+
+	pthread_mutex_lock(&r->db->lock);
+	keeps = r->db->opens && !wrep_wal_is_emptied(r->db);
+	pthread_mutex_unlock(&r->db->lock);
+	return keeps ? 0 : isolate(r);
+}
+
+/* Gives the file its size, and the attributes in `r` if it has any. */
+static int shape(struct repair *r)
+{
+	struct wrep_db *db = r->db;
+	LOCK_SCOPE(db->lock);
+	const off_t size = (off_t)wrep_version_bytes(&db->state);
+	const int fd = db->files[WREP_DB]->fd;
+	const int rc = check_rest(db);
+
+	if (rc)
+		return rc;
+	wrep_db_written(db);
+	if ((r->is_isolated || db->state.plain) && lseek(fd, 0, SEEK_END) != size &&
+	    ftruncate(fd, size) < 0)
+		return -errno;
+	if (!r->has_attributes)
+		return 0;
+	if (futimens(fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, r->st.st_mtim}) < 0)
+		return -errno;
+	return wrep_attr_own(fd, r->st.st_mode & 07777, r->st.st_uid, r->st.st_gid);
+}
+
+static int return_to_service(struct repair *r)
+{
+	struct wrep_db *db = r->db;
+	int rc = shape(r);
+
+	if (!rc)
+		rc = wrep_salvage_names(db);
+	if (rc < 0)
+		return rc;
+	wrep_db_invalidate(db, WREP_DB, 0, 0);
+	wrep_fences_settle_later(db->w);
+	LOCK_SCOPE(db->lock);
+	db->local.damaged = db->local.is_unrepaired = db->local.lost = false;
+	return 0;
+}
+
+/* Makes the repaired pages durable, so that they can serve as the only copy. */
+static int sync_file(struct wrep_db *db)
+{
+	struct wrep_synced synced = {0};
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	synced.files[0] = wrep_db_file(db, WREP_DB);
+	pthread_mutex_unlock(&db->lock);
+	rc = synced.files[0] ? wrep_db_sync(db, &synced) : -EBUSY;
+	wrep_file_unref(synced.files[0]);
+	return rc;
+}
+
+static bool has_name(struct wrep_db *db, struct stat *st)
+{
+	return fstatat(db->w->config.data_fd, db->name, st, AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+/* Gives a file that all members have lost, but whose content is known, to the owner of its directory. */
+static int inherit_attributes(struct repair *r)
+{
+	struct wrep_db *db = r->db;
+	struct wrep_dir *parent;
+	char path[WREP_PATH_MAX + 1];
+	const char *name = db->name, *slash = strrchr(name, '/');
+	int rc;
+
+	if (!have_all_answered(r->round))
+		return -ENODATA;
+	*(char *)mempcpy(path, name, slash ? (size_t)(slash - name) : 0) = '\0';
+	rc = wrep_dir_lookup(db->w, path, &parent) ? wrep_top_stat(db->w, &r->st)
+						   : wrep_dir_stat(parent, &r->st);
+	wrep_dir_unref(parent);
+	r->st.st_mode = 0600;
+	r->has_attributes = true;
+	if (!db->link)
+		wrep_logf(db->w, 'W',
+			  "no node has the mode and owner of a file: set them again name=%s", name);
+	return rc;
+}
+
+/* `is_lost`: the backing file is not the one that had the attributes. */
+static int mend_pinned(struct repair *r, bool is_lost)
+{
+	struct stat st;
+	int rc;
+
+	r->needs_attributes |=
+		is_lost || !has_hashes(r->db) || (has_name(r->db, &st) && !st.st_size);
+	rc = on_applier(r, is_lost ? replace_missing : isolate_unless_usable);
+	if (!rc)
+		rc = mend_hashes(r);
+	if (!rc)
+		rc = mend_pages(r);
+	if (rc == -ESTALE) {
+		rc = on_applier(r, isolate);
+		if (!rc)
+			rc = mend_pages(r);
+	}
+	if (!rc)
+		rc = sync_file(r->db);
+	if (!rc && r->needs_attributes)
+		fetch_attributes(r);
+	if (!rc && is_lost && !r->has_attributes && !has_name(r->db, &st))
+		rc = inherit_attributes(r);
+	return rc ? rc : on_applier(r, return_to_service);
+}
+
+/* Gives a missing file a backing file, unless no member could fill it. -EBUSY: the next attempt finds it. */
+static int mend_missing(struct repair *r, bool is_empty)
+{
+	struct stat st;
+	int rc;
+
+	fetch_attributes(r);
+	if (!r->has_attributes && !is_empty && !has_name(r->db, &st))
+		return -ENODATA;
+	rc = on_applier(r, replace_missing);
+	return rc ? rc : -EBUSY;
+}
+
+static int attempt(struct repair *r)
+{
+	struct wrep_db *db = r->db;
+	bool is_lost, is_empty;
+	uint64_t version;
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	rc = await_rest(db);
+	if (!rc)
+		rc = wrep_db_pin(db, true);
+	is_lost = db->local.lost;
+	is_empty = !db->state.sum.page_count;
+	version = db->state.version;
+	r->page_size = db->state.sum.page_size;
+	pthread_mutex_unlock(&db->lock);
+	if (rc)
+		return rc == -ENOENT ? mend_missing(r, is_empty) : rc;
+	rc = mend_pinned(r, is_lost);
+	LOCK_SCOPE(db->lock);
+	wrep_db_unpin(db);
+	return rc == -ENODATA && db->state.version != version ? -EBUSY : rc;
+}
+
+static void report_failure(const struct repair *r, int rc)
+{
+	struct wrep_db *db = r->db;
+
+	if (rc != -ENODATA)
+		wrep_damagef(db->w, false,
+			     "cannot repair a damaged file; trying again database=%s error=\"%s\"",
+			     db->name, strerror(-rc));
+	else if (!have_all_answered(r->round))
+		wrep_damagef(
+			db->w, false,
+			"the database file is damaged, and no node that answers has a copy: start "
+			"the other nodes database=%s",
+			db->name);
+	else
+		wrep_damagef(
+			db->w, false,
+			"the database file is damaged, and no other node has a copy: check the disk "
+			"and mount again; if the damage stays, save a copy of the data directory "
+			"before you restore a backup database=%s",
+			db->name);
+}
+
+/* Repairs the file if it is damaged; an unrepaired one only if `retries`. Returns whether it stays damaged. */
+static bool mend(struct round *round, struct wrep_db *db, bool retries)
+{
+	struct repair r = {.round = round, .db = db};
+	struct wrep_db_local before;
+	int rc = -EBUSY;
+
+	pthread_mutex_lock(&db->lock);
+	before = db->local;
+	pthread_mutex_unlock(&db->lock);
+	if (!before.damaged || (before.is_unrepaired && !retries))
+		return before.damaged;
+	r.needs_attributes = before.is_unrepaired;
+	for (int i = 0; i < ATTEMPTS && rc == -EBUSY; i++)
+		rc = attempt(&r);
+	if (!rc) {
+		wrep_logf(db->w, 'I', "a damaged file is repaired database=%s fetched_bytes=%llu",
+			  db->name, (unsigned long long)r.fetched_bytes);
+		atomic_fetch_add(&db->w->transfer.repairs, 1);
+	}
+	if (!rc || rc == -ECANCELED)
+		return false;
+	if (rc == -EIO && !wrep_has_only_copy(db->w)) /* another node has a better disk */
+		wrep_fatalf(db->w,
+			    "cannot repair a damaged file name=%s error=\"%s\"; %s and mount again",
+			    db->name, strerror(-rc), wrep_remedy(rc));
+	pthread_mutex_lock(&db->lock);
+	db->local.is_unrepaired = true;
+	pthread_mutex_unlock(&db->lock);
+	if (!before.is_unrepaired)
+		report_failure(&r, rc);
+	return true;
+}
+
+/* ---- the thread ---- */
+
+/* Returns whether a file may still be damaged. */
+static bool mend_all(struct wrep *w, bool retries)
+{
+	AUTO_FREE struct round *round = malloc(sizeof *round);
+	bool is_any_left = false;
+	struct wrep_db *db;
+
+	/* Until the proof, the replay of the Raft log may still correct hashes and names. */
+	if (!round || (!wrep_is_ready(w) && !atomic_load(&w->transfer.proof_awaits_repair)))
+		return true;
+	round->w = w;
+	rlog_status(w->log, &round->status);
+	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
+		wrep_wire_init(&round->wires[i], -1, has_ended, w);
+	WREP_EACH_DB(db, w)
+		is_any_left |= mend(round, db, retries);
+	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
+		hang_up(&round->wires[i]);
+	if (atomic_exchange(&w->transfer.proof_awaits_repair, false) && wrep_goes_on(w))
+		wrep_caught_up_queue(w);
+	return is_any_left;
+}
+
+/* Waits for new damage, or until `until_ms` unless that is 0. False: the node is closing. */
+static bool await_work(struct wrep *w, uint64_t until_ms)
+{
+	struct wrep_repair *shared = w->repair;
+	LOCK_SCOPE(shared->lock);
+
+	while (!shared->has_new_damage && !wrep_closing(w)) {
+		if (!until_ms)
+			pthread_cond_wait(&shared->wake_mender, &shared->lock);
+		else if (rlog_cond_wait(&shared->wake_mender, &shared->lock,
+					until_ms * RLOG_NS_PER_MS))
+			break;
+	}
+	shared->has_new_damage = false;
+	return !wrep_closing(w);
+}
+
+static void *mender_main(void *w)
+{
+	uint64_t retry_ms = 0;
+
+	prctl(PR_SET_NAME, "mender");
+	while (await_work(w, retry_ms)) {
+		const uint64_t began_ms = rlog_clock_ms();
+		const bool retries = began_ms >= retry_ms;
+		const bool is_any_left = mend_all(w, retries);
+		const uint64_t now_ms = rlog_clock_ms();
+		/* The first retry comes soon: a member may only have been starting. */
+		const uint64_t pause_ms = retry_ms ? (now_ms - began_ms) * PAUSE_TIMES : 0;
+
+		if (retries)
+			retry_ms = is_any_left ? now_ms + MIN(PAUSE_MIN_MS + pause_ms, PAUSE_MAX_MS)
+					       : 0;
+	}
+	return NULL;
+}
+
+static void wake(struct wrep_repair *shared)
+{
+	LOCK_SCOPE(shared->lock);
+
+	shared->has_new_damage = true;
+	pthread_cond_broadcast(&shared->wake_mender);
+}
+
+void wrep_damage_found(struct wrep *w, const char *reason, struct wrep_db *db)
+{
+	bool needs_transfer = true, is_known = false;
+
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		needs_transfer = wrep_db_is_kept(db) || db->local.left_behind;
+		is_known = db->local.damaged;
+		db->local.damaged |= !needs_transfer;
+	}
+	if (needs_transfer) {
+		wrep_fetch_wanted(w, reason, db);
+		return;
+	}
+	if (reason && !is_known)
+		wrep_damagef(w, true, "%s; repairing it database=%s", reason, db->name);
+	if (!is_known || !wrep_is_ready(w))
+		wake(w->repair);
+}
+
+int wrep_mender_start(struct wrep *w)
+{
+	const int rc = pthread_create(&w->repair->mender, NULL, mender_main, w);
+
+	w->repair->has_mender = !rc;
+	return -rc;
+}
+
+void wrep_mender_stop(struct wrep *w)
+{
+	if (!w->repair->has_mender)
+		return;
+	wake(w->repair);
+	pthread_join(w->repair->mender, NULL);
+	w->repair->has_mender = false;
+}

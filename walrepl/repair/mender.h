@@ -1,0 +1,23 @@
+/* The mender: a thread that repairs damaged and missing files in place, while the node serves all others.
+ *
+ * A damaged file refuses reads, but still follows the Raft log (apply/salvage.h). The mender compares each page with its hash, and
+ * asks all members for those that differ. It writes only a page that has the right hash. So any copy can help, even an old or
+ * damaged one, and no answer can destroy a good page. Lost hashes come from the file itself or from a member, and count only if
+ * they add up to the file's checksum.
+ *
+ * If no member supplies a page, the file is *unrepaired*, which the status shows. Nothing is discarded then: the mender tries
+ * again until the file is whole or removed.
+ */
+#ifndef WALREPL_REPAIR_MENDER_H
+#define WALREPL_REPAIR_MENDER_H
+
+#include "base/wrep.h"
+
+/* Takes the file out of service, and begins its repair. `reason` NULL: wrep_damagef() has reported the damage. `db` NULL: all
+ * files need a snapshot transfer. No lock held. [any thread] */
+void wrep_damage_found(struct wrep *w, const char *reason, struct wrep_db *db);
+
+int wrep_mender_start(struct wrep *w); /* 0 or -errno */
+void wrep_mender_stop(struct wrep *w); /* the node is closing, and its applier still runs */
+
+#endif
