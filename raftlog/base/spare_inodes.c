@@ -43,7 +43,7 @@ int rlog_open_own(int dir_fd, const char *name, int flags)
 {
 	int fd = openat(dir_fd, name, flags, 0600);
 
-	if (fd >= 0 || errno != ENOSPC)
+	if (fd >= 0 || errno != ENOSPC || !count)
 		return fd;
 	LOCK_SCOPE(lock);
 	while (fd < 0 && errno == ENOSPC && count) {
