@@ -89,6 +89,27 @@ def test_failed_export_keeps_the_previous_link(node, tmp_path):
     assert contents(out) == contents(node.mnt)
 
 
+@pytest.mark.leader_only
+def test_restore_replaces_what_no_node_has(cluster, tmp_path, image):
+    saved = {"a.db": image, "upload": b"text" * 5000}
+    leader = cluster.wait_follows()
+    succeeds("backup", put(leader.mnt, saved), tmp_path / "a.tar")
+    put(leader.mnt, {"newer": b"text" * 5000})
+    cluster.wait_equal()
+    for node in cluster.nodes:
+        node.stop()
+        for name in *saved, "newer":
+            (node.data / name).unlink()
+    cluster.restart_dead()
+    leader = cluster.wait_follows()
+    with pytest.raises(OSError):
+        leader.path("upload").read_bytes()
+    result = dqlitefs("restore", tmp_path / "a.tar", leader.mnt, "--exact")
+    assert result.code == 0, result.err
+    cluster.wait_equal()
+    assert all(contents(node.mnt) == saved for node in cluster.nodes)
+
+
 def test_backup_keeps_a_file_that_it_cannot_read(node, tmp_path, image):
     file = tmp_path / "image"
     strace = ["strace", "-o", tmp_path / "trace", "-P", file, "--inject=pread64:error=EIO"]
