@@ -105,6 +105,8 @@ enum fsd_key_trait {
 	/* Where the directory's files are, or are about to be; where an undo collects the plain files. */ \
 	ROW(ORIGINAL, "original", NULL, PROGRESS) \
 	ROW(EXPORT, "export", NULL, PROGRESS) \
+	/* The undo takes the original directories as its exports. */ \
+	ROW(UNCHANGED, "unchanged", NULL, PROGRESS) \
 	/* The bound directories that have moved, their ORIGINAL, and those imported from here. */ \
 	ROW(BOUND, "bound", NULL, PROGRESS, LINES) \
 	ROW(ASIDE, "aside", NULL, PROGRESS, LINES) \

@@ -425,19 +425,32 @@ static bool export_files(struct fsd_job *job)
 	       (fsd_job_save(job) && fsd_bound_export_part(job, "", export_of_mountpoint(job)));
 }
 
-/* Renames the unchanged originals to the exports' names. Until the next stage, the mount is current, and has the same files. */
+static const char *export_of(struct fsd_job *job, const char *path)
+{
+	return strcmp(path, job->mountpoint) ? fsd_setup_text("%s" FSD_EXPORT_SUFFIX, path)
+					     : export_of_mountpoint(job);
+}
+
+static bool remove_earlier_exports(struct fsd_job *job)
+{
+	FSD_EACH_STRING(path, fsd_places_replicated(job))
+		if (!fsd_removal_of_tree(export_of(job, path)))
+			return false;
+	return true;
+}
+
+/* Renames unchanged originals to the exports' names. Before FSD_STAGE_EXPORTED, a repeated undo would remove them there. */
 static bool use_originals(struct fsd_job *job)
 {
+	if (!job->plan.of[FSD_PLAN_UNCHANGED])
+		return true;
 	FSD_EACH_STRING(path, fsd_places_replicated(job)) {
 		const char *original = fsd_places_aside(job, path);
-		const char *export = strcmp(path, job->mountpoint)
-					     ? fsd_setup_text("%s" FSD_EXPORT_SUFFIX, path)
-					     : export_of_mountpoint(job);
 
-		fsd_job_announce(job, "take %s, because nothing has changed since its import",
-				 original);
-		if (!fsd_job_save(job) || !fsd_removal_of_tree(export) ||
-		    !fsd_setup_rename(original, export))
+		if (original && fsd_setup_exists(original) &&
+		    fsd_job_announce(job, "take %s, because nothing has changed since its import",
+				     original) &&
+		    !fsd_setup_rename(original, export_of(job, path)))
 			return false;
 	}
 	fsd_setup_say("Nothing has changed since the import, so the original files return.");
@@ -467,6 +480,7 @@ static bool export_and_stop(struct fsd_job *job)
 	if (!job->request->is_dry_run && !is_unused(job))
 		return false;
 	is_unchanged = !job->request->is_dry_run && fsd_setup_is_unchanged(job);
+	job->plan.of[FSD_PLAN_UNCHANGED] = is_unchanged ? "yes" : NULL;
 	if (!is_unchanged && job->is_rolling_back && !has_room_for_export(job))
 		return false;
 	if (!is_unchanged && !(export_files(job) && fsd_bound_export(job)))
@@ -480,7 +494,7 @@ static bool export_and_stop(struct fsd_job *job)
 		return fsd_setup_fail("%s has changed during the export: stop the programs that "
 				      "write there, such as scheduled jobs",
 				      job->mountpoint);
-	return is_unused(job) && stop_node(job) && (!is_unchanged || use_originals(job));
+	return is_unused(job) && stop_node(job) && (!is_unchanged || remove_earlier_exports(job));
 }
 
 static bool put_export_in_place(struct fsd_job *job)
@@ -520,7 +534,7 @@ static bool dissolve(struct fsd_job *job)
 	    !(fsd_job_enter(job, FSD_STAGE_EXPORTING) && stop_services(job) &&
 	      export_and_stop(job) && fsd_job_enter(job, FSD_STAGE_EXPORTED)))
 		return false;
-	if (!fsd_job_walk(job, afterwards))
+	if (!use_originals(job) || !fsd_job_walk(job, afterwards))
 		return false;
 	early_end = starts_application(job) ? fsd_setup_application_early_end(job) : NULL;
 	conclude(job,

@@ -217,6 +217,21 @@ def test_undo_returns_the_original_only_if_nothing_has_changed(app):
     app.assert_serves(False)
 
 
+def test_undo_that_is_killed_around_the_rename_still_returns_the_original(app):
+    run_script(app, "exec sleep 999")
+    app.machine.sh(f"cd {app.quoted}; mkdir lost+found; echo rescued >lost+found/12")
+    second = f"/srv/{app.name}-second"
+    inodes = f"stat -c %i {app.quoted} {second}"
+    before = app.machine.sh(f"mkdir {second}; touch {second}/file; {inodes}")
+    app.set_up(second)
+    for call, test in ("?renameat,renameat2", "test -e"), ("fsync", "test ! -e"):
+        assert was_killed(app.setup("--undo", f"{killed_at(call, 1)} -P /var/lib"))
+        app.machine.sh(f"{test} {app.quoted}.before-setup")
+    app.must("--undo")
+    assert app.machine.sh(inodes) == before and app.machine.sh(f"cat {app.quoted}/lost+found/12") == "rescued"
+    app.assert_serves(False)
+
+
 def test_undo_keeps_writes_to_a_file_that_is_only_named_like_a_journal(app):
     journal = f"{app.quoted}/orders-journal"
     run_script(app, "exec sleep 999")
