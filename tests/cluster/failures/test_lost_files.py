@@ -281,3 +281,19 @@ def test_database_is_repaired_while_another_node_writes_it(trio):
     writer.stop()
     trio.check_rows("app.db", [writer])
     trio.check_sound("app.db")
+
+
+@pytest.mark.parametrize("harm", ["removed", "emptied"])
+def test_wal_that_a_snapshot_needs_is_lost_after_a_crash(trio, harm):
+    leader = trio.leader()
+    with Connection(leader, "app.db", busy_ms=20000) as connection:
+        connection.execute("INSERT INTO t VALUES(21, 'x')")
+        outgrow(leader, "other.db")
+        connection.execute("CREATE TABLE later(x)")
+        leader.kill9()
+        connection.kill9()
+    HARMS[harm](leader.data / "app.db-wal")
+    seen = Fetches(leader)
+    leader.start(timeout=60)
+    assert seen.wait_repaired() >= 1
+    wait_rows(leader, "21|78001")

@@ -46,7 +46,7 @@ def test_damaged_page_is_fetched_encrypted(workspace):
     follower.start()
     # A reader that finds the damage before the scrub gets an error, but no wrong bytes.
     assert run(["cmp", leader.path("a.db"), follower.path("a.db")]).code != 1
-    fetches.wait()
+    fetches.wait_repaired()
     cluster.check_sound("a.db")
 
 
