@@ -29,6 +29,7 @@ unit_tests = {
   'test_fusefs_open': [fusefs, threads],
   'test_fusefs_paths': [fusefs],
   'test_fusefs_pending': [fusefs, threads],
+  'test_fusefs_placement': [fusefs],
   'test_fusefs_process': [fusefs, threads],
   'test_fusefs_quantity': [fusefs],
   'test_fusefs_deadlines': [fusefs],

@@ -1,0 +1,91 @@
+/* Single decisions of the placement policy, and their words. The simulator checks what the decisions add up to. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "conditions/inquiry.h"
+#include "notify/message.h"
+#include "placement/leader.h"
+
+enum { NOW = 1000, SELF = 1, SECOND, THIRD };
+
+static struct fsd_candidate standby(uint64_t id)
+{
+	return (struct fsd_candidate){.id = id,
+				      .is_voter = true,
+				      .is_connected = true,
+				      .report = {.state = FSD_APP_STANDBY,
+						 .failover = FSD_FAILOVER_ACCEPTS,
+						 .hindrance = FSD_HINDRANCE_NONE,
+						 .yielded_ago_s = UINT32_MAX}};
+}
+
+static struct fsd_placement_view healthy(void)
+{
+	struct fsd_placement_view v = {.self = standby(SELF),
+				       .others = {standby(SECOND), standby(THIRD)},
+				       .other_count = 2};
+
+	v.self.is_leader = true;
+	v.self.report.state = FSD_APP_RUNNING;
+	v.self.report.failover = FSD_FAILOVER_DECLINES;
+	v.self.report.hindrance = FSD_HINDRANCE_HAS_TURN;
+	return v;
+}
+
+static void doubtful_leader_hands_on_only_if_no_server_chose_it(void **state)
+{
+	struct fsd_placement_view v = healthy();
+	struct fsd_placement p = {0};
+
+	v.self.is_doubtful = v.others[1].is_tiebreaker = true;
+	v.handed_by = SECOND;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+	v.handed_by = THIRD;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
+}
+
+static void lapsed_lease_returns_the_application_but_an_ended_one_does_not(void **state)
+{
+	struct fsd_placement_view v = healthy();
+	struct fsd_placement p = {0};
+
+	v.handed_by = SECOND;
+	assert_true(fsd_placement_lease(&p, 7, THIRD, 100, NOW));
+	assert_false(fsd_placement_lease(&p, 8, SELF, 100, NOW));
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + 99).reason, FSD_STAY_HELD);
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + 100).to, THIRD);
+	assert_true(fsd_placement_lease(&p, 7, SELF, 0, NOW + 100));
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + 100).to, 0);
+}
+
+static void notification_names_the_ban_of_a_machine(void **state)
+{
+	json_auto_t *status =
+		json_pack("{s:s, s:[{s:s, s:s, s:s, s:b}], s:[{s:s, s:s, s:b}]}",
+			  "application_state", "down", "members", "node", "1", "address", "m1:7000",
+			  "role", "voter", "connected", 1, "application", "node", "1", "state",
+			  "failed", "stopped_by_operator", 1);
+	json_auto_t *message = NULL;
+
+	fsd_conditions_judge(status, "/app");
+	message = fsd_notify_message(FSD_NOTIFY_PROBLEM, "/app", fsd_at(status, "conditions"));
+	assert_non_null(
+		strstr(fsd_text_at(message, "text"),
+		       "m1:7000 is banned by an operator's stop: run 'dqlitefs app start /app'\n"));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(doubtful_leader_hands_on_only_if_no_server_chose_it),
+		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
+		cmocka_unit_test(notification_names_the_ban_of_a_machine),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
