@@ -134,8 +134,9 @@ const struct fsd_condition fsd_conditions[] = {
 	 .scope = FSD_OF_NODE,
 	 .severity = FSD_WARNING,
 	 .summary = "a file that the node needs for its next start was removed or emptied",
-	 .remedy = "keep the node running while it repairs that, and keep cleaners and virus scanners "
-		   "out of the data directory; if this lasts, free some space and take a backup"},
+	 .remedy =
+		 "keep the node running while it repairs that, and keep cleaners and virus scanners "
+		 "out of the data directory; if this lasts, free some space and take a backup"},
 	{.name = "revoked-held",
 	 .find = fsd_find_revoked_held,
 	 .scope = FSD_OF_NODE,

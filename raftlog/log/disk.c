@@ -28,7 +28,7 @@
 struct real_disk {
 	struct rlog_disk base; /* first: a pointer to it is a pointer to the whole */
 	int dir_fd;
-	int access; /* O_RDWR or O_RDONLY */
+	int access;		 /* O_RDWR or O_RDONLY */
 	char name[NAME_MAX + 1]; /* of the directory, in its parent */
 };
 

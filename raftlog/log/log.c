@@ -61,8 +61,9 @@ struct rlog_log {
 		bool wants_snapshot;
 	} lost;
 	struct {
-		uint64_t seq, batch; /* the tail and the durable write when the last whole check began */
-		uint64_t noted_seq;  /* as in struct rlog_log_check */
+		/* The tail and the durable write when the last whole check began. */
+		uint64_t seq, batch;
+		uint64_t noted_seq; /* as in struct rlog_log_check */
 	} checked;
 	/* The membership entries, newest first. A snapshot needs one even if its segment is lost. */
 	struct membership {
@@ -1525,7 +1526,8 @@ void rlog_log_compact(struct rlog_log *l, uint64_t keep_bytes)
 	if (l->truncate_from || (l->write.bytes > 0 && l->write.truncates))
 		return;
 	while (gone + 1 < l->segment_count && l->segments[gone].seq < needed &&
-	       (bytes - l->segments[gone].bytes >= keep_bytes || l->segments[gone].seq <= l->lost.seq))
+	       (bytes - l->segments[gone].bytes >= keep_bytes ||
+		l->segments[gone].seq <= l->lost.seq))
 		bytes -= l->segments[gone++].bytes;
 	if (gone == 0 && !rlog_log_has_lost_segment(l))
 		return;

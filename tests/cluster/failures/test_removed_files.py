@@ -11,9 +11,8 @@ from harness import PROGRAM, Cluster, Node, Writer, run, sql, until
 UPLOAD = bytes(range(256)) * 100
 SEGMENTS = ".dqlitefs/raft/segment-*"
 # The running node writes these again.
-RENEWED = [SEGMENTS] + [
-    f".dqlitefs/{name}"
-    for name in ["raft/meta", "raft/snapshot", "raft", "node", "policy", "lock", "control", "last-mount", "mounts", "top", "local"]
+RENEWED = [SEGMENTS, ".dqlitefs/raft/meta", ".dqlitefs/raft/snapshot", ".dqlitefs/raft"] + [
+    f".dqlitefs/{name}" for name in ["node", "policy", "lock", "control", "last-mount", "mounts", "top", "local"]
 ]
 # The node does without these, or creates them when it needs them.
 DISPENSABLE = [
@@ -83,6 +82,17 @@ def filled_cluster(workspace):
     return cluster
 
 
+def outcome(node, name):
+    """What becomes of a file that all nodes have lost. A daemon that still has it open can write it again."""
+
+    def look():
+        if run([PROGRAM, "verify", node.mnt], timeout=120).code == 0:
+            return "repaired"
+        return name in str(node.status()["conditions"]) and "named"
+
+    return until(f"{name} is repaired, or a condition names it", look)
+
+
 def lasting_state(node):
     state = node.data / ".dqlitefs"
     return [(state / name).read_text() for name in ["node", "policy", "last-mount"]], node.mnt.stat().st_mode
@@ -102,9 +112,7 @@ def test_each_kind_of_file_is_repaired_or_has_a_remedy(workspace, harm, count):
         sql(leader, "rounds.db", "INSERT INTO t VALUES(1)", busy_ms=30000)
         cluster.wait_equal()
         hit([leader, *cluster.followers()][:count], kind, harm)
-        if kind in BACKING and count == 3:
-            assert run([PROGRAM, "verify", leader.mnt], timeout=120).code == 6
-            until("a condition names it", lambda kind=kind: kind in json.dumps(cluster.wait_leader().status()["conditions"]), 60)
+        if kind in BACKING and count == 3 and outcome(leader, kind) == "named":
             succeeds("restore", backup, cluster.wait_leader().mnt, "--force", "--only", kind)
         wait_sound(cluster.nodes)
         assert [lasting_state(node) for node in cluster.nodes] == before
