@@ -98,6 +98,8 @@ static void run_comparison(struct wrep *w, struct wrep_work *work)
 	uint64_t delivered, delivering;
 	struct wrep_entry e;
 
+	if (!work->op) /* the call has failed behind a full disk */
+		return;
 	if (!shows(w, work->db, c->dir, &c->attr)) {
 		propose_after_all(c);
 		return;

@@ -152,12 +152,16 @@ def test_calls_behind_a_change_without_room_fail_and_harm_nothing(workspace, tmp
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'full_for_names')}", f"FULL={flag}"]
     node = Node(workspace, "n1", options=["--commit-timeout=2", f"--mode={mode}"], prefix=prefix).start()
     node.path("top").mkdir()
+    node.path("other").mkdir(0o700)
     draft, target = node.path("top/draft"), node.path("top/target")
     draft.write_text("content")
     flag.touch()
     assert error_of(draft.rename, target) == "EIO"
     assert error_of(draft.write_text, "again") and error_of(os.truncate, draft, 0)
     assert error_of(node.path("behind").write_text, "x") == "EIO"
+    assert error_of(draft.unlink) in ("EIO", "ENOSPC")
+    assert error_of(node.path("other").chmod, 0o750) == "EIO"
+    assert error_of(node.path("other").chmod, 0o700) == "EIO"  # the mode that the node still shows
     flag.unlink()
     until("the rename is applied", lambda: target.exists() and not draft.exists())
     draft.write_text("again")
