@@ -632,12 +632,15 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 /* Returns whether a file may still be damaged. */
 static bool mend_all(struct wrep *w, bool retries)
 {
-	AUTO_FREE struct round *round = malloc(sizeof *round);
+	struct round *round;
 	bool is_any_left = false;
 	struct wrep_db *db;
 
 	/* Until the proof, the replay of the Raft log may still correct hashes and names. */
-	if (!round || (!wrep_is_ready(w) && !atomic_load(&w->transfer.proof_awaits_repair)))
+	if (!wrep_is_ready(w) && !atomic_load(&w->transfer.proof_awaits_repair))
+		return true;
+	round = malloc(sizeof *round);
+	if (!round)
 		return true;
 	round->w = w;
 	rlog_status(w->log, &round->status);
@@ -647,6 +650,7 @@ static bool mend_all(struct wrep *w, bool retries)
 		is_any_left |= mend(round, db, retries);
 	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
 		hang_up(&round->wires[i]);
+	free(round);
 	if (atomic_exchange(&w->transfer.proof_awaits_repair, false) && wrep_goes_on(w))
 		wrep_caught_up_queue(w);
 	return is_any_left;

@@ -1,5 +1,5 @@
-"""Another program removes, empties or damages backing files. Any member's copy repairs a file, and one that no member has
-harms no other."""
+"""Another program removes, empties or damages backing files. Any member's copy repairs a file, and one that no
+member has harms no other."""
 
 import contextlib
 import errno
@@ -15,7 +15,11 @@ OPTIONS = ["--log-size", "4M", "--scrub-rate", "0", "--election-timeout", "2000"
 CONTENT = bytes(range(251)) * 200
 FILES = ["folder/a", "folder/b", "folder/deep/c"]
 ROWS = "SELECT count(*), sum(length(x)) FROM t"
-HARMS = {"removed": os.unlink, "emptied": lambda path: os.truncate(path, 0), "flipped": lambda path: flip(path, 2 * PAGE + 9)}
+HARMS = {
+    "removed": os.unlink,
+    "emptied": lambda path: os.truncate(path, 0),
+    "flipped": lambda path: flip(path, 2 * PAGE + 9),
+}
 
 
 @contextlib.contextmanager

@@ -119,7 +119,7 @@ def test_file_that_changed_since_it_was_copied_is_not_removed(trio):
 
 def test_copied_file_that_is_newer_than_the_snapshot_is_not_removed(trio):
     leader, node = trio.wait_leader(), trio.followers()[0]
-    both = f"ATTACH '{leader.path('second.db')}' AS second; BEGIN; CREATE TABLE %s(x); CREATE TABLE second.%s(x); COMMIT"
+    both = f"ATTACH '{leader.path('second.db')}' AS two; BEGIN; CREATE TABLE %s(x); CREATE TABLE two.%s(x); COMMIT"
     sql(leader, "first.db", both % ("a", "a"), busy_ms=20000)
     leader.path("d").mkdir()
     trio.wait_equal()
