@@ -30,7 +30,8 @@ inspect() {
 	[ "$1" = app ] || [ "$1" = "$id" ] || { echo '[]'; echo "Error: No such container: $1" >&2; exit 1; }
 	is running
 	read -r restart <policy
-	printf '[{"Id": "%s", "Name": "/app", "HostConfig": {"RestartPolicy": {"Name": "%s"}},' "$id" "$restart"
+	printf '[{"Id": "%s", "Name": "/app", "HostConfig": {"RestartPolicy": {"Name": "%s"},' "$id" "$restart"
+	printf '"Devices": [%s]}, "Image": "%s",' "$(cat devices 2>/dev/null)" "$(cat image 2>/dev/null)"
 	printf '"Config": {"Labels": {%s}},' "$(cat labels)"
 	printf '"Mounts": [{"Source": "%s", "Destination": "/data"}],' "$(cat source)"
 	printf '"State": {"Status": "%s", "Pid": %s, "ExitCode": %s, "StartedAt": "%s"}}]' "$status" "$pid" "$code" "$started"

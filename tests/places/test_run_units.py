@@ -370,6 +370,21 @@ def test_app_start_brings_back_a_project_that_an_operator_has_removed(site):
     assert site.wait_instance(2)["failures"] == 0
 
 
+@pytest.mark.parametrize("option", ["container = app", "compose = /srv/site"])
+def test_image_decides_about_a_ban_when_the_proof_fails(site, option):
+    site.sh("docker create; mkdir -p /srv/site; touch /srv/site/compose.yaml; echo old >/srv/engine/image")
+    site.supervise(f"{option}\nengine = docker", None)
+    site.wait_instance(1)
+    site.sh(f"dqlitefs app exec {MOUNT} -- sh -c 'echo new >/srv/engine/image'")
+    site.wait_instance(2)
+    site.sh(f"cat >/srv/engine/devices; systemctl restart {RUN}", '{"PathOnHost": "/srv/absent"}')
+    site.wait_instance(3)
+    site.sh(f"echo old >/srv/engine/image; systemctl restart {RUN}")
+    wait("it is banned", lambda: "has replaced its version" in site.machine.run(f"dqlitefs status {MOUNT} --json").out)
+    assert not site.is_running()
+    site.sh(f"rm /srv/engine/devices /srv/engine/image; dqlitefs app start {MOUNT} --force")
+
+
 def test_start_that_is_no_failover_pulls_a_missing_image(site):
     site.sh("docker create; mkdir /srv/new; touch /srv/new/compose.yaml /srv/engine/no-image")
     site.supervise("compose = /srv/new\nengine = docker", None)
