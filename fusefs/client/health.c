@@ -4,6 +4,7 @@
 #include <string.h>
 #include "client/cli.h"
 #include "client/client.h"
+#include "conditions/conditions.h"
 #include "node/secret.h"
 #include "scope.h"
 
@@ -170,7 +171,8 @@ bool fsd_leave_stops_others(json_t *status, const char *remedy)
 			answering++;
 	}
 	needed = fsd_majority_of(voters);
-	if (fsd_flag_at(status, "removed") || fsd_flag_at(status, "disk_full") || !votes ||
+	if (fsd_flag_at(status, "removed") ||
+	    (fsd_flag_at(status, "disk_full") && !fsd_lacks_only_inodes(status)) || !votes ||
 	    !answering || answering >= needed || answering + 1 < needed)
 		return false;
 	fsd_complain("without this node the cluster has %u of %u voters%s%s%s, and %u are needed: "

@@ -106,7 +106,8 @@ static enum fsd_may_stop decide(const json_t *status, const struct fsd_voters *v
 		return FSD_MAY_STOP_NO;
 	}
 	/* A node with a full disk is no help to the others. */
-	if (!votes || v->healthy >= v->needed || fsd_flag_at(status, "disk_full"))
+	if (!votes || v->healthy >= v->needed ||
+	    (fsd_flag_at(status, "disk_full") && !fsd_lacks_only_inodes(status)))
 		return FSD_MAY_STOP_YES;
 	complain_of_majority(status, v);
 	return FSD_MAY_STOP_AT_RISK;

@@ -89,6 +89,9 @@ json_t *fsd_conditions_find(const json_t *status, const char *name, const char *
 /* Is the entry about the node whose status this is? */
 bool fsd_condition_is_own(const json_t *status, const json_t *entry);
 
+/* Has this node's disk enough bytes but few inodes? It then stores commits, even with "disk_full". */
+bool fsd_lacks_only_inodes(const json_t *status);
+
 struct fsd_voters {
 	size_t members, tiebreakers; /* voters or not */
 	size_t count, needed, healthy, healthy_servers;

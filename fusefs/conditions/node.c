@@ -70,15 +70,21 @@ void fsd_find_mount_lost(struct fsd_inquiry *q)
 	fsd_found_if(q, fsd_flag_at(q->status, "unmounted"));
 }
 
+bool fsd_lacks_only_inodes(const json_t *status)
+{
+	return fsd_inodes_are_low(fsd_number_at(status, "disk.free_inodes"),
+				  fsd_number_at(status, "disk.inodes")) &&
+	       !fsd_space_is_low(fsd_number_at(status, "disk.free_bytes"),
+				 fsd_number_at(status, "disk.size_bytes"));
+}
+
 /* Adds an entry if the disk has enough bytes but few inodes, which `df` without -i does not show. Returns whether it has. */
 static bool find_few_inodes(struct fsd_inquiry *q)
 {
 	const uint64_t left = fsd_number_at(q->status, "disk.free_inodes");
 	const uint64_t inodes = fsd_number_at(q->status, "disk.inodes");
 
-	if (!fsd_inodes_are_low(left, inodes) ||
-	    fsd_space_is_low(fsd_number_at(q->status, "disk.free_bytes"),
-			     fsd_number_at(q->status, "disk.size_bytes")))
+	if (!fsd_lacks_only_inodes(q->status))
 		return false;
 	fsd_found(q, NULL,
 		  "the disk of the data directory has too many files: %" PRIu64 " of %" PRIu64

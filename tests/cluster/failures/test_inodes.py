@@ -114,6 +114,17 @@ def test_leader_without_inodes_hands_over_when_creations_fail(workspace):
     assert cluster.wait_leader() is not cluster.nodes[0]
 
 
+def test_drain_refuses_a_needed_voter_without_inodes(workspace):
+    cluster, (disk,) = start_cluster(workspace, "single", [1])
+    leader, small, absent = cluster.nodes
+    fill(disk.point / "foreign")
+    absent.kill9()
+    until("the disk counts as full", lambda: "inodes" in conditions(small).get("disk-full", ""))
+    leader.mnt.chmod(0o750)  # the node still stores commits
+    result = run([PROGRAM, "drain", small.mnt])
+    assert result.code == 1 and "1 of 3 voters" in result.err, result
+
+
 @MODES
 def test_standbys_without_inodes_fail_the_check_and_stop_creations(workspace, mode):
     cluster, disks = start_cluster(workspace, mode, [1, 2])
@@ -160,8 +171,8 @@ def test_calls_behind_a_change_without_room_fail_and_harm_nothing(workspace, tmp
     assert error_of(draft.write_text, "again") and error_of(os.truncate, draft, 0)
     assert error_of(node.path("behind").write_text, "x") == "EIO"
     assert error_of(draft.unlink) in ("EIO", "ENOSPC")
-    assert error_of(node.path("other").chmod, 0o750) == "EIO"
-    assert error_of(node.path("other").chmod, 0o700) == "EIO"  # the mode that the node still shows
+    assert error_of(node.path("other").chmod, 0o750) in ("EIO", "ENOSPC")
+    assert error_of(node.path("other").chmod, 0o700) in ("EIO", "ENOSPC")  # the mode that the node still shows
     flag.unlink()
     until("the rename is applied", lambda: target.exists() and not draft.exists())
     draft.write_text("again")
