@@ -30,7 +30,11 @@ void fsd_demand_add(struct fsd_demand *demand, uint64_t bytes, bool replaces)
 
 void fsd_demand_add_overwrite(struct fsd_demand *demand, uint64_t bytes, uint64_t previous_bytes)
 {
-	note_peak(demand, 2 * bytes - MIN(bytes, previous_bytes), 0);
+	const uint64_t growth = bytes - MIN(bytes, previous_bytes);
+
+	note_peak(demand, growth, 0);
+	demand->local_peak_bytes =
+		MAX(demand->local_peak_bytes, demand->grown_bytes + (int64_t)(growth + bytes));
 	demand->grown_bytes += (int64_t)bytes;
 }
 
@@ -49,7 +53,7 @@ static bool daemon_refuses(const struct fsd_demand *demand, const char *data)
 bool fsd_demand_fits(const struct fsd_demand *demand, int mount_fd, const char *data)
 {
 	const uint64_t inodes = demand->inodes + (demand->replaces ? DRAFT_INODES : 0);
-	const uint64_t bytes = (uint64_t)demand->peak_bytes;
+	const uint64_t bytes = (uint64_t)MAX(demand->peak_bytes, demand->local_peak_bytes);
 	uint64_t free_bytes;
 	struct statvfs fs;
 

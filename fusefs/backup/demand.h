@@ -16,6 +16,7 @@ struct fsd_demand {
 	/* private */
 	int64_t peak_bytes;
 	uint64_t peak_file_bytes; /* the new file that is being written at the peak */
+	int64_t local_peak_bytes; /* during an overwrite, on this node */
 	uint64_t inodes;
 	bool replaces;
 };
@@ -24,7 +25,7 @@ struct fsd_demand {
 void fsd_demand_add(struct fsd_demand *demand, uint64_t bytes, bool replaces);
 
 /* Adds a database of `bytes` that overwrites one of `previous_bytes` in place. Only its changed pages go to the Raft log; they are
- * unknown, and do not count. */
+ * unknown, and do not count. Only this node holds a whole copy meanwhile, and that may use the reserve. */
 void fsd_demand_add_overwrite(struct fsd_demand *demand, uint64_t bytes, uint64_t previous_bytes);
 
 /* Has the mount `mount_fd`, whose data directory is `data`, enough bytes and inodes? False after an error message. */

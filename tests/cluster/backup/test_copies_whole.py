@@ -136,6 +136,19 @@ def test_room_for_the_daemons_copies_is_checked_first(workspace, tmp_path):
     assert contents(node.mnt) == new
 
 
+def test_overwritten_database_needs_room_for_one_copy_and_no_reserve(workspace, tmp_path):
+    node = small_node(workspace, "size=200M")
+    make_database(tmp_path / "large", ["x" * 12 * MIB, "y"])
+    old = (tmp_path / "large").read_bytes()
+    new = {"a": old.replace(b"x" * 100, b"z" * 100, 1)}
+    put(node.mnt, {"a": old})
+    node.stop()  # its snapshot shrinks the Raft log
+    node.start().wait_settled()
+    ok("fallocate", "-l", str(shutil.disk_usage(node.data).free - 20 * MIB), node.data / ".dqlitefs/ballast")
+    succeeds("restore", pack(tmp_path / "a.tar", new), node.mnt, "--force")
+    assert contents(node.mnt) == new
+
+
 def test_inodes_are_checked_first(workspace, tmp_path):
     node, files = small_node(workspace, "nr_inodes=1000"), {str(i): b"x" * 5000 for i in range(600)}
     fails("need 1200 inodes", "restore", pack(tmp_path / "a.tar", files), node.mnt)
