@@ -149,6 +149,7 @@ static void end_upload(struct fsd_uploader *c)
 		note_stamp_sent(c);
 		return;
 	}
+	fsd_stall_note_success(&c->stall);
 	rv = note_sent(c);
 	if (rv) {
 		upload_failed(c, strerror(-rv));

@@ -57,6 +57,7 @@ void fsd_stall_watch(struct fsd_stall *stall, pid_t pid, const char *what)
 
 	if (stall->pid != pid) {
 		stall->pid = pid;
+		stall->silent_ms = 0;
 		stall->looked_ms = stall->active_ms = now_ms;
 		stall->patience_ms = MAX(PATIENCE_MS, 2 * stall->longest_ms);
 	}
@@ -69,13 +70,19 @@ void fsd_stall_watch(struct fsd_stall *stall, pid_t pid, const char *what)
 		stall->active_ms = now_ms;
 	stall->activity = activity;
 	stall->looked_ms = now_ms;
-	stall->longest_ms =
-		MAX(stall->longest_ms, MIN(now_ms - stall->active_ms, stall->patience_ms));
+	stall->silent_ms = MAX(stall->silent_ms, now_ms - stall->active_ms);
+	stall->longest_ms = MAX(stall->longest_ms, MIN(stall->silent_ms, stall->patience_ms));
 	if (now_ms - stall->active_ms < stall->patience_ms)
 		return;
 	fsd_log('W', "%s makes no progress, and is killed silent_s=%" PRIu64, what,
 		(now_ms - stall->active_ms) / 1000);
 	stall->active_ms = now_ms;
+	stall->silent_ms = 0;
 	for (size_t i = 0; i < count; i++)
 		kill(family[i], SIGKILL);
+}
+
+void fsd_stall_note_success(struct fsd_stall *stall)
+{
+	stall->longest_ms = stall->needed_ms = MAX(stall->needed_ms, stall->silent_ms);
 }

@@ -315,6 +315,8 @@ static void take_result(struct fsd_upkeep *u, uint64_t now)
 	u->is_unchecked = u->was_blind && !found->has_audited;
 	u->was_blind = !found->has_audited;
 	u->has_failed = u->child.code;
+	if (!u->has_failed)
+		fsd_stall_note_success(&u->stall);
 	if (u->due_ms)
 		u->due_ms = now + u->every_ms + (u->child.signal ? 0 : pause_ms);
 }

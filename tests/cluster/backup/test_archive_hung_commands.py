@@ -69,6 +69,19 @@ def test_hung_command_is_killed_and_its_repetition_gets_longer(site):
     assert first >= 300 and second >= 600
 
 
+@pytest.mark.parametrize("site", ["--command"], indirect=True)
+def test_limit_is_short_again_after_a_success(site):
+    log = site.archiver.log
+    aside = site.pipe.with_name("aside")
+    with open(site.pipe, "wb"):  # returns when the command has opened it
+        site.pipe.rename(aside)
+        until("it is killed", lambda: KILLED in log.read_text() or site.pass_minutes(1), 60)
+    until("an upload succeeds", lambda: "accepted a base backup" in log.read_text())
+    aside.rename(site.pipe)
+    until("it is killed again", lambda: log.read_text().count(KILLED) > 1 or site.pass_minutes(1), 60)
+    assert int(log.read_text().rpartition("silent_s=")[2].split()[0]) < 600
+
+
 def test_slow_command_is_not_cut_off(workspace, site):
     with open(site.pipe, "r+b", buffering=0) as pipe:
         read = workspace.base / "read"
