@@ -65,6 +65,7 @@ struct copy {
 	int root_fd;		/* of an import: the top of the mount */
 	struct fsd_draft draft; /* of an import, once a file has needed it */
 	bool has_draft;
+	char draft_key[PATH_MAX]; /* `from`, however it was spelled */
 	struct fsd_demand demand;
 	int data_fd; /* the data directory, while that demand is added up */
 	struct fsd_part part;
@@ -946,7 +947,7 @@ static int store_whole(struct copy *c, struct fsd_entry *e, bool replaces)
 
 	if (c->part.is_for_setup || !e->st.st_size)
 		return fsd_sink_store(&to, e);
-	rv = c->has_draft ? 0 : fsd_draft_begin(&c->draft, c->root_fd, c->from, true);
+	rv = c->has_draft ? 0 : fsd_draft_begin(&c->draft, c->root_fd, c->draft_key, true);
 	if (rv)
 		return rv;
 	c->has_draft = true;
@@ -1111,7 +1112,7 @@ static bool has_room(struct copy *c, int from_fd)
 
 	c->data_fd = data_fd;
 	c->demand.grown_bytes -=
-		(int64_t)fsd_drafts_stored_bytes(c->own_data, is_left_draft, c->from);
+		(int64_t)fsd_drafts_stored_bytes(c->own_data, is_left_draft, c->draft_key);
 	fsd_walk(&(struct fsd_walk){add_demand, .fail = ignore, .ctx = c}, from_fd);
 	json_decref(TAKE_POINTER(c->firsts));
 	if (fsd_demand_fits(&c->demand, c->root_fd, c->own_data))
@@ -1131,7 +1132,7 @@ static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int fro
 	    (!c->part.is_for_setup && fsd_each_name(from_fd, is_any_name, NULL) &&
 	     (!has_room(c, from_fd) || fsd_access_begin(&access))))
 		return FSD_EXIT_FAILED;
-	fsd_drafts_remove(c->root_fd, is_left_draft, c->from);
+	fsd_drafts_remove(c->root_fd, is_left_draft, c->draft_key);
 	code = import_top(c, mount, from_fd, to_fd) ? FSD_EXIT_FAILED : copy_all(c, from_fd, to_fd);
 	if (c->has_draft)
 		fsd_draft_end(&c->draft);
@@ -1156,6 +1157,8 @@ int fsd_import(const char *dir, const struct fsd_mountinfo *mount, struct fsd_pa
 	AUTO_FREE struct fsd_batch *batch = fsd_batch_new(mount, root_fd, finish_batched, &c);
 	AUTO_CLOSE const int to_fd = open_part(&c, root_fd);
 
+	if (fsd_path_resolve(dir, c.draft_key))
+		snprintf(c.draft_key, sizeof(c.draft_key), "%s", dir);
 	c.batch = batch;
 	fsd_batch_store_below(batch, part.below);
 	fsd_client_node(mount->source, c.node);

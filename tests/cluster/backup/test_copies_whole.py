@@ -65,7 +65,7 @@ def test_failed_import_leaves_no_part_of_a_file(node, tmp_path, fault):
     source = put(tmp_path / "source", {"a": b"new" * MIB})
     assert traced(tmp_path, "pwrite64", f"{fault}:when=2", "import", source, node.mnt).code != 0
     assert not node.path("a").exists()
-    succeeds("import", source, node.mnt)
+    succeeds("import", f"{source}/", node.mnt)
     assert contents(node.mnt) == contents(source)
 
 
