@@ -38,8 +38,10 @@
 #include "mount/users.h"
 #include "node/escape.h"
 #include "node/identity.h"
+#include "node/open_files.h"
 #include "node/owners.h"
 #include "node/paths.h"
+#include "node/process.h"
 #include "scope.h"
 #include "whole.h"
 
@@ -1670,6 +1672,42 @@ static void warn_of_users(const struct restore *r)
 			     users.with_files.names);
 }
 
+/* Warns of each bind mount that `pid` sees, and whose file is no longer in the mount. `told` is a set of lines of mountinfo. */
+static void warn_of_binds_of(const struct restore *r, pid_t pid, json_t *told)
+{
+	AUTO_FREE char *line = NULL;
+	struct fsd_mountinfo bind;
+	char path[64], name[32];
+	size_t size = 0;
+	FILE *table;
+
+	snprintf(path, sizeof(path), "/proc/%d/mountinfo", pid);
+	table = fopen(path, "re");
+	if (!table)
+		return;
+	while (getline(&line, &size, table) > 0) {
+		if (!strstr(line, "//deleted ") || json_object_get(told, line))
+			continue;
+		json_object_set_new_nocheck(told, line, json_true());
+		fsd_process_name(pid, name, sizeof(name));
+		if (fsd_mountinfo_parse(line, &bind) && bind.device == r->mount.device)
+			fsd_complain("warning: %s (pid %d) still has the previous %s, as a bind "
+				     "mount: restart its container, or mount that again",
+				     name, pid, bind.mountpoint);
+	}
+	fclose(table);
+}
+
+/* A bind mount of a single file, as containers use, does not follow a rename. */
+static void warn_of_binds(const struct restore *r)
+{
+	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
+	json_auto_t *told = json_object();
+
+	for (pid_t pid; (pid = fsd_process_next(proc));)
+		warn_of_binds_of(r, pid, told);
+}
+
 /* Restores into a mount, and returns the exit code. The mount is judged twice: a refusal should not stop the application,
  * but the application changes the mount until it stops. */
 static int restore_source(struct restore *r)
@@ -1692,6 +1730,8 @@ static int restore_source(struct restore *r)
 		if (r->is_exact || r->replaces_files)
 			warn_of_users(r);
 		outcome = store_source(r) ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE;
+		if (r->is_exact || r->replaces_files)
+			warn_of_binds(r);
 	}
 	fsd_extraneous_clear(&r->extraneous);
 	if (outcome == FSD_ACCESS_DONE && !r->only && fsd_restore_abandon_marked(r->mount_fd))

@@ -80,6 +80,17 @@ def test_import_keeps_a_file_that_it_cannot_look_up(node, tmp_path):
     assert "left out a: Input/output error" in result.err and contents(node.mnt) == {"a": b"old"}, result
 
 
+def test_restore_names_a_bind_mount_that_keeps_the_previous_file(node, tmp_path):
+    put(node.mnt, {"a": b"old"})
+    bound = put(tmp_path, {"bound": b""}) / "bound"
+    ok("mount", "--bind", node.path("a"), bound)
+    try:
+        result = dqlitefs("restore", pack(tmp_path / "a.tar", {"a": b"new"}), node.mnt, "--force")
+        assert result.code == 0 and f"still has the previous {bound}" in result.err, result
+    finally:
+        ok("umount", bound)
+
+
 def test_failed_export_keeps_the_previous_link(node, tmp_path):
     out = put(tmp_path / "out", {"link": "old"})
     put(node.mnt, {"link": "new"})
