@@ -40,6 +40,10 @@ static json_t *clause_of(const struct fsd_inquiry *q, const struct fsd_candidate
 	const enum fsd_rank rank = fsd_rank_of(c);
 	const uint64_t rest_s = fsd_backoff_rest_ms(r->turns ? r->turns : FSD_APP_TURNS_MAX) / 1000;
 
+	if (!fsd_text_at(q->status, "leader.node")[0] &&
+	    (rank == FSD_RANK_UNAVAILABLE ||
+	     (rank <= FSD_RANK_RESTING && r->state != FSD_APP_STOPPING)))
+		return json_string("waits for the election of a leader");
 	if (rank > FSD_RANK_RESTING)
 		return fsd_inquiry_expand(q, NULL, clauses[rank]);
 	if (r->state == FSD_APP_STOPPING)
@@ -50,8 +54,6 @@ static json_t *clause_of(const struct fsd_inquiry *q, const struct fsd_candidate
 			FSD_RESTART_MAX_MS / 1000);
 	if (r->state == FSD_APP_STARTING || c->is_leader)
 		return json_string("is starting it");
-	if (!fsd_text_at(q->status, "leader.node")[0])
-		return json_string("waits for the election of a leader");
 	if (!r->failover)
 		return json_string(
 			"tries only as the leader: its 'dqlitefs run' lacks --failover-after");

@@ -3,6 +3,7 @@
 
 #include "conditions/predicates.h"
 #include "node/report_json.h"
+#include "node/strv.h"
 
 /* Does the machine with these facts supervise the unit or container `name`? */
 static bool covers(const json_t *facts, const json_t *name)
@@ -53,6 +54,16 @@ static bool is_doubtful(const json_t *status, const json_t *member)
 	return fsd_entry_about(found, member);
 }
 
+/* Would the member refuse leadership now? Only a status with a "quorum" tells. */
+static bool cannot_serve(const json_t *status, const json_t *member)
+{
+	const json_t *unhealthy = fsd_entry_about(fsd_at(status, "quorum.unhealthy"), member);
+
+	return !fsd_is_same_node(member, fsd_at(status, "leader")) &&
+	       fsd_strv_contains(FSD_STRV("silent", "disk-full", "request-stuck", "catching-up"),
+				 fsd_text_at(unhealthy, "code"));
+}
+
 struct fsd_candidate fsd_takeover_candidate(const json_t *status, const json_t *member)
 {
 	const json_t *facts = facts_of(status, member), *leader = fsd_at(status, "leader");
@@ -61,6 +72,7 @@ struct fsd_candidate fsd_takeover_candidate(const json_t *status, const json_t *
 				      .is_voter = fsd_says_at(member, "role", "voter"),
 				      .is_tiebreaker = fsd_flag_at(member, "tiebreaker"),
 				      .is_connected = fsd_member_is_present(status, member),
+				      .cannot_serve = cannot_serve(status, member),
 				      .is_behind = fsd_string_at(facts, "application.behind"),
 				      .is_doubtful = is_doubtful(status, member),
 				      .is_unfit = fsd_string_at(facts, "application.missing"),

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include "placement/rank.h"
 
-/* Returns `member` of `status` for the policy, without its `id` and `cannot_serve`. `status` need not be judged, and needs only
+/* Returns `member` of `status` for the policy, without its `id`. `status` need not be judged, and needs only
  * "leader", "members", "facts", "application" and "tour.machines". */
 struct fsd_candidate fsd_takeover_candidate(const json_t *status, const json_t *member);
 

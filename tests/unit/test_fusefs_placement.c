@@ -79,12 +79,38 @@ static void notification_names_the_ban_of_a_machine(void **state)
 		       "m1:7000 is banned by an operator's stop: run 'dqlitefs app start /app'\n"));
 }
 
+/* Asserts what `application-down` says of a standby. `leader` is a node's ID, and `code` that of an unhealthy voter. */
+static void assert_prospect(const char *leader, const char *hindrance, const char *code,
+			    const char *expected)
+{
+	json_auto_t *status = json_pack(
+		"{s:s, s:{s:s}, s:[{s:s, s:s, s:s, s:b}], s:[{s:s, s:s, s:s}], s:{s:[{s:s, s:s}]}}",
+		"application_state", "down", "leader", "node", leader, "members", "node", "2",
+		"address", "m2:7000", "role", "voter", "connected", 1, "application", "node", "2",
+		"state", "standby", "hindrance", hindrance, "quorum", "unhealthy", "node", "2",
+		"code", code);
+	const json_t *machines;
+
+	fsd_conditions_judge(status, "/app");
+	machines = fsd_at(fsd_conditions_find(status, "application-down", NULL), "machines");
+	assert_string_equal(fsd_text_at(json_array_get(machines, 0), "message"), expected);
+}
+
+static void standby_that_cannot_lead_promises_no_turn(void **state)
+{
+	assert_prospect("1", "none", "lacks-entries", "m2:7000 tries when the leader gives up");
+	assert_prospect("1", "none", "disk-full",
+			"m2:7000 cannot serve now: see 'dqlitefs status /app' there");
+	assert_prospect("", "node-down", "no-leader", "m2:7000 waits for the election of a leader");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(doubtful_leader_hands_on_only_if_no_server_chose_it),
 		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
 		cmocka_unit_test(notification_names_the_ban_of_a_machine),
+		cmocka_unit_test(standby_that_cannot_lead_promises_no_turn),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
