@@ -22,7 +22,7 @@ from pathlib import Path
 import pytest
 
 TOP = Path(__file__).resolve().parents[3]
-# By the format level that each reads.
+# By the format level that each reads. A later release of the same level goes by its version.
 RELEASES = {
     1: "d570f84216f7368a765705b9b3d62cc35027134c",  # the early build of 0.1.0
     5: "781d45647cc4979897603f3988f4324bcf705c60",  # the last one without delegations
@@ -30,6 +30,7 @@ RELEASES = {
     7: "84ed6f490ec54c98734466156dbd18fbe57a3413",  # the last one without hard links and long names
     8: "908bd8b874b936b511b8ff41502e54dea4cf93ea",  # the last one without the cluster's settings
     9: "737df24bfe157525434a5cbf24bfa2b1d014f3a3",  # 0.6.0
+    "0.7.0": "e7335fc22531f10df1675d98cc0dfb5919a79c9f",
 }
 NEWEST = 8  # of those that read a lower level than this tree
 BUILT = TOP / "build" / "former"

@@ -9,9 +9,9 @@ SCRIPT = """echo $$ >>starts; [ ! -e broken ] || exit 1; [ ! -e brief ] || { sle
 trap '' TERM; sleep 200 & echo $! >worker; wait"""
 
 
-def supervise(node, *more):
+def supervise(node, *more, program=PROGRAM):
     options = ["--on-leader", "--settle=0", "--grace=0.1", "--failover-after=1", *more]
-    process = subprocess.Popen([PROGRAM, "run", node.mnt, *options, "--", "sh", "-c", SCRIPT], cwd=node.dir)
+    process = subprocess.Popen([program, "run", node.mnt, *options, "--", "sh", "-c", SCRIPT], cwd=node.dir)
     node.workspace.children.append(process)
     return process
 

@@ -150,6 +150,22 @@ def test_application_fails_over_beside_a_member_of_the_release(workspace, releas
     no_complaints([old])
 
 
+@pytest.mark.parametrize("level", former.levels("0.7.0"))
+@pytest.mark.parametrize("has_old_daemon", [True, False])
+def test_application_fails_over_to_a_run_without_ranks_and_back(workspace, release, has_old_daemon):
+    cluster = Cluster(workspace, options=["--mode=single"])
+    new, old, without = cluster.nodes
+    old.program = release if has_old_daemon else PROGRAM
+    cluster.start().have_lead(new)
+    supervise(new)
+    supervise(old, program=release)
+    wait_states(new, {old: "standby", without: "stopped"})
+    for failing, successor in (new, old), (old, new):
+        os.kill(pids(failing)[-1], signal.SIGKILL)
+        wait_states(successor, {failing: "standby", without: "stopped"})  # it has rested
+    no_complaints(cluster.nodes)
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("level", [9])
 def test_runs_under_the_release_are_unknown_until_an_upgraded_node_sees_one(workspace, release):
