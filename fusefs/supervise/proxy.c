@@ -406,7 +406,7 @@ bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board 
 	if (is_starting && rlog_clock_ms() < board->progress_ms + limit_ms)
 		return false;
 	board->progress_ms = rlog_clock_ms();
-	return is_starting && !fsd_workload_is_timed(w);
+	return is_starting && !fsd_workload_is_timed(w) && !fsd_unit_has_stop_job(w);
 }
 
 static void await_proxies(struct fsd_run_processes *p, void (*meanwhile)(void *arg), void *arg)

@@ -51,7 +51,8 @@ int fsd_proxy_stop(struct fsd_workload *w, struct fsd_proxy_board *board,
 void fsd_proxy_observe(struct fsd_proxy_board *board, uint64_t activity);
 
 /* Has a unit's start or restart made no progress for FSD_STALL_MS, and no timeout of its own? Only then does this wait for systemd.
- * A longer start period of `health` counts instead, and a passed check is progress. Call it regularly while the proxy lives. */
+ * A longer start period of `health` counts instead, and a passed check is progress. Call it regularly while the proxy lives.
+ * An operator's stop never stalls, because the remedy would start the application. */
 bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board *board,
 				 const struct fsd_run_health *health);
 

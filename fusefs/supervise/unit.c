@@ -249,6 +249,18 @@ static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 	return judge_stop(w, json_array_get(found, 0), out);
 }
 
+bool fsd_unit_has_stop_job(struct fsd_workload *w)
+{
+	FSD_EACH_MEMBER(member, w) {
+		AUTO_FREE char *jobs = NULL;
+
+		if (!fsd_step_ask(w, FSD_CALL("systemctl", "list-jobs", member->service), &jobs) &&
+		    strstr(jobs, " stop "))
+			return true;
+	}
+	return false;
+}
+
 /* Clears the units' failed state, start limit and count of restarts. It fails for a unit that is not loaded, which has none. */
 static void reset_failed(struct fsd_workload *w)
 {

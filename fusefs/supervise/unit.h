@@ -11,6 +11,9 @@ int fsd_unit_show(struct fsd_workload *w, const char *properties, const char *co
 /* Appends to `pids`, in decimal, the processes in the control group of a `unit` with the property ControlGroup. */
 void fsd_unit_add_pids(const json_t *unit, const char ***pids);
 
+/* Is systemd executing an order to stop, and not to restart, a service of the workload? False if it does not answer. */
+bool fsd_unit_has_stop_job(struct fsd_workload *w);
+
 /* If both have the same service, adds the triggers of `other` to `w`, and returns true. */
 bool fsd_unit_absorb(struct fsd_workload *w, const struct fsd_workload *other);
 

@@ -4,6 +4,10 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
@@ -81,12 +85,39 @@ static void slow_start_needs_its_own_timeout_or_progress(void **state)
 	assert_false(has_stalled(FSD_PROXY_PAUSED, false, 0, 0));
 }
 
+static void hung_stop_of_an_operator_is_no_stalled_start(void **state)
+{
+	setenv("JOBS", "71 app.service stop running", 1);
+	assert_false(has_stalled(FSD_PROXY_STARTING, false, 0, 0));
+	setenv("JOBS", "71 app.service restart running", 1);
+	assert_true(has_stalled(FSD_PROXY_STARTING, false, 0, 0));
+}
+
+static char directory[] = "/var/tmp/deadlines-XXXXXX";
+
+/* Makes a stand-in for systemctl, which prints $JOBS. */
+static int make_client(void **state)
+{
+	FILE *file = mkdtemp(directory) && !chdir(directory) ? fopen("systemctl", "we") : NULL;
+
+	if (!file)
+		return -1;
+	fputs("#!/bin/sh\necho \"$JOBS\"\n", file);
+	return fclose(file) || chmod("systemctl", 0700) || setenv("PATH", directory, 1);
+}
+
+static int remove_client(void **state)
+{
+	return unlink("systemctl") || rmdir(directory);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(slow_stop_needs_its_own_timeout_or_progress),
 		cmocka_unit_test(slow_start_needs_its_own_timeout_or_progress),
+		cmocka_unit_test(hung_stop_of_an_operator_is_no_stalled_start),
 	};
 
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	return cmocka_run_group_tests(tests, make_client, remove_client);
 }
