@@ -39,8 +39,8 @@ static int64_t check_file(struct rlog_disk *d, const char *name, uint64_t bytes,
 	return rv;
 }
 
-/* Returns 0, -EBADMSG if the file lacks the last update, or -errno. Also notes there that a new segment has entries. */
-static int check_meta(struct rlog_disk *d, struct rlog_log_check *c)
+/* Returns 0, -EBADMSG if the file lacks the last update, or -errno. */
+static int check_meta(struct rlog_disk *d, const struct rlog_log_check *c)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];
 	struct rlog_meta meta;
@@ -49,8 +49,6 @@ static int check_meta(struct rlog_disk *d, struct rlog_log_check *c)
 
 	if (handle < 0)
 		return handle;
-	if (c->last.seq > c->noted_seq && rlog_meta_note_durable(d, handle, c->batch) == 0)
-		c->noted_seq = c->last.seq;
 	d->close(d, handle);
 	return meta.counter < c->meta_counter ? -EBADMSG : 0;
 }

@@ -63,7 +63,6 @@ struct rlog_log {
 	struct {
 		/* The tail and the durable write when the last whole check began. */
 		uint64_t seq, batch;
-		uint64_t noted_seq; /* as in struct rlog_log_check */
 	} checked;
 	/* The membership entries, newest first. A snapshot needs one even if its segment is lost. */
 	struct membership {
@@ -631,7 +630,9 @@ void rlog_log_segment_make(struct rlog_disk *d, struct rlog_log_next *next)
 			next->handle = segment_install(d, next->file.name, &next->header,
 						       &next->is_renamed);
 	}
-	if (next->handle < 0 && !next->is_renamed)
+	if (next->handle >= 0)
+		rlog_meta_note_tail(d, next->header.epoch, next->header.seq);
+	else if (!next->is_renamed)
 		d->unlink(d, next->file.name);
 }
 
@@ -1592,7 +1593,6 @@ int rlog_log_check_begin(struct rlog_log *l, struct rlog_log_check *c)
 		.written_seq = UINT64_MAX,
 		.meta_counter = l->meta.counter,
 		.tail_seq = l->tail.seq,
-		.noted_seq = l->checked.noted_seq ? l->checked.noted_seq : 1,
 		.batch = l->batch - (l->write.bytes > 0),
 		.has_snapshot = l->snapshot.image != NULL,
 		.syncs = l->lost.seq != 0 && !rlog_log_has_lost_segment(l),
@@ -1615,7 +1615,6 @@ static int renew_meta(struct rlog_log *l)
 	int bad_slots, rv;
 
 	l->d->unlink(l->d, RLOG_META_NAME);
-	l->meta.durable_batch = l->batch - (l->write.bytes > 0);
 	rv = rlog_meta_create(l->d, &l->meta);
 	if (rv >= 0)
 		rv = l->d->sync_dir(l->d);
@@ -1629,13 +1628,13 @@ static int renew_meta(struct rlog_log *l)
 	l->d->close(l->d, l->meta_handle);
 	l->meta_handle = rv;
 	l->meta.counter = stored.counter;
+	rlog_meta_note_tail(l->d, l->meta.epoch, l->tail.seq);
 	log_line(l, 'W', "wrote a lost file again file=" RLOG_META_NAME);
 	return 0;
 }
 
 void rlog_log_check_end(struct rlog_log *l, struct rlog_log_check *c)
 {
-	l->checked.noted_seq = c->noted_seq;
 	c->has_loss = c->is_meta_lost || c->is_snapshot_lost;
 	/* Without a directory, the attempt at a new segment would stop the node. */
 	if (c->is_meta_lost && renew_meta(l) == -ENOENT)
@@ -2031,6 +2030,8 @@ static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
 	l->durable = l->placed = l->index.last;
 	l->cache.first = l->index.last + 1;
 	remove_spares(l);
+	if (l->tail.seq > 1 && l->tail.seq > l->meta.tail_seq)
+		rlog_meta_note_tail(l->d, l->meta.epoch, l->tail.seq);
 	if (l->snapshot.image && l->snapshot.taken_term > l->meta.term) {
 		err = rlog_log_set_meta(l, l->snapshot.taken_term, 0);
 		if (err < 0 && err != -ENOSPC) { /* else the next write stores it */

@@ -258,7 +258,6 @@ struct rlog_log_check {
 	struct rlog_places last; /* the last entry that was written since then, if any */
 	uint64_t meta_counter, tail_seq, batch;
 	/* An opening notices the removal of the segments up to this one. The second call may raise it. */
-	uint64_t noted_seq;
 	bool has_snapshot;
 	bool syncs; /* lost segments were compacted, and a crash must not bring a part of them back */
 	/* What it lacks. */

@@ -29,8 +29,8 @@
  * and the node could vote twice in that term. log.c refuses the case it can prove (the log has an
  * entry of a later term than `term`); the rest is logged. Two bad slots are damage, never a crash.
  *
- * A third block may follow, in the format of slot 0. Only its durable batch counts. Another thread writes it after the log
- * has entered a new segment, so that the removal of that segment shows after a crash. Earlier releases ignore it.
+ * A third block may follow (struct disk_tail). It names the newest segment before any entry goes there, so that the removal of
+ * that segment shows after a crash. Release 0.7.0 ignores the block. That is safe, because segment numbers only grow.
  *
  * Versions: 1, the first.
  *   2: the log needs a format level above 1. Builds that know no levels read version 1 only, and do not open
@@ -63,6 +63,16 @@ static_assert(offsetof(struct disk_meta, cluster_id) == 24, "meta layout");
 static_assert(offsetof(struct disk_meta, counter) == 48, "meta layout");
 static_assert(offsetof(struct disk_meta, durable_batch) == 72, "meta layout");
 static_assert(sizeof(struct disk_meta) == 88, "meta layout");
+
+struct disk_tail {
+	uint64_t seq;
+	uint64_t checksum; /* XXH3-64 of `seq`, with the epoch as its seed */
+};
+
+static uint64_t tail_checksum(const struct disk_tail *tail, uint64_t epoch)
+{
+	return htole64(XXH3_64bits_withSeed(&tail->seq, sizeof(tail->seq), epoch));
+}
 
 static void slot_encode(uint8_t *block, const struct rlog_meta *m)
 {
@@ -145,7 +155,8 @@ int rlog_meta_create(struct rlog_disk *d, const struct rlog_meta *m)
 int rlog_meta_open(struct rlog_disk *d, struct rlog_meta *m, int *bad_slots,
 		   char errmsg[RLOG_ERRMSG_SIZE])
 {
-	struct rlog_meta slots[2], note;
+	struct rlog_meta slots[2];
+	struct disk_tail tail;
 	bool valid[2];
 	int handle;
 	int64_t got;
@@ -165,8 +176,7 @@ int rlog_meta_open(struct rlog_disk *d, struct rlog_meta *m, int *bad_slots,
 	}
 	memset(blocks, 0, 3 * RLOG_BLOCK);
 	got = d->pread(d, handle, blocks, 3 * RLOG_BLOCK, 0);
-	if (slot_decode(blocks + 2 * RLOG_BLOCK, 0, &note) < 0)
-		note.durable_batch = 0;
+	memcpy(&tail, blocks + 2 * RLOG_BLOCK, sizeof(tail));
 	for (unsigned i = 0; i < 2 && got >= 0; i++) {
 		int err = slot_decode(blocks + i * RLOG_BLOCK, i, &slots[i]);
 
@@ -197,8 +207,8 @@ int rlog_meta_open(struct rlog_disk *d, struct rlog_meta *m, int *bad_slots,
 		*m = slots[slots[1].counter > slots[0].counter];
 	else
 		*m = slots[valid[1]];
-	if (note.durable_batch > m->durable_batch)
-		m->durable_batch = note.durable_batch;
+	if (tail.checksum == tail_checksum(&tail, m->epoch))
+		m->tail_seq = le64toh(tail.seq);
 	return handle;
 }
 
@@ -213,14 +223,18 @@ int rlog_meta_readable(const struct rlog_meta *m, unsigned reads, char errmsg[RL
 	return -ENOTSUP;
 }
 
-int rlog_meta_note_durable(struct rlog_disk *d, int handle, uint64_t batch)
+void rlog_meta_note_tail(struct rlog_disk *d, uint64_t epoch, uint64_t seq)
 {
-	_Alignas(RLOG_BLOCK) uint8_t block[RLOG_BLOCK];
-	int64_t rv;
+	_Alignas(RLOG_BLOCK) uint8_t block[RLOG_BLOCK] = {0};
+	struct disk_tail tail = {.seq = htole64(seq)};
+	const int handle = d->open(d, RLOG_META_NAME, false);
 
-	slot_encode(block, &(struct rlog_meta){.durable_batch = batch});
-	rv = d->pwritev(d, handle, &(struct iovec){block, RLOG_BLOCK}, 1, 2 * RLOG_BLOCK);
-	return rv < 0 ? (int)rv : 0;
+	if (handle < 0)
+		return;
+	tail.checksum = tail_checksum(&tail, epoch);
+	memcpy(block, &tail, sizeof(tail));
+	d->pwritev(d, handle, &(struct iovec){block, RLOG_BLOCK}, 1, 2 * RLOG_BLOCK);
+	d->close(d, handle);
 }
 
 int rlog_meta_store(struct rlog_disk *d, int handle, struct rlog_meta *m)

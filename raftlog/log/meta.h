@@ -13,6 +13,7 @@ struct rlog_meta {
 	uint64_t counter; /* of the update; chooses the slot */
 	uint64_t term, voted_for;
 	uint64_t durable_batch; /* a write to the log known to have been durable by then */
+	uint64_t tail_seq;	/* what the opening found of rlog_meta_note_tail(); 0: nothing */
 	unsigned format;	/* the level that the log needs (format.h); 0 is 1 */
 	bool is_contradicted;
 };
@@ -27,7 +28,8 @@ int rlog_meta_open(struct rlog_disk *d, struct rlog_meta *m, int *bad_slots,
 int rlog_meta_readable(const struct rlog_meta *m, unsigned reads, char errmsg[RLOG_ERRMSG_SIZE]);
 /* Write `m` with the next counter; durable on return, and `m->counter` is then the new one. */
 int rlog_meta_store(struct rlog_disk *d, int handle, struct rlog_meta *m);
-/* Raises the `durable_batch` that the next opening finds, and touches neither slot. 0 or -errno. [any thread, one at a time] */
-int rlog_meta_note_durable(struct rlog_disk *d, int handle, uint64_t batch);
+/* Notes that segment `seq` has a durable name, and touches neither slot. A failure, as on a full disk, costs only the note.
+ * [any thread] */
+void rlog_meta_note_tail(struct rlog_disk *d, uint64_t epoch, uint64_t seq);
 
 #endif

@@ -62,7 +62,7 @@
  *
  * The limits. Damage within the very last batch cannot be told from a torn write, unless `meta`
  * notes the batch: it does from every change of term or vote and every orderly close on. The same
- * goes for a last segment that is missing altogether, until the next check of the files (check.c). */
+ * goes for a last segment that is missing altogether, if the disk refused its note in `meta`. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -384,6 +384,8 @@ static int scan_segments(struct scan *s, struct rlog_scan_end *end)
 	if (s->batch < s->meta->durable_batch)
 		return damaged(s, s->header.seq, missing,
 			       "a record is missing that is known to have been durable");
+	if (s->header.seq < s->meta->tail_seq)
+		return damaged(s, s->header.seq + 1, 0, "the segment is missing");
 	*end = (struct rlog_scan_end){
 		.segment = s->header,
 		.offset = at,

@@ -722,8 +722,8 @@ static void file_of_a_segment_is_used_again_as_it_is(void **state)
 	(void)state;
 	for (uint64_t seq = 8; seq <= 11; seq++) {
 		append_many(m, l, 1, 1);
-		/* The directory for the former name, the header, the name, the directory; and the entry. */
-		assert_int_equal(memdisk_changes(m) - before, 5);
+		/* The directory for the former name, the header, the name, the directory, the note; and the entry. */
+		assert_int_equal(memdisk_changes(m) - before, 6);
 		rlog_segment_name(name, seq);
 		/* In an entry that lay there before. */
 		assert_int_not_equal(memdisk_file_byte(m, name, last + 100), 0);
@@ -902,6 +902,51 @@ static void lost_segment_stays_until_a_snapshot_covers_it(void **state)
 	memdisk_free(m);
 }
 
+static void log_without_its_newest_segment_does_not_open(void **state)
+{
+	char errmsg[RLOG_ERRMSG_SIZE];
+
+	for (unsigned round = 0; round < 3; round++) {
+		struct memdisk *m = disk_with(1, 16);
+		struct rlog_log *l = open_log(m);
+
+		append_many(m, l, 1, 1);
+		if (round == 1) { /* as release 0.7.0 leaves it */
+			memdisk_file_cut(m, "meta", 2 * RLOG_BLOCK);
+			l = crash(m, l);
+		} else if (round == 2) {
+			memdisk_file_remove(m, "meta");
+			assert_true(check_files(m, l));
+		}
+		memdisk_file_remove(m, SEGMENT_2);
+		memdisk_crash(m);
+		rlog_log_close(l);
+		assert_int_equal(try_open(m, &l, errmsg), -EBADMSG);
+		assert_non_null(strstr(errmsg, SEGMENT_2));
+		memdisk_free(m);
+	}
+}
+
+static void check_after_a_failed_write_leaves_a_log_that_opens(void **state)
+{
+	for (unsigned loses_meta = 0; loses_meta < 2; loses_meta++) {
+		struct memdisk *m = disk_with(1, 20);
+		struct rlog_log *l = open_log(m);
+		struct rlog_log_write w;
+
+		append(l, 1);
+		assert_int_equal(rlog_log_write_begin(l, &w), 1);
+		rlog_log_write_end(l, -EIO);
+		if (loses_meta)
+			memdisk_file_remove(m, "meta");
+		assert_int_equal(check_files(m, l), loses_meta);
+		l = crash(m, l);
+		assert_entries(l, 1, 20, 1);
+		rlog_log_close(l);
+		memdisk_free(m);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -929,6 +974,8 @@ int main(void)
 		cmocka_unit_test(orderly_end_in_a_used_file_is_no_torn_write),
 		cmocka_unit_test(repair_cut_short_at_each_call_forgets_no_entry_and_no_vote),
 		cmocka_unit_test(lost_segment_stays_until_a_snapshot_covers_it),
+		cmocka_unit_test(log_without_its_newest_segment_does_not_open),
+		cmocka_unit_test(check_after_a_failed_write_leaves_a_log_that_opens),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -313,8 +313,8 @@ static void spare_made_ahead_is_taken_into_use(void **state)
 	append(l, 1, 2, 12000);
 	before = memdisk_changes(m);
 	write_all(m, l);
-	/* header, rename, directory, the write itself */
-	assert_int_equal(memdisk_changes(m) - before, 4);
+	/* header, rename, directory, note in `meta`, the write itself */
+	assert_int_equal(memdisk_changes(m) - before, 5);
 	assert_int_equal(memdisk_file_size(m, SEGMENT_2), SMALL_SEGMENT);
 	assert_true(rlog_log_spare_begin(l, &spare));
 	rlog_log_spare_end(l, -ENOSPC);
