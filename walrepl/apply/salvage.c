@@ -90,6 +90,22 @@ bool wrep_wal_is_emptied(struct wrep_db *db)
 	return wrep_shm_read_head(db->files[WREP_SHM], &head) && wrep_wal_index_frames(&head, old);
 }
 
+bool wrep_wal_is_broken(struct wrep_db *db)
+{
+	bool old[WREP_SHM_READERS_COUNT];
+	struct wrep_wal_index_head head;
+	struct wrep_wal_position at;
+	struct wrep_capture *fresh; /* db->capture remembers the frames as they were written */
+
+	if (!db->opens || !db->capture || !db->files[WREP_SHM] ||
+	    wrep_capture_open(&fresh, db->files[WREP_WAL]->fd))
+		return false;
+	wrep_wal_content_position(fresh, &at);
+	wrep_capture_close(fresh);
+	return wrep_shm_read_head(db->files[WREP_SHM], &head) &&
+	       wrep_wal_index_frames(&head, old) > at.frame_count;
+}
+
 /* Makes `fd` the descriptor of `f`, and takes it. The number stays, because other threads may be using it. 0 or -errno. */
 static int exchange(struct wrep_file *f, int fd) REQUIRES(f->db->lock)
 {

@@ -10,6 +10,9 @@ int wrep_wal_copy(struct wrep_capture *capture, int wal_fd, int db_fd);
 /* Has the open -wal lost its header, while the wal-index still names frames of it? [any thread] */
 bool wrep_wal_is_emptied(struct wrep_db *db) REQUIRES(db->lock);
 
+/* Does the wal-index name a frame that is damaged, missing or unreadable? Reads the whole open -wal. */
+bool wrep_wal_is_broken(struct wrep_db *db) REQUIRES(db->lock);
+
 /* Reduces a damaged file to one backing file, which can be written without SQLite. A database's handles are revoked, and its
  * -wal is copied and removed. A missing file gets an empty one without a name, so that a restart finds it missing again.
  * 0; -EBUSY: a commit is undecided; -errno. */

@@ -109,6 +109,11 @@ static bool have_all_answered(const struct round *round)
 	return true;
 }
 
+static bool is_alone(const struct round *round)
+{
+	return round->status.member_count == 1;
+}
+
 /* Asks the `i`-th member for the file's attributes, and its hashes from page `first` on. As ask(). */
 static const struct wrep_wire *ask_sums(struct repair *r, unsigned i, uint32_t first)
 {
@@ -337,7 +342,7 @@ static int check_page(struct repair *r, uint32_t pgno)
 	if (wrep_page_is_in_wal(db, pgno) && !(is_blank && pgno == 1))
 		return 0;
 	if (is_blank && db->capture && !r->is_isolated)
-		return -ESTALE;
+		return is_alone(r->round) ? -ENODATA : -ESTALE;
 	r->wanted[r->wanted_count++] = pgno;
 	return 0;
 }
@@ -415,15 +420,20 @@ static int mend_pages(struct repair *r)
 
 /* ---- one file ---- */
 
-/* Isolates the file, unless it has connections that can continue after the repair. */
+/* Isolates the file, unless it has connections that can continue after the repair. A single node keeps its -wal, because
+ * nothing could replace those frames. */
 static int isolate_unless_usable(struct repair *r)
 {
-	bool keeps;
+	bool is_open, is_broken, is_emptied;
 
 	pthread_mutex_lock(&r->db->lock);
-	keeps = r->db->opens && !wrep_wal_is_emptied(r->db);
+	is_open = r->db->opens;
+	is_broken = wrep_wal_is_broken(r->db);
+	is_emptied = wrep_wal_is_emptied(r->db);
 	pthread_mutex_unlock(&r->db->lock);
-	return keeps ? 0 : isolate(r);
+	if (is_alone(r->round) && !is_emptied)
+		return is_broken ? -ENODATA : 0;
+	return is_open && !is_broken ? 0 : isolate(r);
 }
 
 /* Gives the file its size, and the attributes in `r` if it has any. */

@@ -301,3 +301,29 @@ def test_wal_that_a_snapshot_needs_is_lost_after_a_crash(trio, harm):
     leader.start(timeout=60)
     assert seen.wait_repaired() >= 1
     wait_rows(leader, "21|78001")
+
+
+def test_damaged_frame_of_an_open_wal_is_repaired(trio, workspace):
+    leader = trio.leader()
+    outgrow(leader, "other.db")
+    with Connection(leader, "app.db", busy_ms=20000) as connection:
+        connection.execute("INSERT INTO t VALUES(21, 'x')")
+        trio.wait_equal()
+        wal = leader.data / "app.db-wal"
+        flip(wal, wal.stat().st_size - 100)
+        joined = Node(workspace, "joined", options=OPTIONS).start(join=leader.address)
+        for node in joined, leader:
+            wait_rows(node, "21|78001")
+
+
+def test_single_node_keeps_the_wal_for_a_file_that_is_put_back(workspace):
+    node = Node(workspace, "alone", options=OPTIONS).start()
+    fill(node, "app.db", 20)
+    with Connection(node, "app.db", busy_ms=20000) as connection:
+        connection.execute("INSERT INTO t VALUES(21, 'x')")
+        taken = (node.data / "app.db").read_bytes()
+        os.truncate(node.data / "app.db", 0)
+        assert run([PROGRAM, "verify", node.mnt]).code == 6
+        until("the node gives up", lambda: unrepaired(node))
+        (node.data / "app.db").write_bytes(taken)
+        wait_rows(node, "21|78001")
