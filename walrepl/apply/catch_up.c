@@ -191,8 +191,7 @@ static bool prove_all(struct wrep *w)
 		pthread_mutex_lock(&db->lock);
 		sound = db->life != WREP_LIVE || db->local.is_unrepaired ||
 			(wrep_version_verify(&db->state) && !db->local.lost && !db->local.damaged &&
-			 file_is_whole(db) &&
-			 !(wrep_db_is_kept(db) && db->local.is_suspect));
+			 file_is_whole(db) && !db->local.is_suspect);
 		pthread_mutex_unlock(&db->lock);
 		if (!sound) {
 			atomic_store(&w->transfer.proof_awaits_repair, true);

@@ -2,12 +2,14 @@
 #include "db/state_files.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "durable.h"
 #include "pages/pagesum.h"
 
 #ifndef RENAME_NOREPLACE
@@ -84,4 +86,29 @@ static bool no_file(void *arg, uint64_t id)
 int wrep_moved_tidy(struct wrep *w)
 {
 	return wrep_numbered_tidy(w->config.state_fd, MOVED_PREFIX, no_file, NULL);
+}
+
+static const char *damage_mark_name(char name[WREP_MOVED_SIZE], uint64_t id)
+{
+	snprintf(name, WREP_MOVED_SIZE, WREP_DAMAGE_MARK_PREFIX "%" PRIu64, id);
+	return name;
+}
+
+int wrep_damage_mark_set(struct wrep *w, uint64_t id)
+{
+	char name[WREP_MOVED_SIZE];
+	const int fd = openat(w->config.state_fd, damage_mark_name(name, id),
+			      O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+
+	if (fd < 0)
+		return errno == EEXIST ? 0 : -errno;
+	close(fd);
+	return rlog_sync_parent(w->config.state_fd, name);
+}
+
+void wrep_damage_mark_remove(struct wrep *w, uint64_t id)
+{
+	char name[WREP_MOVED_SIZE];
+
+	unlinkat(w->config.state_fd, damage_mark_name(name, id), 0); /* if it stays, it costs a check */
 }

@@ -17,4 +17,9 @@ int wrep_moved_tidy(struct wrep *w); /* remove what is left of them */
  * DATA/.dqlitefs/foreign-N. 0 or -errno. */
 int wrep_make_way(struct wrep *w, const char *path, uint64_t index);
 
+/* damaged-ID marks a file whose repair is unfinished. Setting it is durable, and returns 0 or -errno. */
+#define WREP_DAMAGE_MARK_PREFIX "damaged-"
+int wrep_damage_mark_set(struct wrep *w, uint64_t id);
+void wrep_damage_mark_remove(struct wrep *w, uint64_t id);
+
 #endif

@@ -21,6 +21,7 @@
 #include "db/attach.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/state_files.h"
 #include "db/sync.h"
 #include "locals.h"
 #include "repair/fetch.h"
@@ -470,7 +471,7 @@ static int return_to_service(struct repair *r)
 	wrep_db_invalidate(db, WREP_DB, 0, 0);
 	wrep_fences_settle_later(db->w);
 	LOCK_SCOPE(db->lock);
-	db->local.damaged = db->local.is_unrepaired = db->local.lost = false;
+	db->local.damaged = db->local.is_unrepaired = db->local.lost = db->local.is_suspect = false;
 	return 0;
 }
 
@@ -522,6 +523,10 @@ static int mend_pinned(struct repair *r, bool is_lost)
 	struct stat st;
 	int rc;
 
+	/* A restart would otherwise serve a half-repaired file. A full disk must not prevent the repair. */
+	if (!is_alone(r->round) && has_name(r->db, &st) &&
+	    wrep_damage_mark_set(r->db->w, r->db->id) == -EIO)
+		return -EIO;
 	r->needs_attributes |=
 		is_lost || !has_hashes(r->db) || (has_name(r->db, &st) && !st.st_size);
 	rc = on_applier(r, is_lost ? replace_missing : isolate_unless_usable);
@@ -619,6 +624,7 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 	for (int i = 0; i < ATTEMPTS && rc == -EBUSY; i++)
 		rc = attempt(&r);
 	if (!rc) {
+		wrep_damage_mark_remove(db->w, db->id);
 		wrep_logf(db->w, 'I', "a damaged file is repaired database=%s fetched_bytes=%llu",
 			  db->name, (unsigned long long)r.fetched_bytes);
 		atomic_fetch_add(&db->w->transfer.repairs, 1);

@@ -596,6 +596,21 @@ static bool has_wal_aside(void *arg, uint64_t id)
 	return has;
 }
 
+/* Makes a file with a damage mark fail the proof, so that its repair begins again. Returns whether the mark stays. */
+static bool resume_repair(void *arg, uint64_t id)
+{
+	struct wrep_db *db = wrep_db_by_id(arg, id);
+	bool stays = false;
+
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		stays = !wrep_db_is_kept(db);
+		db->local.is_suspect |= stays;
+	}
+	wrep_db_unref(db);
+	return stays;
+}
+
 static bool has_backlog(void *arg, uint64_t id, uint64_t first)
 {
 	struct wrep_db *db = wrep_db_by_id(arg, id);
@@ -617,6 +632,9 @@ int wrep_restore_nothing(struct wrep *w)
 		rc = wrep_moved_tidy(w);
 	if (!rc)
 		rc = wrep_numbered_tidy(w->config.state_fd, ASIDE_PREFIX, has_wal_aside, w);
+	if (!rc)
+		rc = wrep_numbered_tidy(w->config.state_fd, WREP_DAMAGE_MARK_PREFIX, resume_repair,
+					w);
 	if (!rc)
 		rc = wrep_backlog_tidy_all(w->config.state_fd, has_backlog, w);
 	if (!rc)

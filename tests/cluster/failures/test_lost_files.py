@@ -327,3 +327,17 @@ def test_single_node_keeps_the_wal_for_a_file_that_is_put_back(workspace):
         until("the node gives up", lambda: unrepaired(node))
         (node.data / "app.db").write_bytes(taken)
         wait_rows(node, "21|78001")
+
+
+def test_restart_does_not_forget_damage(trio):
+    """Reads are not checked while a commit is under way, so the file must stay out of service."""
+    for node in trio.nodes:
+        flip(node.data / "app.db", 5 * PAGE)
+    assert run([PROGRAM, "verify", trio.leader().mnt]).code == 6
+    until("all give up", lambda: all(map(unrepaired, trio.nodes)))
+    with stopped(trio, "kill9"):
+        pass
+    assert [unrepaired(node) for node in trio.nodes] == [{"app.db"}] * 3
+    flip(trio.nodes[0].data / "app.db", 5 * PAGE)
+    wait_verified(trio)
+    until("no mark is left", lambda: not any(list(node.data.glob(".dqlitefs/damaged-*")) for node in trio.nodes))
