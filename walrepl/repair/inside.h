@@ -25,6 +25,8 @@ struct wrep_repair {
 	unsigned page_server_count GUARDED_BY(lock);
 	struct rlog_allowance broken_lines GUARDED_BY(lock); /* about those that broke off */
 	pthread_cond_t peers_gone;			     /* one has ended */
+	uint64_t spot_id GUARDED_BY(lock); /* the file of the last damaged page, or 0 */
+	uint32_t spot_page GUARDED_BY(lock);
 	bool has_new_damage GUARDED_BY(lock);
 	pthread_cond_t wake_mender;
 };

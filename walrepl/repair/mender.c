@@ -34,6 +34,7 @@
 #define DIAL_MS 1000
 #define PAGE_MAX 65536u
 #define WANTED_MAX 256u /* pages in one question */
+#define SPOT_PAGES 64u	/* on each side of a damaged page, are repaired first */
 #define LOOKS 1000	/* at a file that is changing, a millisecond apart */
 #define ATTEMPTS 5	/* in a row, at a file that commits change meanwhile */
 /* The pause before unrepaired files are tried again: a multiple of the time that they took, within limits. */
@@ -58,6 +59,7 @@ struct repair {
 	bool has_attributes;   /* `st` has a member's mode, owner and time */
 	struct stat st;
 	uint32_t page_size, wanted[WANTED_MAX], wanted_count;
+	uint32_t spot; /* the page that was reported, while it may be the only damage; else 0 */
 	uint64_t fetched_bytes;
 };
 
@@ -405,18 +407,42 @@ static int fetch_wanted(struct repair *r)
 	return r->wanted_count ? -ENODATA : 0;
 }
 
+/* Repairs the pages around the spot, or all if there is none. */
 static int mend_pages(struct repair *r)
 {
 	int rc = 0;
 
 	r->wanted_count = 0;
-	for (uint32_t pgno = 1; !rc; pgno++) {
-		rc = check_page(r, pgno);
+	for (uint32_t pgno = r->spot > SPOT_PAGES ? r->spot - SPOT_PAGES : 1; !rc; pgno++) {
+		rc = r->spot && pgno > r->spot + SPOT_PAGES ? 1 : check_page(r, pgno);
 		if (!rc &&
 		    r->wanted_count == MIN(WANTED_MAX, WREP_STREAM_PAGES_BYTES / r->page_size))
 			rc = fetch_wanted(r);
 	}
 	return rc < 0 ? rc : fetch_wanted(r);
+}
+
+/* Checks all pages of a file that serves again. Further damage takes it out of service, and gives -EBUSY. */
+static int check_beyond_spot(struct repair *r)
+{
+	struct wrep_db *db = r->db;
+
+	wrep_logf(db->w, 'I', "a file serves again, while its other pages are checked database=%s",
+		  db->name);
+	r->spot = 0;
+	r->is_isolated = false;
+	for (uint32_t pgno = 1;; pgno++) {
+		const int rc = check_page(r, pgno);
+		LOCK_SCOPE(db->lock);
+
+		if (rc == -ECANCELED)
+			return rc;
+		db->local.damaged |= r->wanted_count || (rc < 0 && rc != -EBUSY);
+		if (db->local.damaged)
+			return -EBUSY;
+		if (rc) /* a file that never rests is left to the scrub */
+			return 0;
+	}
 }
 
 /* ---- one file ---- */
@@ -432,6 +458,8 @@ static int isolate_unless_usable(struct repair *r)
 	is_broken = wrep_wal_is_broken(r->db);
 	is_emptied = wrep_wal_is_emptied(r->db);
 	pthread_mutex_unlock(&r->db->lock);
+	if (is_broken)
+		r->spot = 0;
 	if (is_alone(r->round) && !is_emptied)
 		return is_broken ? -ENODATA : 0;
 	return is_open && !is_broken ? 0 : isolate(r);
@@ -529,13 +557,17 @@ static int mend_pinned(struct repair *r, bool is_lost)
 		return -EIO;
 	r->needs_attributes |=
 		is_lost || !has_hashes(r->db) || (has_name(r->db, &st) && !st.st_size);
+	if (r->needs_attributes)
+		r->spot = 0;
 	rc = on_applier(r, is_lost ? replace_missing : isolate_unless_usable);
 	if (!rc)
 		rc = mend_hashes(r);
 	if (!rc)
 		rc = mend_pages(r);
-	if (rc == -ESTALE) {
-		rc = on_applier(r, isolate);
+	/* So much damage is unlikely to end near the spot. */
+	if (rc == -ESTALE || (!rc && r->spot && r->fetched_bytes > (uint64_t)SPOT_PAGES / 4 * r->page_size)) {
+		r->spot = 0;
+		rc = rc ? on_applier(r, isolate) : 0;
 		if (!rc)
 			rc = mend_pages(r);
 	}
@@ -580,6 +612,8 @@ static int attempt(struct repair *r)
 	if (rc)
 		return rc == -ENOENT ? mend_missing(r, is_empty) : rc;
 	rc = mend_pinned(r, is_lost);
+	if (!rc && r->spot)
+		rc = check_beyond_spot(r);
 	LOCK_SCOPE(db->lock);
 	wrep_db_unpin(db);
 	return rc == -ENODATA && db->state.version != version ? -EBUSY : rc;
@@ -608,6 +642,18 @@ static void report_failure(const struct repair *r, int rc)
 			db->name);
 }
 
+/* Returns the page that was last reported as damaged, once, if it is of this file. Otherwise 0. */
+static uint32_t take_spot(const struct wrep_db *db)
+{
+	struct wrep_repair *shared = db->w->repair;
+	LOCK_SCOPE(shared->lock);
+
+	if (shared->spot_id != db->id)
+		return 0;
+	shared->spot_id = 0;
+	return shared->spot_page;
+}
+
 /* Repairs the file if it is damaged; an unrepaired one only if `retries`. Returns whether it stays damaged. */
 static bool mend(struct round *round, struct wrep_db *db, bool retries)
 {
@@ -621,6 +667,7 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 	if (!before.damaged || (before.is_unrepaired && !retries))
 		return before.damaged;
 	r.needs_attributes = before.is_unrepaired;
+	r.spot = before.is_suspect ? 0 : take_spot(db);
 	for (int i = 0; i < ATTEMPTS && rc == -EBUSY; i++)
 		rc = attempt(&r);
 	if (!rc) {

@@ -5,6 +5,9 @@
  * damaged one, and no answer can destroy a good page. Lost hashes come from the file itself or from a member, and count only if
  * they add up to the file's checksum.
  *
+ * One bad page must not stop a large file for long. So the pages around it, the *spot*, come first, and the file serves while
+ * the others are compared.
+ *
  * If no member supplies a page, the file is *unrepaired*, which the status shows. Nothing is discarded then: the mender tries
  * again until the file is whole or removed.
  */

@@ -84,6 +84,10 @@ void wrep_page_damaged(struct wrep_db *db, uint32_t pgno)
 	wrep_damagef(db->w, true,
 		     "a page of a database file is damaged database=%s page=%u offset=%llu",
 		     db->name, pgno, (unsigned long long)(pgno - 1) * page_size);
+	pthread_mutex_lock(&db->w->repair->lock);
+	db->w->repair->spot_id = db->id;
+	db->w->repair->spot_page = pgno;
+	pthread_mutex_unlock(&db->w->repair->lock);
 	db->w->up->damaged(db->w, NULL, db);
 }
 

@@ -341,3 +341,17 @@ def test_restart_does_not_forget_damage(trio):
     flip(trio.nodes[0].data / "app.db", 5 * PAGE)
     wait_verified(trio)
     until("no mark is left", lambda: not any(list(node.data.glob(".dqlitefs/damaged-*")) for node in trio.nodes))
+
+
+@pytest.mark.parametrize("pages", [[10], [10, 900]])
+def test_large_file_serves_while_its_other_pages_are_checked(trio, pages):
+    leader, content = trio.leader(), os.urandom(1000 * PAGE)
+    leader.path("large").write_bytes(content)
+    trio.wait_equal()
+    seen = Fetches(leader)
+    for page in pages:
+        flip(leader.data / "large", page * PAGE)
+    assert run([PROGRAM, "verify", leader.mnt]).code == 6
+    assert seen.wait_repaired() == len(pages)
+    assert "serves again" in seen.text()
+    assert (leader.data / "large").read_bytes() == content
