@@ -192,14 +192,13 @@ int wrep_salvage_adopt(struct wrep_db *db)
 
 static bool lacks_name(struct wrep_db *db, enum wrep_kind kind)
 {
+	LOCK_SCOPE(db->lock); /* applications remove a -wal all the time */
 	char name[WREP_NAME_MAX + 16];
 	struct stat st;
 	bool is_open;
 
-	pthread_mutex_lock(&db->lock);
 	is_open = db->life == WREP_LIVE && !db->names.renames_pending && db->files[kind] &&
 		  db->files[kind]->fd >= 0;
-	pthread_mutex_unlock(&db->lock);
 	wrep_db_backing_name(db, kind, name);
 	return is_open && fstatat(db->w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0 &&
 	       errno == ENOENT;
@@ -304,7 +303,7 @@ static void run_watch(struct wrep *w, struct wrep_work *work)
 		wrep_db_missing(work->db);
 }
 
-void wrep_salvage_watch(struct wrep_db *db)
+bool wrep_salvage_watch(struct wrep_db *db)
 {
 	static const struct wrep_work_ops ops = {.name = "salvage",
 						 .run = run_watch,
@@ -314,8 +313,9 @@ void wrep_salvage_watch(struct wrep_db *db)
 	if (is_cut(db))
 		wrep_db_missing(db);
 	if (!is_sound(db) || (!lacks_name(db, WREP_DB) && !lacks_name(db, WREP_WAL)))
-		return;
+		return false;
 	work = wrep_db_work_make(sizeof *work, &ops, db);
 	wrep_work_is_about(work, db->id);
 	wrep_queue_push(db->w->queue, work);
+	return true;
 }

@@ -25,7 +25,8 @@ int wrep_salvage_adopt(struct wrep_db *db);
  * files it has put back, or -errno. */
 int wrep_salvage_names(struct wrep_db *db);
 
-/* Checks an open file: reports it if it was cut, and queues wrep_salvage_names() if it has lost a name. [any thread] */
-void wrep_salvage_watch(struct wrep_db *db);
+/* Checks an open file: reports it if it was cut, and queues wrep_salvage_names() if it has lost a name. Returns whether it
+ * has queued that. [any thread] */
+bool wrep_salvage_watch(struct wrep_db *db);
 
 #endif

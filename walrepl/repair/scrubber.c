@@ -89,8 +89,8 @@ static ssize_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off
 		found->in_motion = !rc && *off < end;
 		return found->missing ? 0 : rc;
 	}
-	if (!*off)
-		wrep_salvage_watch(db);
+	const bool awaits_name = !*off && wrep_salvage_watch(db);
+
 	if (len > end - *off)
 		len = (size_t)(end - *off);
 	if (source == FROM_DISK)
@@ -101,7 +101,7 @@ static ssize_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off
 	wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);
-	found->in_motion &= len > 0;
+	found->in_motion = (found->in_motion || awaits_name) && len > 0;
 	*off += len;
 	return (ssize_t)len;
 }

@@ -235,7 +235,7 @@ def test_open_database_survives_its_removal_from_all_nodes(trio):
             for path in node.data.glob("app.db*"):
                 path.unlink()
         wait_verified(trio)
-        until("all have it", lambda: all((node.data / "app.db").exists() for node in trio.nodes))
+        assert all((node.data / "app.db").exists() for node in trio.nodes)
         connection.execute("INSERT INTO t VALUES(22, 'x')")
         with stopped(trio, "kill9"):
             connection.kill9()
