@@ -187,6 +187,22 @@ int __wrap_dup(int fd)
 	return (int)sim_file_put(f, f ? install(f->machine, f) : -EBADF);
 }
 
+SIM_WRAPS(dup3);
+int __wrap_dup3(int fd, int target, int flags)
+{
+	if (!sim_self())
+		return __real_dup3(fd, target, flags);
+	struct sim_file *f = sim_file_get(fd);
+	const int spare = f ? install(f->machine, f) : -EBADF;
+
+	if (spare >= 0 && spare != target) {
+		f->machine->files[spare - SIM_FD_FIRST] = f->machine->files[target - SIM_FD_FIRST];
+		f->machine->files[target - SIM_FD_FIRST] = f;
+		__wrap_close(spare);
+	}
+	return (int)sim_file_put(f, spare < 0 ? spare : target);
+}
+
 static int control(struct sim_file *f, int command, void *arg)
 {
 	switch (command) {

@@ -37,7 +37,7 @@ world_sources += files(
 world_wraps += [
   '__open64_2', '__openat64_2', '__poll_chk', '__pread64_chk', '__read_chk', '__readlinkat_chk', '__recv_chk',
   'accept4', 'access', 'aligned_alloc', 'asprintf', 'calloc', 'clock_gettime', 'close', 'closedir', 'connect',
-  'dirfd', 'dup', 'epoll_create1', 'epoll_ctl', 'epoll_wait', 'eventfd', 'faccessat', 'fallocate64', 'fchmod',
+  'dirfd', 'dup', 'dup3', 'epoll_create1', 'epoll_ctl', 'epoll_wait', 'eventfd', 'faccessat', 'fallocate64', 'fchmod',
   'fchmodat', 'fchown', 'fchownat', 'fcntl64', 'fdatasync', 'fdopendir', 'free', 'freeaddrinfo', 'fstat64',
   'fstatat64', 'fstatfs64', 'fstatvfs64', 'fsync', 'ftruncate64', 'futimens', 'getaddrinfo', 'geteuid',
   'getpeername', 'getrandom', 'getrlimit64', 'getsockname', 'getsockopt', 'gettid', 'gettimeofday', 'ioctl',
