@@ -92,6 +92,7 @@ struct backup {
 	struct fsd_growth *growth;
 	struct fsd_growing
 		*growing;	/* the file that is being written, if it has grown; else NULL */
+	json_t *damaged;	/* the set of paths that are left out, because they cannot be opened */
 	json_t *firsts;		/* hard_links.h */
 	json_t *regular;	/* the paths of regular files that begin like a database; or NULL */
 	bool has_torn_database; /* the temporary copy has one */
@@ -174,6 +175,20 @@ static int cannot_read(struct backup *b, const char *name, const char *problem)
 	return fd;
 }
 
+/* Leaves the file out of a backup of everything, if it is damaged. Returns whether it did. */
+static bool leave_out_if_damaged(struct backup *b, const char *path)
+{
+	struct stat st;
+	AUTO_CLOSE const int fd = fsd_name_open_file(b->root_fd, path, &st);
+
+	if (fd != -EBADMSG || *b->wanted || json_object_set_new_nocheck(b->damaged, path, json_true()))
+		return false;
+	fsd_progress_clear(&b->progress);
+	fsd_complain("%s is damaged, and no other node has a copy: restore it or remove it", path);
+	json_object_del(b->inventory, path);
+	return true;
+}
+
 /* Opens a database through the descriptor of its directory, whose owner could replace that with a link. Returns 1 if it is
  * open; 0: not now; DISTURBED; or -EBADMSG after an error message. */
 static int open_database(struct backup *b, const char *name, struct backup_database *out)
@@ -198,6 +213,8 @@ static int open_database(struct backup *b, const char *name, struct backup_datab
 		out->dir_fd = TAKE_FD(dir_fd);
 		return 1;
 	}
+	if (leave_out_if_damaged(b, name))
+		return 0;
 	rv = cannot_read(b, name, problem[0] ? problem : strerror(-rv));
 	return rv == DISTURBED ? 0 : rv;
 }
@@ -212,7 +229,7 @@ static bool is_database_item(const struct backup *b, const json_t *item)
 {
 	AUTO_FREE char *name = fsd_bytes_of(json_object_get(item, "name"));
 
-	return !fsd_says_at(item, "mode", "file") &&
+	return !fsd_says_at(item, "mode", "file") && !json_object_get(b->damaged, name) &&
 	       (!name || is_wanted(b, name)); /* without memory it fails later */
 }
 
@@ -746,7 +763,7 @@ static int put_file(struct backup *b, struct fsd_entry *e)
 	e->first_name = fsd_hard_links_first(b->firsts, &e->st);
 	rv = e->first_name ? 0 : fsd_entry_open(e);
 	if (rv)
-		return rv;
+		return rv == -EBADMSG && leave_out_if_damaged(b, e->path) ? 0 : rv;
 	if (e->read && (b->is_via_copy ? fsd_file_is_database(e->fd) : is_database(e))) {
 		rv = note_if_regular(b, e);
 		if (rv < 0 ||
@@ -783,7 +800,7 @@ static bool is_left_out(const struct backup *b, const char *path, const char *na
 	json_t *glob;
 
 	if (find_database(b, path) || json_object_get(b->directories, path) ||
-	    !strcmp(path, FSD_TAR_LIST) || is_side_file(b, path))
+	    json_object_get(b->damaged, path) || !strcmp(path, FSD_TAR_LIST) || is_side_file(b, path))
 		return true;
 	json_array_foreach(b->local, i, glob)
 	{
@@ -854,7 +871,9 @@ static int finish_tar(struct backup *b, time_t taken)
 	b->is_half_restored |= fsd_restore_is_unfinished(b->mountpoint, b->data);
 	if (b->is_half_restored)
 		json_object_set_new(list, FSD_TAR_HALF_RESTORED, json_true());
-	if (b->is_incomplete)
+	if (json_object_size(b->damaged))
+		json_object_set_new(list, FSD_TAR_LACKS_DAMAGED, json_true());
+	if (b->is_incomplete || json_object_size(b->damaged))
 		json_object_set_new(list, FSD_TAR_INCOMPLETE, json_true());
 	return fsd_tar_finish(b->tar, list);
 }
@@ -962,6 +981,7 @@ static int read_through_mount(struct backup *b, const json_t *listed, uint64_t a
 	time_t taken;
 	int rv;
 
+	b->damaged = json_object();
 	b->owed = json_object();
 	b->inventory = json_object();
 	rv = is_all ? list_files(b) : 0;
@@ -1089,6 +1109,7 @@ static void clear(struct backup *b)
 	close_databases(b);
 	json_decref(b->local);
 	json_decref(b->directories);
+	json_decref(TAKE_POINTER(b->damaged));
 	json_decref(b->owed);
 	json_decref(b->inventory);
 	json_decref(b->firsts);
@@ -1208,10 +1229,16 @@ static bool has_content(const char *file)
 	return S_ISREG(st.st_mode) ? st.st_size > 0 : S_ISBLK(st.st_mode) || S_ISCHR(st.st_mode);
 }
 
-/* Refuses to replace `file` during an unfinished restore, which may need that very backup. 0, or -EEXIST after an error
- * message. */
+/* Refuses to replace `file` if an unfinished restore or a damaged file may need that very backup. 0, or -EEXIST after an
+ * error message. */
 static int spare_earlier_backup(const struct backup *b, const char *file, bool would_replace)
 {
+	if (json_object_size(b->damaged) && would_replace) {
+		fsd_complain("%s is unchanged, because it may have the last good copy: give a new "
+			     "name to back up the other files",
+			     file);
+		return -EEXIST;
+	}
 	if (!b->is_half_restored || !would_replace)
 		return 0;
 	fsd_complain(FSD_HALF_RESTORED
@@ -1234,7 +1261,11 @@ static int report_flaws(const struct backup *b)
 			     "not match them: repeat it with --via-copy, which needs %" PRIu64
 			     " MiB in a writable TMPDIR (now %s)",
 			     b->output.shown, room_for_copy(b) >> 20, fsd_temporary_directory());
-	return b->is_half_restored || b->is_incomplete ? -EUCLEAN : 0;
+	if (json_object_size(b->damaged))
+		fsd_complain("%s has the new backup, but without the damaged files: keep your "
+			     "earlier backups",
+			     b->output.shown);
+	return b->is_half_restored || b->is_incomplete || json_object_size(b->damaged) ? -EUCLEAN : 0;
 }
 
 static int back_up(struct backup *b, const char *file, const struct fsd_mountinfo *mount,

@@ -1570,7 +1570,10 @@ static bool warn_of_flaws(const struct restore *r)
 		fsd_complain("%s is a rescue copy of an unfinished restore, so its files may be "
 			     "half old and half new: prefer another backup",
 			     r->source);
-	if (is_incomplete)
+	if (fsd_flag_at(list, FSD_TAR_LACKS_DAMAGED))
+		fsd_complain("%s lacks files that were damaged: take those from an earlier backup",
+			     r->source);
+	else if (is_incomplete)
 		fsd_complain("%s has all databases, but other files may have changed during that "
 			     "backup: prefer a backup taken with --via-copy",
 			     r->source);

@@ -17,6 +17,7 @@
 /* Keys of that list. Each is present, and true, only in a backup whose command failed for that reason. */
 #define FSD_TAR_HALF_RESTORED "half_restored"
 #define FSD_TAR_INCOMPLETE "incomplete"
+#define FSD_TAR_LACKS_DAMAGED "lacks_damaged" /* only with FSD_TAR_INCOMPLETE */
 /* True in the backup of a node that may have lacked commits, and otherwise absent. */
 #define FSD_TAR_STALE "stale"
 

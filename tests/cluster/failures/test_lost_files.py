@@ -5,9 +5,11 @@ import contextlib
 import errno
 import os
 import shutil
+import tarfile
 
 import pytest
 
+from archives import Archiver, restore
 from fetching import PAGE, Fetches, fill, outgrow
 from harness import PROGRAM, Cluster, Connection, Node, SqlError, Writer, drop_cache, flip, run, sql, until
 
@@ -355,3 +357,28 @@ def test_large_file_serves_while_its_other_pages_are_checked(trio, pages):
     assert seen.wait_repaired() == len(pages)
     assert "serves again" in seen.text()
     assert (leader.data / "large").read_bytes() == content
+
+
+def test_backups_keep_the_other_files_safe(trio, workspace):
+    leader = trio.leader()
+    earlier, later, archive, restored = (workspace.base / name for name in ["1.tar", "2.tar", "archive", "restored"])
+    assert run([PROGRAM, "backup", leader.mnt, earlier]).code == 0
+    complete = earlier.read_bytes()
+    archiver = Archiver(workspace, leader, archive, "--base-every", "1s")
+    archiver.wait_base()
+    restart(trio)
+    for node in trio.nodes:
+        for name in FILES[1], "app.db":
+            (node.data / name).unlink()
+    fill(leader, "other.db", 2)
+    for command in ["backup", leader.mnt, later], ["backup", leader.mnt, earlier], ["restore", later, "--check"]:
+        result = run([PROGRAM, *command])
+        assert result.code == 1 and "damaged" in result.err, result
+    assert earlier.read_bytes() == complete
+    with tarfile.open(later) as tar:
+        assert {*FILES, "app.db", "other.db"} - set(tar.getnames()) == {FILES[1], "app.db"}
+    until("a base fails", lambda: "damaged" in archiver.log.read_text())
+    leader.path("last").write_bytes(CONTENT)
+    archiver.end()
+    assert restore(archive, restored).code == 0
+    assert (restored / "last").read_bytes() == (restored / FILES[1]).read_bytes() == CONTENT
