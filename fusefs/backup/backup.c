@@ -91,10 +91,10 @@ struct backup {
 	json_t *inventory; /* the files of the moment that are not written yet */
 	struct fsd_growth *growth;
 	struct fsd_growing
-		*growing;	/* the file that is being written, if it has grown; else NULL */
-	json_t *damaged;	/* the set of paths that are left out, because they cannot be opened */
-	json_t *firsts;		/* hard_links.h */
-	json_t *regular;	/* the paths of regular files that begin like a database; or NULL */
+		*growing; /* the file that is being written, if it has grown; else NULL */
+	json_t *damaged;  /* the set of paths that are left out, because they cannot be opened */
+	json_t *firsts;	  /* hard_links.h */
+	json_t *regular;  /* the paths of regular files that begin like a database; or NULL */
 	bool has_torn_database; /* the temporary copy has one */
 	bool is_half_restored;	/* a restore was unfinished at some time of the backup */
 	bool is_incomplete;	/* it lacks a file of the moment, and could not start over */
@@ -181,7 +181,8 @@ static bool leave_out_if_damaged(struct backup *b, const char *path)
 	struct stat st;
 	AUTO_CLOSE const int fd = fsd_name_open_file(b->root_fd, path, &st);
 
-	if (fd != -EBADMSG || *b->wanted || json_object_set_new_nocheck(b->damaged, path, json_true()))
+	if (fd != -EBADMSG || *b->wanted ||
+	    json_object_set_new_nocheck(b->damaged, path, json_true()))
 		return false;
 	fsd_progress_clear(&b->progress);
 	fsd_complain("%s is damaged, and no other node has a copy: restore it or remove it", path);
@@ -800,7 +801,8 @@ static bool is_left_out(const struct backup *b, const char *path, const char *na
 	json_t *glob;
 
 	if (find_database(b, path) || json_object_get(b->directories, path) ||
-	    json_object_get(b->damaged, path) || !strcmp(path, FSD_TAR_LIST) || is_side_file(b, path))
+	    json_object_get(b->damaged, path) || !strcmp(path, FSD_TAR_LIST) ||
+	    is_side_file(b, path))
 		return true;
 	json_array_foreach(b->local, i, glob)
 	{
@@ -1265,7 +1267,8 @@ static int report_flaws(const struct backup *b)
 		fsd_complain("%s has the new backup, but without the damaged files: keep your "
 			     "earlier backups",
 			     b->output.shown);
-	return b->is_half_restored || b->is_incomplete || json_object_size(b->damaged) ? -EUCLEAN : 0;
+	return b->is_half_restored || b->is_incomplete || json_object_size(b->damaged) ? -EUCLEAN
+										       : 0;
 }
 
 static int back_up(struct backup *b, const char *file, const struct fsd_mountinfo *mount,

@@ -565,7 +565,8 @@ static int mend_pinned(struct repair *r, bool is_lost)
 	if (!rc)
 		rc = mend_pages(r);
 	/* So much damage is unlikely to end near the spot. */
-	if (rc == -ESTALE || (!rc && r->spot && r->fetched_bytes > (uint64_t)SPOT_PAGES / 4 * r->page_size)) {
+	if (rc == -ESTALE ||
+	    (!rc && r->spot && r->fetched_bytes > (uint64_t)SPOT_PAGES / 4 * r->page_size)) {
 		r->spot = 0;
 		rc = rc ? on_applier(r, isolate) : 0;
 		if (!rc)

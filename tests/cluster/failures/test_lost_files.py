@@ -12,6 +12,7 @@ import pytest
 from archives import Archiver, restore
 from fetching import PAGE, Fetches, fill, outgrow
 from harness import PROGRAM, Cluster, Connection, Node, SqlError, Writer, drop_cache, flip, run, sql, until
+from holders import Program, holding
 
 OPTIONS = ["--log-size", "4M", "--scrub-rate", "0", "--election-timeout", "2000"]
 CONTENT = bytes(range(251)) * 200
@@ -382,3 +383,14 @@ def test_backups_keep_the_other_files_safe(trio, workspace):
     archiver.end()
     assert restore(archive, restored).code == 0
     assert (restored / "last").read_bytes() == (restored / FILES[1]).read_bytes() == CONTENT
+
+
+def test_run_restarts_the_application_whose_database_was_emptied(trio, workspace):
+    leader = trio.leader()
+    supervisor = [PROGRAM, "run", leader.mnt, "--on-leader", "--settle=0", "--"]
+    application = Program(workspace, *supervisor, *holding(leader.path("app.db"), "open")).wait_holds()
+    with Connection(leader, "app.db", busy_ms=20000) as connection:
+        connection.execute("INSERT INTO t VALUES(21, 'x')")
+        os.truncate(leader.data / "app.db", 0)
+        application.wait_holds(2)
+    wait_rows(leader, "21|78001")
