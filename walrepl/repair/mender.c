@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <sys/prctl.h>
+#include <time.h>
 #include <unistd.h>
 #include "apply/catch_up.h"
 #include "apply/fence.h"
@@ -35,8 +36,9 @@
 #define PAGE_MAX 65536u
 #define WANTED_MAX 256u /* pages in one question */
 #define SPOT_PAGES 64u	/* on each side of a damaged page, are repaired first */
-#define LOOKS 1000	/* at a file that is changing, a millisecond apart */
-#define ATTEMPTS 5	/* in a row, at a file that commits change meanwhile */
+#define QUIET_S 2  /* without a change, after which a file that was put back counts as complete */
+#define LOOKS 1000 /* at a file that is changing, a millisecond apart */
+#define ATTEMPTS 5 /* in a row, at a file that commits change meanwhile */
 /* The pause before unrepaired files are tried again: a multiple of the time that they took, within limits. */
 #define PAUSE_TIMES 20
 #define PAUSE_MIN_MS 2000
@@ -545,6 +547,46 @@ static int inherit_attributes(struct repair *r)
 	return rc;
 }
 
+/* Copies the sound pages of a substitute into `fd`, the file that was put back. It may have the only copy of replayed commits. */
+static int rescue_pages(struct repair *r, int fd)
+{
+	struct wrep_db *db = r->db;
+	struct stat named, own;
+	int rc = fstat(fd, &named) < 0 ? -errno : 0;
+
+	for (uint32_t pgno = 1; !rc; pgno++) {
+		LOCK_SCOPE(db->lock);
+
+		rc = await_rest(db);
+		if (!rc && fstat(db->files[WREP_DB]->fd, &own) < 0)
+			rc = -errno;
+		if (rc || own.st_nlink || pgno > db->state.sum.page_count)
+			break;
+		read_is_blank(r, pgno);
+		if (wrep_page_hash(pgno, r->round->page, r->page_size) !=
+		    db->state.sum.hash[pgno - 1])
+			continue;
+		if (llabs(time(NULL) - named.st_ctime) <
+		    QUIET_S) /* `cp` would overwrite the page */
+			return -ENODATA;
+		rc = rlog_write_all(fd, r->round->page, r->page_size,
+				    (uint64_t)(pgno - 1) * r->page_size);
+	}
+	return rc;
+}
+
+/* Isolates a lost file, and uses the file under its name if there is one. */
+static int isolate_lost(struct repair *r)
+{
+	AUTO_CLOSE const int fd =
+		openat(r->db->w->config.data_fd, r->db->name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+	const int rc = fd < 0 ? -errno : rescue_pages(r, fd);
+
+	if (rc && rc != -ENOENT)
+		return rc;
+	return on_applier(r, rc ? isolate : replace_missing);
+}
+
 /* `is_lost`: the backing file is not the one that had the attributes. */
 static int mend_pinned(struct repair *r, bool is_lost)
 {
@@ -559,7 +601,7 @@ static int mend_pinned(struct repair *r, bool is_lost)
 		is_lost || !has_hashes(r->db) || (has_name(r->db, &st) && !st.st_size);
 	if (r->needs_attributes)
 		r->spot = 0;
-	rc = on_applier(r, is_lost ? replace_missing : isolate_unless_usable);
+	rc = is_lost ? isolate_lost(r) : on_applier(r, isolate_unless_usable);
 	if (!rc)
 		rc = mend_hashes(r);
 	if (!rc)

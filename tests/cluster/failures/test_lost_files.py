@@ -394,3 +394,19 @@ def test_run_restarts_the_application_whose_database_was_emptied(trio, workspace
         os.truncate(leader.data / "app.db", 0)
         application.wait_holds(2)
     wait_rows(leader, "21|78001")
+
+
+def test_file_that_is_put_back_gets_the_replayed_commits(workspace):
+    node = Node(workspace, "alone", options=OPTIONS).start()
+    fill(node, "app.db", 20)
+    node.stop()
+    node.start()
+    with Connection(node, "app.db", busy_ms=20000) as connection:
+        connection.execute("INSERT INTO t VALUES(21, 'x')")
+        node.kill9()
+        connection.kill9()
+    taken = (node.data / "app.db").rename(workspace.base / "taken")
+    node.start()
+    until("the node gives up", lambda: unrepaired(node))
+    taken.rename(node.data / "app.db")
+    wait_rows(node, "21|78001")
