@@ -235,9 +235,9 @@ enum __attribute__((packed)) wrep_noted {
 struct wrep_db_sync {
 	enum wrep_noted noted;
 	bool unsynced; /* its files were written since they were synced */
-	uint8_t sumfile; /* enum wrep_sumfile */
 	enum wrep_wal_hold wal_hold;
-	bool wal_moved_aside; /* a restore may have moved its -wal aside */
+	bool wal_moved_aside : 1; /* a restore may have moved its -wal aside */
+	unsigned sumfile : 2;	  /* enum wrep_sumfile */
 };
 
 /* Changes of its name that are under way. */
@@ -363,7 +363,7 @@ static inline void wrep_db_set_sumfile(struct wrep_db *db, enum wrep_sumfile now
 {
 	db->w->room.owed_inodes += now == WREP_SUMFILE_OWED;
 	db->w->room.owed_inodes -= db->sync.sumfile == WREP_SUMFILE_OWED;
-	db->sync.sumfile = (uint8_t)now;
+	db->sync.sumfile = now;
 }
 
 /* As wrep_db_touch(), and its files were written. */
