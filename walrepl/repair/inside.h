@@ -17,7 +17,8 @@ struct wrep_repair {
 	bool has_mender;
 	_Atomic int step_result; /* of the mender's job on the applier, or WREP_PENDING */
 
-	pthread_mutex_t lock; /* before the phase's */
+	pthread_mutex_t lock;		 /* before the phase's */
+	bool step_runs GUARDED_BY(lock); /* so the mender must wait for its result */
 	int fetch_fd
 		GUARDED_BY(lock); /* the connection of a snapshot transfer to this node, or -1 */
 	/* Snapshot transfers to peers. */

@@ -178,15 +178,27 @@ static int await_rest(struct wrep_db *db) REQUIRES(db->lock)
 struct step_work {
 	struct wrep_work work; /* first */
 	int (*step)(struct repair *r);
-	struct repair *repair;
+	struct repair *repair; /* valid only after begin_step() */
+	struct wrep_repair *shared;
 	int result;
 };
+
+/* Makes the mender wait for the step's end. False: the node is closing, so the mender may have left. */
+static bool begin_step(struct wrep *w)
+{
+	struct wrep_repair *shared = w->repair;
+	LOCK_SCOPE(shared->lock);
+
+	shared->step_runs = !wrep_closing(w);
+	return shared->step_runs;
+}
 
 static void run_step(struct wrep *w, struct wrep_work *work)
 {
 	struct step_work *s = (struct step_work *)work;
 
-	(void)w;
+	if (!begin_step(w))
+		return;
 	pthread_mutex_lock(&work->db->lock);
 	s->result = check_rest(work->db);
 	pthread_mutex_unlock(&work->db->lock);
@@ -197,10 +209,11 @@ static void run_step(struct wrep *w, struct wrep_work *work)
 static void release_step(struct wrep_work *work)
 {
 	const struct step_work *s = (struct step_work *)work;
-	struct wrep_repair *shared = s->repair->round->w->repair;
+	struct wrep_repair *shared = s->shared;
 	LOCK_SCOPE(shared->lock);
 
 	shared->step_result = s->result;
+	shared->step_runs = false;
 	pthread_cond_broadcast(&shared->wake_mender);
 }
 
@@ -221,12 +234,16 @@ static int on_applier(struct repair *r, int (*step)(struct repair *r))
 			usleep(1000);
 		s->step = step;
 		s->repair = r;
+		s->shared = shared;
 		s->result = -ECANCELED;
 		shared->step_result = WREP_PENDING;
 		wrep_queue_push(r->db->w->queue, &s->work);
 		LOCK_SCOPE(shared->lock);
-		while ((rc = shared->step_result) == WREP_PENDING)
+		while ((rc = shared->step_result) == WREP_PENDING) {
+			if (wrep_closing(r->db->w) && !shared->step_runs)
+				return -ECANCELED; /* the applier may have ended */
 			pthread_cond_wait(&shared->wake_mender, &shared->lock);
+		}
 	}
 	return rc;
 }
