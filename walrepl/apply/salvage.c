@@ -18,6 +18,7 @@
 #include "db/files.h"
 #include "db/shm.h"
 #include "db/sides.h"
+#include "db/state_files.h"
 #include "durable.h"
 #include "pages/wal_chain.h"
 #include "scope.h"
@@ -120,15 +121,14 @@ static int exchange(struct wrep_file *f, int fd) REQUIRES(f->db->lock)
 	return rc;
 }
 
-/* Pins the database, with an empty file in place of a missing one. 0 or -errno. */
+/* Pins the database, with a substitute in place of a missing file. 0 or -errno. */
 static int pin_any_file(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const int rc = wrep_db_pin(db, true);
 
 	if (rc != -ENOENT)
 		return rc;
-	db->files[WREP_DB]->fd =
-		openat(db->w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+	db->files[WREP_DB]->fd = wrep_substitute_open(db->w, db->id, true);
 	if (db->files[WREP_DB]->fd < 0)
 		return -errno;
 	db->local.lost = true;
@@ -170,7 +170,10 @@ int wrep_salvage_isolate(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	rc = pin_any_file(db);
 	if (!rc) {
-		rc = absorb_wal(db);
+		if (db->local.lost && db->life == WREP_LIVE && db->files[WREP_DB])
+			rc = wrep_substitute_keep(db->w, db->id, db->files[WREP_DB]->fd);
+		if (!rc)
+			rc = absorb_wal(db);
 		wrep_db_unpin(db);
 	}
 	wrep_txn_unlock(db);
@@ -223,7 +226,7 @@ static int copy_file(int from, int to)
 	return rc;
 }
 
-/* Linux links only a file that never had a name. Any other is copied, while the lock keeps writers out. 0 or -errno. */
+/* Linux cannot link a file that has lost its last name. That is copied, while the lock keeps writers out. 0 or -errno. */
 static int give_name(struct wrep_db *db, enum wrep_kind kind)
 {
 	LOCK_SCOPE(db->lock);

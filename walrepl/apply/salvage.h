@@ -14,7 +14,7 @@ bool wrep_wal_is_emptied(struct wrep_db *db) REQUIRES(db->lock);
 bool wrep_wal_is_broken(struct wrep_db *db) REQUIRES(db->lock);
 
 /* Reduces a damaged file to one backing file, which can be written without SQLite. A database's handles are revoked, and its
- * -wal is copied and removed. A missing file gets an empty one without a name, so that a restart finds it missing again.
+ * -wal is copied and removed. A missing file gets a substitute (db/state_files.h).
  * 0; -EBUSY: a commit is undecided; -errno. */
 int wrep_salvage_isolate(struct wrep_db *db);
 

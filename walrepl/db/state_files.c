@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include "base/io.h"
 #include "base/report.h"
@@ -111,4 +112,42 @@ void wrep_damage_mark_remove(struct wrep *w, uint64_t id)
 	char name[WREP_MOVED_SIZE];
 
 	unlinkat(w->config.state_fd, damage_mark_name(name, id), 0); /* if it stays, it costs a check */
+}
+
+static const char *substitute_name(char name[WREP_MOVED_SIZE], uint64_t id)
+{
+	snprintf(name, WREP_MOVED_SIZE, WREP_SUBSTITUTE_PREFIX "%" PRIu64, id);
+	return name;
+}
+
+int wrep_substitute_open(struct wrep *w, uint64_t id, bool may_create)
+{
+	char name[WREP_MOVED_SIZE];
+	const int fd = openat(w->config.state_fd, substitute_name(name, id),
+			      O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+
+	if (fd >= 0 || errno != ENOENT || !may_create)
+		return fd;
+	return openat(w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+}
+
+int wrep_substitute_keep(struct wrep *w, uint64_t id, int fd)
+{
+	const int state_fd = w->config.state_fd;
+	char name[WREP_MOVED_SIZE], path[32];
+	struct stat st;
+
+	if (fstat(fd, &st) == 0 && st.st_nlink)
+		return 0;
+	snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
+	if (linkat(AT_FDCWD, path, state_fd, substitute_name(name, id), AT_SYMLINK_FOLLOW) < 0)
+		return errno == EIO ? -EIO : 0;
+	return fsync(fd) < 0 || fsync(state_fd) < 0 ? -EIO : 0;
+}
+
+void wrep_substitute_remove(struct wrep *w, uint64_t id)
+{
+	char name[WREP_MOVED_SIZE];
+
+	unlinkat(w->config.state_fd, substitute_name(name, id), 0); /* else the next start does */
 }

@@ -2,6 +2,7 @@
 #ifndef WALREPL_DB_STATE_FILES_H
 #define WALREPL_DB_STATE_FILES_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct wrep;
@@ -21,5 +22,14 @@ int wrep_make_way(struct wrep *w, const char *path, uint64_t index);
 #define WREP_DAMAGE_MARK_PREFIX "damaged-"
 int wrep_damage_mark_set(struct wrep *w, uint64_t id);
 void wrep_damage_mark_remove(struct wrep *w, uint64_t id);
+
+/* A substitute takes the commits of a missing file, and may have their only copy. It has no name at first, because the replay
+ * mostly removes the file. Once a repair begins, it is kept as substitute-ID. */
+#define WREP_SUBSTITUTE_PREFIX "substitute-"
+/* Opens the kept substitute, or else a new one if `may_create`. A descriptor, or -1 with errno. */
+int wrep_substitute_open(struct wrep *w, uint64_t id, bool may_create);
+/* Keeps `fd` durably if it is a new substitute. 0, also if the disk refuses the link: the repair must continue; or -EIO. */
+int wrep_substitute_keep(struct wrep *w, uint64_t id, int fd);
+void wrep_substitute_remove(struct wrep *w, uint64_t id);
 
 #endif

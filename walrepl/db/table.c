@@ -21,6 +21,7 @@
 #include "db/namesakes.h"
 #include "db/previous.h"
 #include "db/spool.h"
+#include "db/state_files.h"
 #include "db/users.h"
 #include "hash.h"
 #include "pages/capture.h"
@@ -455,6 +456,8 @@ void wrep_db_end(struct wrep_db *db, enum wrep_life life)
 	/* No entry finds it once a fetch has retired it. */
 	assert(life != WREP_LIVE && life >= db->life);
 	db->life = life;
+	if (life == WREP_REMOVED && (db->local.lost || db->local.is_suspect))
+		wrep_substitute_remove(db->w, db->id);
 	wrep_db_set_sumfile(db, WREP_SUMFILE_NONE);
 	wrep_previous_add(db, db->files[WREP_DB]);
 }

@@ -56,6 +56,7 @@ struct round {
 struct repair {
 	struct round *round;
 	struct wrep_db *db;
+	int substitute_fd; /* of one that was kept before this repair, or -1 */
 	bool is_isolated;
 	bool needs_attributes; /* those of the backing file may be wrong */
 	bool has_attributes;   /* `st` has a member's mode, owner and time */
@@ -394,11 +395,37 @@ static int store_page(struct repair *r, uint32_t pgno, const uint8_t *page)
 	return rc;
 }
 
+/* Takes wanted pages from the kept substitute. A file that was put back while the node was down lacks them. */
+static int take_from_substitute(struct repair *r)
+{
+	const uint32_t count = r->wanted_count;
+	uint8_t *page = r->round->page;
+
+	r->wanted_count = 0;
+	for (uint32_t k = 0; k < count; k++) {
+		const uint32_t pgno = r->wanted[k];
+		int rc;
+
+		memset(page, 0, r->page_size);
+		rlog_read_some(r->substitute_fd, page, r->page_size,
+			       (uint64_t)(pgno - 1) * r->page_size);
+		rc = store_page(r, pgno, page);
+		if (rc == -ENODATA)
+			r->wanted[r->wanted_count++] = pgno;
+		else if (rc)
+			return rc;
+	}
+	return 0;
+}
+
 /* Asks one member after the other for the pages that are still wanted. */
 static int fetch_wanted(struct repair *r)
 {
 	uint8_t question[WREP_STREAM_PAGES_HEAD + WANTED_MAX * 4];
+	const int taken_rc = r->substitute_fd < 0 ? 0 : take_from_substitute(r);
 
+	if (taken_rc)
+		return taken_rc;
 	rlog_put64(question, r->db->id);
 	rlog_put32(question + 8, r->page_size);
 	rlog_put32(question + 12, WREP_STREAM_UNCHECKED);
@@ -577,7 +604,7 @@ static int rescue_pages(struct repair *r, int fd)
 		rc = await_rest(db);
 		if (!rc && fstat(db->files[WREP_DB]->fd, &own) < 0)
 			rc = -errno;
-		if (rc || own.st_nlink || pgno > db->state.sum.page_count)
+		if (rc || own.st_ino == named.st_ino || pgno > db->state.sum.page_count)
 			break;
 		read_is_blank(r, pgno);
 		if (wrep_page_hash(pgno, r->round->page, r->page_size) !=
@@ -664,7 +691,7 @@ static int attempt(struct repair *r)
 	rc = await_rest(db);
 	if (!rc)
 		rc = wrep_db_pin(db, true);
-	is_lost = db->local.lost;
+	is_lost = db->local.lost || r->substitute_fd >= 0;
 	is_empty = !db->state.sum.page_count;
 	version = db->state.version;
 	r->page_size = db->state.sum.page_size;
@@ -728,9 +755,13 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 		return before.damaged;
 	r.needs_attributes = before.is_unrepaired;
 	r.spot = before.is_suspect ? 0 : take_spot(db);
+	r.substitute_fd = wrep_substitute_open(db->w, db->id, false);
 	for (int i = 0; i < ATTEMPTS && rc == -EBUSY; i++)
 		rc = attempt(&r);
+	if (r.substitute_fd >= 0)
+		close(r.substitute_fd);
 	if (!rc) {
+		wrep_substitute_remove(db->w, db->id);
 		wrep_damage_mark_remove(db->w, db->id);
 		wrep_logf(db->w, 'I', "a damaged file is repaired database=%s fetched_bytes=%llu",
 			  db->name, (unsigned long long)r.fetched_bytes);

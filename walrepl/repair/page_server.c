@@ -13,6 +13,7 @@
 #include "repair/page_server.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -310,6 +311,15 @@ static int stat_file(struct wrep_db *db, struct stat *st, bool *is_missing) REQU
 	return rc;
 }
 
+/* Is `st` of the file that has the database's name, and so not of a substitute? */
+static bool is_under_its_name(const struct wrep_db *db, const struct stat *st)
+{
+	struct stat named;
+
+	return fstatat(db->w->config.data_fd, db->name, &named, AT_SYMLINK_NOFOLLOW) == 0 &&
+	       named.st_ino == st->st_ino;
+}
+
 static int send_sums(struct wrep_page_server *o)
 {
 	uint32_t first, count = 0;
@@ -333,7 +343,7 @@ static int send_sums(struct wrep_page_server *o)
 	if (!rc)
 		rc = stat_file(db, &st, &is_missing);
 	is_damaged = is_missing || db->local.damaged || db->local.lost;
-	has_mode = !is_damaged || (st.st_nlink && !db->state.unverified);
+	has_mode = !is_damaged || (is_under_its_name(db, &st) && !db->state.unverified);
 	rlog_put32(a, db->state.sum.page_size);
 	rlog_put32(a + 4, db->state.sum.page_count);
 	rlog_put16(a + 20, db->state.tail);

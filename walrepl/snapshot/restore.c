@@ -289,6 +289,8 @@ static int open_generation(int dir_fd, const char *name, const struct wrep_manif
 	if (fd < 0)
 		return errno == ENOENT || errno == ENOTDIR || errno == ELOOP ? -EBADMSG : -errno;
 	rc = rlog_read_stored(fd, bytes, sizeof bytes, 0);
+	if (rc == -EISDIR) /* it has got the name after the database's removal */
+		rc = -EBADMSG;
 	if (!rc &&
 	    (!wrep_wal_header_parse(bytes, h) || memcmp(h->salt, d->wal_salt, sizeof h->salt) != 0))
 		rc = -EBADMSG;
@@ -333,7 +335,7 @@ static int copy_frames(int wal_fd, const struct wrep_wal_header *h,
 static int take_frames(struct wrep *w, const struct wrep_manifest_db *d, int db_fd)
 {
 	char aside[ASIDE_SIZE], name[WREP_NAME_MAX + 16];
-	struct wrep_wal_header h;
+	struct wrep_wal_header h = {0};
 	int fd, rc;
 
 	aside_name(aside, d->id);
@@ -387,6 +389,8 @@ static int complete(struct wrep_db *db, const struct wrep_manifest_db *d, int fd
 		rc = wrep_backlog_restore(db, d->version, d->backlog, fd);
 	if (rc != -EBADMSG)
 		return rc;
+	if (db->local.lost) /* they were removed together with the file */
+		return 0;
 	wrep_logf(db->w, 'W',
 		  "the -wal, or the backlog, does not match the last snapshot database=%s "
 		  "frames=%u transactions=%u",
@@ -432,10 +436,9 @@ static int restore_content(struct wrep_db *db, const struct wrep_manifest_db *d)
 	db->sync.noted = d->wal_frames || d->backlog ? WREP_NOTED_CHANGED : WREP_NOTED_CURRENT;
 	fd = d->gone ? -1 : openat(w->config.data_fd, d->name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0 && (d->gone || errno == ENOENT)) {
-		/* Removed by an entry that comes yet, or by somebody: then it is repaired. What stands in
-		 * for it has no name: the next start must not find it. */
+		/* Removed by an entry that comes yet, or by somebody: then it is repaired. */
 		db->local.lost = true;
-		fd = openat(w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+		fd = wrep_substitute_open(w, d->id, true);
 		if (fd < 0 && errno == ENOSPC) /* a newer file has taken its inode */
 			fd = openat(w->config.shm_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
 	}
@@ -446,7 +449,7 @@ static int restore_content(struct wrep_db *db, const struct wrep_manifest_db *d)
 		close(fd);
 		return rc;
 	}
-	if (!db->local.lost)
+	if (!d->gone)
 		rc = complete(db, d, fd);
 	wrep_db_close_unpinned(db);
 	return rc;
@@ -596,7 +599,7 @@ static bool has_wal_aside(void *arg, uint64_t id)
 	return has;
 }
 
-/* Makes a file with a damage mark fail the proof, so that its repair begins again. Returns whether the mark stays. */
+/* Makes a file with a damage mark or a substitute fail the proof, so that its repair begins again. Returns whether that stays. */
 static bool resume_repair(void *arg, uint64_t id)
 {
 	struct wrep_db *db = wrep_db_by_id(arg, id);
@@ -634,6 +637,9 @@ int wrep_restore_nothing(struct wrep *w)
 		rc = wrep_numbered_tidy(w->config.state_fd, ASIDE_PREFIX, has_wal_aside, w);
 	if (!rc)
 		rc = wrep_numbered_tidy(w->config.state_fd, WREP_DAMAGE_MARK_PREFIX, resume_repair,
+					w);
+	if (!rc)
+		rc = wrep_numbered_tidy(w->config.state_fd, WREP_SUBSTITUTE_PREFIX, resume_repair,
 					w);
 	if (!rc)
 		rc = wrep_backlog_tidy_all(w->config.state_fd, has_backlog, w);

@@ -396,17 +396,64 @@ def test_run_restarts_the_application_whose_database_was_emptied(trio, workspace
     wait_rows(leader, "21|78001")
 
 
-def test_file_that_is_put_back_gets_the_replayed_commits(workspace):
+def start_without_database(workspace, commit_in):
+    """Returns a single node, and the backing file that was taken from it. That file lacks the last commit."""
     node = Node(workspace, "alone", options=OPTIONS).start()
     fill(node, "app.db", 20)
+    fill(node, "other.db", 2)
     node.stop()
     node.start()
     with Connection(node, "app.db", busy_ms=20000) as connection:
         connection.execute("INSERT INTO t VALUES(21, 'x')")
+        if commit_in == "wal":
+            outgrow(node, "other.db")
         node.kill9()
         connection.kill9()
     taken = (node.data / "app.db").rename(workspace.base / "taken")
     node.start()
     until("the node gives up", lambda: unrepaired(node))
+    return node, taken
+
+
+def substitutes(node):
+    return list(node.data.glob(".dqlitefs/substitute-*"))
+
+
+@pytest.mark.parametrize("commit_in", ["log", "wal"])
+@pytest.mark.parametrize("when", ["running", "stopped", "restarted"])
+def test_file_that_is_put_back_gets_the_replayed_commits(workspace, commit_in, when):
+    node, taken = start_without_database(workspace, commit_in)
+    if when != "running":
+        outgrow(node, "other.db")
+        node.kill9()
+    if when == "restarted":
+        node.start()
+        until("the node gives up", lambda: unrepaired(node))
     taken.rename(node.data / "app.db")
+    if when == "stopped":
+        node.start()
     wait_rows(node, "21|78001")
+    until("no substitute is left", lambda: not substitutes(node))
+
+
+def test_removal_of_a_lost_file_removes_its_substitute(workspace):
+    node, _ = start_without_database(workspace, "log")
+    assert substitutes(node)
+    node.path("app.db").unlink()
+    until("no substitute is left", lambda: not substitutes(node))
+
+
+def test_database_that_the_replay_removes_is_not_lost(workspace):
+    node = Node(workspace, "alone", options=OPTIONS).start()
+    fill(node, "app.db", 20)
+    fill(node, "other.db", 2)
+    with Connection(node, "app.db", busy_ms=20000) as connection:
+        connection.execute("INSERT INTO t VALUES(21, 'x')")
+        outgrow(node, "other.db")
+        node.path("app.db").unlink()
+        node.kill9()
+        connection.kill9()
+    seen = Fetches(node)
+    node.start()
+    assert not node.path("app.db").exists() and not substitutes(node)
+    assert "does not match" not in seen.text() and "damaged" not in seen.text()
