@@ -1970,19 +1970,11 @@ static int settle_previous(struct rlog_log *l)
 	return settle_file(l, name);
 }
 
-static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
+/* Reads term and vote, and refuses those of another node. 0, or -errno with `errmsg`. */
+static int open_meta(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
 {
-	static const struct rlog_scan_ops ops = {.segment = open_segment, .record = open_record};
-	struct opening o = {.l = l};
-	struct rlog_scan_of of;
-	struct rlog_scan_end end;
-	int bad_slots, err = settle_previous(l);
+	int bad_slots, err;
 
-	if (err < 0) {
-		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot sync the existing Raft log: %s",
-			 strerror(-err));
-		return err;
-	}
 	l->meta_handle = rlog_meta_open(l->d, &l->meta, &bad_slots, errmsg);
 	if (l->meta_handle < 0)
 		return l->meta_handle;
@@ -2003,6 +1995,25 @@ static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
 			 "dropped a torn update of the raft term file=%s term=%" PRIu64
 			 " voted_for=%08" PRIx64,
 			 RLOG_META_NAME, l->meta.term, l->meta.voted_for);
+	return 0;
+}
+
+static int open_all(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	static const struct rlog_scan_ops ops = {.segment = open_segment, .record = open_record};
+	struct opening o = {.l = l};
+	struct rlog_scan_of of;
+	struct rlog_scan_end end;
+	int err = settle_previous(l);
+
+	if (err < 0) {
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot sync the existing Raft log: %s",
+			 strerror(-err));
+		return err;
+	}
+	err = open_meta(l, errmsg);
+	if (err < 0)
+		return err;
 	err = rlog_snapshot_load(l->d, l->opt.cluster_id, &l->snapshot, errmsg);
 	if (err < 0)
 		return err;

@@ -257,7 +257,6 @@ struct rlog_log_check {
 	uint64_t written_seq;	 /* the first segment that was written since the last check */
 	struct rlog_places last; /* the last entry that was written since then, if any */
 	uint64_t meta_counter, tail_seq, batch;
-	/* An opening notices the removal of the segments up to this one. The second call may raise it. */
 	bool has_snapshot;
 	bool syncs; /* lost segments were compacted, and a crash must not bring a part of them back */
 	/* What it lacks. */
