@@ -100,7 +100,8 @@ def test_files_with_rules_of_their_own_keep_them(cluster, node, tmp_path):
     assert "left out f000" in result.err and node.path("f000").is_dir()
     node.path("f000").rmdir()
     assert "f003.pid was imported as a local file" in result.err and "1 database and 6 other files" in result.out
-    assert node.path("f001").read_text() == "of an application" and not cluster.leader().path("f003.pid").exists()
+    assert node.path("f001").read_text() == "of an application"
+    assert [each for each in cluster.nodes if each.path("f003.pid").exists()] == [node]
     node.path("f001").unlink()
     succeeds("import", source, node.mnt)
     assert describe(node.mnt) == describe(source) and node.path("link").stat().st_nlink == 2
