@@ -47,7 +47,7 @@ def test_readme_links_to_every_page():
 
 
 def test_each_invariant_names_a_test_that_exists():
-    sources = "".join(path.read_text() for path in (TOP / "tests" / "cluster").rglob("test_*.py"))
+    sources = "".join(path.read_text() for path in (TOP / "tests").rglob("test_*.py"))
     invariants = (TOP / "docs" / "internals" / "invariants.md").read_text().split("\n### ")[1:]
     assert invariants
     for invariant in invariants:
