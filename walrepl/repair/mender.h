@@ -21,6 +21,6 @@
 void wrep_damage_found(struct wrep *w, const char *reason, struct wrep_db *db);
 
 int wrep_mender_start(struct wrep *w); /* 0 or -errno */
-void wrep_mender_stop(struct wrep *w); /* the node is closing, and its applier still runs */
+void wrep_mender_stop(struct wrep *w); /* the node is closing */
 
 #endif
