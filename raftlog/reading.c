@@ -39,15 +39,51 @@ static int hand_over(void *arg, const struct rlog_place *place, const uint8_t *p
 	return rv;
 }
 
+struct rescue_call {
+	struct rlog_call call;
+	const struct rlog_places *places;
+	unsigned count;
+	struct rlog_record records[RLOG_PLACES_MAX];
+};
+
+static int rescue_records(struct rlog *l, struct rlog_call *call)
+{
+	struct rescue_call *c = (struct rescue_call *)call;
+
+	for (; c->count < c->places->count; c->count++) {
+		const int rv = rlog_log_rescue(l->log, c->places->at[c->count].index,
+					       &c->records[c->count]);
+
+		if (rv != 0)
+			return rv;
+	}
+	return 0;
+}
+
+/* Hands over the delivered entries of a lost segment, which the loop may still have in memory or in its open file. */
+static int rescue(struct rlog *l, const struct rlog_places *places, struct rlog_reading *r)
+{
+	struct rescue_call c = {.call.turn = rescue_records, .places = places};
+	int rv = rlog_calls_wait(l->calls, &c.call);
+
+	for (unsigned i = 0; i < c.count; i++) {
+		if (rv == 0 && places->at[i].index == r->next)
+			rv = hand_over(r, &places->at[i], c.records[i].buf->data);
+		rlog_buf_unref(c.records[i].buf);
+	}
+	return rv;
+}
+
 int rlog_read(struct rlog *l, struct rlog_reading *r)
 {
 	struct places_call c = {.call.turn = find_places, .next = r->next, .until = r->until};
 	int rv = rlog_calls_wait(l->calls, &c.call);
 
 	r->delivered = c.delivered;
-	if (rv == 0 && c.places.count > 0)
-		rv = rlog_places_read(l->disk, &c.places, hand_over, r);
-	return rv;
+	if (rv != 0 || c.places.count == 0)
+		return rv;
+	rv = rlog_places_read(l->disk, &c.places, hand_over, r);
+	return rlog_log_is_loss(rv) && r->until == 0 ? rescue(l, &c.places, r) : rv;
 }
 
 int rlog_locate(struct rlog *l, uint64_t index, struct rlog_location *out)

@@ -414,7 +414,8 @@ static int miss(struct archive *a)
 		return rv;
 	fsd_log('W',
 		"the Raft log was compacted before it was archived: no moment before the next base "
-		"backup can be restored; mount with a larger --log-size entry=%" PRIu64,
+		"backup can be restored; mount with a larger --log-size, unless the daemon "
+		"logged 'raft log damaged' entry=%" PRIu64,
 		a->next);
 	assert(!a->part.bytes); /* no file spans the gap */
 	a->part.mark_count = 0;

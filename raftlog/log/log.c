@@ -59,6 +59,7 @@ struct rlog_log {
 	struct {
 		uint64_t seq; /* the last lost segment, until it is durably compacted; 0: none */
 		bool wants_snapshot;
+		bool has_reader; /* see rlog_log_rescue() */
 	} lost;
 	struct {
 		/* The tail and the durable write when the last whole check began. */
@@ -216,6 +217,8 @@ static size_t kept_from(const struct rlog_log *l, uint64_t index)
 {
 	const size_t most = l->opt.cache_bytes;
 
+	if (l->lost.has_reader)
+		return most;
 	return index > l->spread || most < SPREAD_BYTES ? most : SPREAD_BYTES;
 }
 
@@ -1575,6 +1578,12 @@ int rlog_log_replace(struct rlog_log *l)
  * segments when a snapshot covers them. A crash in between leaves a gap, and a log with a gap does not open. So the node
  * cannot return without an entry that it has acknowledged. Nor does a log open without its term and vote. */
 
+int rlog_log_rescue(struct rlog_log *l, uint64_t index, struct rlog_record *out)
+{
+	l->lost.has_reader = true;
+	return rlog_log_read(l, index, out);
+}
+
 bool rlog_log_has_lost_segment(const struct rlog_log *l)
 {
 	return l->lost.seq >= l->segments[0].seq;
@@ -1649,6 +1658,7 @@ void rlog_log_check_end(struct rlog_log *l, struct rlog_log_check *c)
 			l->lost.seq = 0;
 	}
 	l->lost.wants_snapshot = c->is_snapshot_lost || rlog_log_has_lost_segment(l);
+	l->lost.has_reader &= l->lost.seq != 0;
 	c->has_loss |= l->lost.seq != 0;
 }
 

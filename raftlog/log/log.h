@@ -268,6 +268,8 @@ struct rlog_log_check {
 int rlog_log_check_begin(struct rlog_log *l, struct rlog_log_check *c);
 void rlog_log_check_make(struct rlog_disk *d, struct rlog_log_check *c);
 void rlog_log_check_end(struct rlog_log *l, struct rlog_log_check *c);
+/* As rlog_log_read(), for a reader that found the entry's file lost. Until the repair ends, the whole cache then serves it. */
+int rlog_log_rescue(struct rlog_log *l, uint64_t index, struct rlog_record *out);
 /* Is a lost segment still part of the log? rlog_log_compact() drops it once the snapshot covers it, whatever it is to keep. */
 bool rlog_log_has_lost_segment(const struct rlog_log *l);
 /* Does a repair wait for the next snapshot? If that one is not enough, the next check asks for another. */

@@ -127,6 +127,7 @@ static int log_answer(struct wrep *w, struct wrep_wire *stream)
 	if (rc == -ENOENT) {
 		rc = wrep_wire_send(stream, WREP_STREAM_GONE, "", 0);
 	} else if (!rc) {
+		wrep_snapshotter_archived(w, r.next);
 		rlog_put64(a.bytes, r.next);
 		rlog_put64(a.bytes + 8, r.delivered);
 		rlog_put64(a.bytes + 16, before_ms);
@@ -360,7 +361,8 @@ static int send_sums(struct wrep_page_server *o)
 		wrep_db_missing(db);
 	wrep_db_unref(db);
 	if (!rc && is_damaged && o->from == o->w->node_id) /* an archive needs every file */
-		rc = -EBADMSG;
+		return refuse(o, "a file is damaged or missing: if 'dqlitefs status' keeps "
+				 "naming it, restore or remove it");
 	if (rc)
 		return send_failure(o, rc);
 	rlog_put32(a + 8, has_mode ? st.st_mode & 07777 : WREP_STREAM_NO_MODE);

@@ -409,6 +409,8 @@ static int point_take(struct wrep *w, uint64_t index, struct wrep_point_limit *l
 #define LOG_LOOKS 16u /* looks, at least, while log_bytes are delivered */
 #define HOLD_MS 10000 /* after a peer has fetched: until its log follows that of the leader */
 
+#define ARCHIVE_MS 3000 /* after its last read, an archiver counts as running */
+
 /* A request that waits for the releaser. */
 struct wal_waiter {
 	struct wrep_db *db; /* a reference */
@@ -447,6 +449,9 @@ struct wrep_snapshotter {
 	uint64_t barrier_waits_from GUARDED_BY(lock);
 	unsigned holds GUARDED_BY(lock);
 	uint64_t hold_until_ms GUARDED_BY(lock);
+
+	/* The first entry that the archiver has not read, and until when a repair waits for it. */
+	_Atomic uint64_t archive_next, archive_until_ms;
 };
 
 static uint64_t in_ms(unsigned ms)
@@ -737,6 +742,21 @@ static int take_point(struct wrep_snapshotter *k, uint64_t waits_from)
 	return rc;
 }
 
+void wrep_snapshotter_archived(struct wrep *w, uint64_t next)
+{
+	w->snapshotter->archive_next = next;
+	w->snapshotter->archive_until_ms = wrep_now_ms() + ARCHIVE_MS;
+}
+
+/* The repair of the Raft log drops entries that are only moments old, so a running archiver may read them first. */
+static void await_archiver(struct wrep_snapshotter *k)
+{
+	const uint64_t until_ms = k->archive_until_ms;
+
+	while (k->archive_next <= k->point_index && wrep_now_ms() < until_ms && repair_waits(k->w))
+		usleep(10000);
+}
+
 /* Takes the snapshot once the barrier has passed, and answers those who wait. Releases k->lock meanwhile. */
 static void end_point(struct wrep_snapshotter *k) REQUIRES(k->lock);
 
@@ -747,6 +767,7 @@ static void end_point(struct wrep_snapshotter *k)
 
 	k->barrier = BARRIER_NONE;
 	pthread_mutex_unlock(&k->lock);
+	await_archiver(k);
 	if (!rc)
 		rc = take_point(k, waits_from);
 	if (!rc || (rc != -EAGAIN && can_point(k->w))) /* else what happens now explains it */

@@ -17,6 +17,8 @@ void wrep_snapshotter_wake(
 int wrep_snapshotter_free_wal(struct wrep_db *db, struct wrep_op *op);
 /* Counts a delivered entry of that many bytes towards the next snapshot. */
 void wrep_snapshotter_delivered(struct wrep *w, size_t bytes);
+/* Notes that an archiver has read the entries before `next`. [any thread] */
+void wrep_snapshotter_archived(struct wrep *w, uint64_t next);
 /* Take a snapshot now; waits until it is taken. 0, -EAGAIN (this node is not whole itself),
  * -ETIMEDOUT, -errno. */
 int wrep_snapshotter_take(struct wrep *w, unsigned timeout_ms);

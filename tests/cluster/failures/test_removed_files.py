@@ -5,6 +5,7 @@ import os
 import shutil
 
 import pytest
+from archives import Archiver, restore
 from conditions import provokes, seen_everywhere, strict
 from harness import PROGRAM, Cluster, Node, Writer, run, sql, until
 
@@ -140,6 +141,26 @@ def test_busy_nodes_repair_their_logs_unasked_and_lose_no_commit(workspace, db, 
     assert not writer.fails()
     restart(cluster)
     cluster.check_rows(db, [writer])
+
+
+@pytest.mark.parametrize("harm", [remove, empty])
+def test_archive_has_no_gap_after_the_log_was_lost(workspace, node, db, harm):
+    sql(node, db, "CREATE TABLE t(a)")
+    archiver = Archiver(workspace, node, workspace.base / "archive")
+    archiver.wait_base()
+    hit([node], SEGMENTS, harm)
+    node.path("first").write_text("1")
+    archiver.wait_has(node.status()["commit_index"])
+
+    def is_repaired():
+        node.path("upload").write_bytes(os.urandom(100000))
+        return "has all its files again" in node.log_text()
+
+    until("the log is repaired", is_repaired, 60, 0.02)
+    assert archiver.end() == 0
+    assert "compacted" not in archiver.log.read_text()
+    assert restore(archiver.folder, workspace.base / "out").code == 0
+    assert (workspace.base / "out/upload").read_bytes() == node.path("upload").read_bytes()
 
 
 def test_stop_repairs_the_log_even_of_a_cluster_without_files(workspace):
