@@ -98,15 +98,15 @@ static bool claim(struct exec *e)
 }
 
 /* The request that moves leadership to this node, and keeps it from following another node's writers. */
-static json_t *transfer_request(const struct exec *e)
+static json_t *transfer_request(const struct exec *e, int keep_ms)
 {
 	return json_pack("{s:s, s:s, s:i, s:b}", "command", "transfer", "to",
-			 fsd_text_at(e->first, "node"), "keep_ms", CLAIM_MS, "proved", 1);
+			 fsd_text_at(e->first, "node"), "keep_ms", keep_ms, "proved", 1);
 }
 
 static bool lead(struct exec *e)
 {
-	json_auto_t *answer = fsd_client_move(e->query.mount.source, transfer_request(e));
+	json_auto_t *answer = fsd_client_move(e->query.mount.source, transfer_request(e, CLAIM_MS));
 	const uint64_t until_ms = rlog_clock_ms() + LEAD_MS;
 
 	while (answer && !(e->term = led_term(e)) && rlog_clock_ms() < until_ms)
@@ -381,7 +381,7 @@ static int await_command(struct exec *e, struct fsd_child *child, const sigset_t
 		if (number == SIGTERM || (number == SIGINT && info.si_code != SI_KERNEL))
 			kill(child->pid, number);
 		claim(e);
-		json_decref(fsd_query_ask(&e->query, transfer_request(e)));
+		json_decref(fsd_query_ask(&e->query, transfer_request(e, CLAIM_MS)));
 	}
 	return rv;
 }
@@ -444,7 +444,7 @@ static bool may_begin(struct exec *e)
 		obstacle = "a command of 'dqlitefs run' would stop itself: run this in a shell";
 	else if (fsd_client_is_tiebreaker(&e->query.mount))
 		obstacle = "a tiebreaker cannot lead: run this on a server";
-	else if (fsd_flag_at(e->first, "follow_writer.drained"))
+	else if (fsd_flag_at(e->first, "follow_writer.drained") && !led_term(e))
 		obstacle =
 			"this node is drained, so it cannot lead: first run 'dqlitefs drain --undo'";
 	else if (!fsd_at(known, "outdated"))
@@ -543,8 +543,12 @@ static int stop_and_work(struct exec *e, char *const *command, bool *resumes)
 	unsigned previous;
 	int code;
 
-	if (!may_begin(e) || !is_still_alone(e) ||
-	    fsd_maintenance_begin(e->path, FSD_MAINTENANCE_OPERATOR, &previous))
+	if (!may_begin(e) || !is_still_alone(e))
+		return FSD_EXIT_FAILED;
+	/* A drained leader would hand over as soon as the application has stopped. */
+	if (fsd_flag_at(e->first, "follow_writer.drained"))
+		json_decref(fsd_query_ask(&e->query, transfer_request(e, LEAD_MS)));
+	if (fsd_maintenance_begin(e->path, FSD_MAINTENANCE_OPERATOR, &previous))
 		return FSD_EXIT_FAILED;
 	code = is_still_alone(e) && lead(e) ? work(e, command) : FSD_EXIT_FAILED;
 	*resumes =

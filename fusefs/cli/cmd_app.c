@@ -72,7 +72,20 @@ static int await_start(const char *mountpoint, uint64_t timeout_ms)
 	return arrival == FSD_ARRIVAL_FAILED ? FSD_EXIT_FAILED : 0;
 }
 
-static int start(const char *mountpoint, bool is_forced, uint64_t timeout_ms)
+/* Ends the maintenance that `app exec` has begun, although no machine may start now. Else an upgraded one could not either. */
+static void end_own_maintenance(const char *mountpoint)
+{
+	if (tell_node(mountpoint, json_pack("{s:s, s:b, s:b}", "command", "maintenance", "operator",
+					    0, "keeps_bans", 1)))
+		fsd_complain("maintenance is off again");
+	else
+		fsd_complain("maintenance stays on until: dqlitefs app start %s",
+			     FSD_SHELL_WORD(mountpoint));
+}
+
+/* Ends maintenance, and returns the exit code. Calls `if_refused` after the node has refused that. */
+static int start(const char *mountpoint, bool is_forced, uint64_t timeout_ms,
+		 void (*if_refused)(const char *mountpoint))
 {
 	unsigned before, left = 0;
 	int rv;
@@ -86,8 +99,12 @@ static int start(const char *mountpoint, bool is_forced, uint64_t timeout_ms)
 	if (!rv && is_forced &&
 	    !tell_node(mountpoint, json_pack("{s:s, s:b}", "command", "maintenance", "current", 1)))
 		return FSD_EXIT_FAILED;
-	if (rv != -EOPNOTSUPP &&
-	    (rv || fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_OPERATOR, &left)))
+	if (rv && rv != -EOPNOTSUPP)
+		return FSD_EXIT_FAILED;
+	rv = rv ? 0 : fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_OPERATOR, &left);
+	if (rv == -EIO)
+		if_refused(mountpoint);
+	if (rv)
 		return FSD_EXIT_FAILED;
 	if ((left & FSD_MAINTENANCE_RESTORE) && !is_forced)
 		return refuse_unfinished_restore(mountpoint);
@@ -114,7 +131,7 @@ static int exec(const char *mountpoint, char *const *command, uint64_t timeout_m
 	int started;
 
 	dup2(STDERR_FILENO, STDOUT_FILENO); /* the output is the command's alone */
-	started = resumes ? start(mountpoint, false, timeout_ms) : 0;
+	started = resumes ? start(mountpoint, false, timeout_ms, end_own_maintenance) : 0;
 	return code ? code : started;
 }
 
@@ -142,7 +159,7 @@ int fsd_cmd_app(int argc, char **argv)
 	argc -= optind;
 	argv += optind;
 	if (argc == 2 && !strcmp(argv[0], "start"))
-		return start(argv[1], is_forced, timeout_ms);
+		return start(argv[1], is_forced, timeout_ms, fsd_arrival_explain);
 	if (words && argc == 2 + words && !is_forced && !strcmp(argv[0], "exec"))
 		return exec(argv[1], argv + 2, timeout_ms);
 	if (argc == 2 && !has_options && !strcmp(argv[0], "stop"))

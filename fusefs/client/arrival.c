@@ -68,6 +68,27 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 	}
 }
 
+static void print_machines(json_t *status, const char *mountpoint)
+{
+	char line[FSD_SHOWN_SIZE];
+
+	fsd_conditions_judge(status, mountpoint);
+	FSD_EACH(machine, fsd_at(fsd_conditions_find(status, "application-down", NULL), "machines"))
+		fsd_complain("%s", fsd_client_text(machine, "message", line));
+}
+
+void fsd_arrival_explain(const char *mountpoint)
+{
+	struct fsd_query q;
+	json_auto_t *status = fsd_query_open(&q, mountpoint)
+				      ? NULL
+				      : fsd_query_call(&q, fsd_client_brief_status());
+
+	if (status)
+		print_machines(status, q.mount.mountpoint);
+	fsd_query_close(&q);
+}
+
 static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t timeout_ms)
 {
 	const uint64_t begin_ms = rlog_clock_ms();
@@ -106,9 +127,7 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 		     elsewhere ? " on another node" : "",
 		     now.running ? "it has only just started" : now.why,
 		     FSD_SHELL_WORD(q->mount.mountpoint));
-	fsd_conditions_judge(status, q->mount.mountpoint);
-	FSD_EACH(machine, fsd_at(fsd_conditions_find(status, "application-down", NULL), "machines"))
-		fsd_complain("%s", fsd_client_text(machine, "message", now.why));
+	print_machines(status, q->mount.mountpoint);
 	return FSD_ARRIVAL_FAILED;
 }
 

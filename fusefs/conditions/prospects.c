@@ -3,6 +3,7 @@
 
 #include "conditions/labels.h"
 #include "conditions/takeover.h"
+#include "node/report_json.h"
 #include "placement/backoff.h"
 
 #define IF_OTHERS_FAIL "tries if the better machines fail: "
@@ -17,7 +18,7 @@ static const char *const clauses[FSD_RANKS] = {
 	[FSD_RANK_UNFIT] = IF_OTHERS_FAIL "its proof has failed",
 	[FSD_RANK_INCOMPLETE] = "cannot run it",
 	[FSD_RANK_NO_RUN] =
-		"has no 'dqlitefs run': start it there, as with 'systemctl start dqlitefs-run@{instance}'",
+		"has no 'dqlitefs run': start it there, as with 'systemctl restart dqlitefs-run@{instance}'",
 	[FSD_RANK_UNAVAILABLE] = "does not accept it now: see the output of 'dqlitefs run' there",
 	[FSD_RANK_PREVIOUS_INSTANCE] =
 		"is banned until its previous instance has ended: if that hangs, reboot the machine",
@@ -32,6 +33,26 @@ static const char *const clauses[FSD_RANKS] = {
 	[FSD_RANK_AWAY] = "is not connected: start that machine, or its node",
 	[FSD_RANK_TIEBREAKER] = "is a tiebreaker, which runs no application",
 };
+
+/* Returns the clause of a member that waits, as a new string. It consumes `wait`, and adds the command that ends it. */
+static json_t *with_shortcut(const struct fsd_inquiry *q, json_t *wait)
+{
+	json_auto_t *first = wait;
+	json_auto_t *command = fsd_inquiry_expand(q, NULL, "dqlitefs app start {dir}");
+
+	if (!first || !json_is_string(command))
+		return NULL;
+	return json_sprintf("%s, or at once after '%s'", json_string_value(first),
+			    json_string_value(command));
+}
+
+static bool is_stopped_on_leader(const json_t *status)
+{
+	const json_t *report =
+		fsd_entry_about(fsd_at(status, "application"), fsd_at(status, "leader"));
+
+	return fsd_application_report_of(report).operator_stop == FSD_OPERATOR_STOP_YES;
+}
 
 /* Returns what follows the member's name, as a new string. */
 static json_t *clause_of(const struct fsd_inquiry *q, const struct fsd_candidate *c)
@@ -48,18 +69,23 @@ static json_t *clause_of(const struct fsd_inquiry *q, const struct fsd_candidate
 		return fsd_inquiry_expand(q, NULL, clauses[rank]);
 	if (r->state == FSD_APP_STOPPING)
 		return json_string("is stopping it");
+	if (r->failover && is_stopped_on_leader(q->status))
+		return json_string("does not take over after an operator's stop on the leader");
 	if (r->state == FSD_APP_FAILED && (c->is_leader || !r->failover))
-		return json_sprintf(
-			"tries again or hands over within %d s of the failed instance's end",
-			FSD_RESTART_MAX_MS / 1000);
+		return with_shortcut(
+			q,
+			json_sprintf(
+				"tries again or hands over within %d s of the failed instance's end",
+				FSD_RESTART_MAX_MS / 1000));
 	if (r->state == FSD_APP_STARTING || c->is_leader)
 		return json_string("is starting it");
 	if (!r->failover)
 		return json_string(
 			"tries only as the leader: its 'dqlitefs run' lacks --failover-after");
 	if (rank == FSD_RANK_RESTING)
-		return json_sprintf("has given up, and accepts it again within %" PRIu64 " s",
-				    rest_s > r->yielded_ago_s ? rest_s - r->yielded_ago_s : 1);
+		return with_shortcut(
+			q, json_sprintf("has given up, and accepts it again within %" PRIu64 " s",
+					rest_s > r->yielded_ago_s ? rest_s - r->yielded_ago_s : 1));
 	return json_string(clauses[rank]);
 }
 

@@ -45,14 +45,14 @@ static json_t *error_answer(int rv)
 }
 
 /* Why the application must not start now, as a new string; or NULL. */
-static json_t *start_refusal(struct fsd *fs, bool allows_all_versions)
+static json_t *start_refusal(struct fsd *fs, bool ignores_versions)
 {
 	struct rlog_status status;
 	json_t *busy;
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	busy = fsd_maintenance_exec_refusal(&status, NULL);
-	if (busy || allows_all_versions || !fsd_outdated_excludes_all(fs, &status))
+	if (busy || ignores_versions || !fsd_outdated_excludes_all(fs, &status))
 		return busy;
 	return json_string(
 		"'dqlitefs app exec' may have migrated the data, and no machine that answers has a new version of the application: "
@@ -66,8 +66,9 @@ json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request)
 	const char *replaced = fsd_string_at(request, "replaced");
 	const json_t *ticket = json_object_get(request, "ticket");
 	const bool starts = json_is_false(json_object_get(request, "operator"));
-	json_t *refusal = starts || json_is_true(current) ? start_refusal(fs, json_is_true(current))
-							  : NULL,
+	const bool ignores_versions = json_is_true(current) || fsd_flag_at(request, "keeps_bans");
+	json_t *refusal =
+		       starts || json_is_true(current) ? start_refusal(fs, ignores_versions) : NULL,
 	       *answer;
 	int rv = 0;
 

@@ -45,6 +45,11 @@ void fsd_backoff_stand_by(struct fsd_backoff *b)
 	b->restart_ms = 0;
 }
 
+void fsd_backoff_wake(struct fsd_backoff *b)
+{
+	b->restart_ms = b->declines_until_ms = 0;
+}
+
 void fsd_backoff_observe(struct fsd_backoff *b, bool is_calm, uint64_t now_ms)
 {
 	if (!is_calm)

@@ -37,6 +37,9 @@ bool fsd_backoff_is_at_limit(const struct fsd_backoff *b);
  * cleared. */
 void fsd_backoff_stand_by(struct fsd_backoff *b);
 
+/* Ends the rest and the wait for a restart, as `app start` orders. The counts stay, and so does the order of the turns. */
+void fsd_backoff_wake(struct fsd_backoff *b);
+
 /* Notes whether the command `is_calm`: healthy, or standing by. Ten minutes of that clear the back-off, except for
  * `yielded_ms`. */
 void fsd_backoff_observe(struct fsd_backoff *b, bool is_calm, uint64_t now_ms);

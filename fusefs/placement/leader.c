@@ -143,7 +143,8 @@ struct fsd_placement_action fsd_placement_step(struct fsd_placement *p,
 		p->stopping_since_ms = 0;
 	a.is_forced = p->stopping_since_ms && now_ms >= p->stopping_since_ms + FSD_MOVE_PATIENCE_MS;
 	a.holds_drain = p->has_followed && v->self.is_leader && own->failover &&
-			!v->self.is_tiebreaker && (!v->is_in_maintenance || has_instance);
+			!v->self.is_tiebreaker &&
+			(!v->is_in_maintenance || has_instance || now_ms < p->pinned_until_ms);
 	return a;
 }
 

@@ -37,7 +37,7 @@
 	"another file system is mounted over %.400s, and hides the cluster's files: unmount that"
 #define OUTDATED                                                                                                     \
 	"'dqlitefs app exec' has replaced its version of the application (%.100s), and may have migrated the data: " \
-	"install the new version through 'dqlitefs app exec', or allow the old one with 'dqlitefs app start --force'"
+	"install the new version through 'dqlitefs app exec', or allow the old one with 'dqlitefs app start %s --force'"
 
 struct fsd_prover_board {
 	struct result {
@@ -321,7 +321,8 @@ static const char *describe(struct fsd_prover *p, const char *missing,
 		json_object_set_new(p->fact, "behind",
 				    fsd_bytes_json(fsd_replaced_package(p->outdated)));
 	if (old) {
-		snprintf(barred, FSD_PUBLIC_ERROR_SIZE, OUTDATED, old);
+		snprintf(barred, FSD_PUBLIC_ERROR_SIZE, OUTDATED, old,
+			 FSD_SHELL_WORD(p->mountpoint));
 		json_object_set_new(p->fact, "missing", fsd_bytes_json(barred));
 	}
 	if (w->members)

@@ -88,7 +88,8 @@ struct run {
 	struct fsd_run_node node;
 	enum fsd_run_place seen, told; /* the latter to the command of --on-change */
 	uint64_t seen_since_ms;
-	uint64_t start_order; /* the last one of the node that needs no action */
+	uint64_t start_order;  /* the last one of the node that needs no action */
+	uint64_t waking_order; /* the last one that has ended the waits of `backoff` */
 
 	struct fsd_run_processes processes;
 	struct fsd_run_fence fence;
@@ -406,6 +407,9 @@ static void follow_node(struct run *r)
 	}
 	if (now != FSD_RUN_LEADER)
 		fsd_backoff_stand_by(&r->backoff);
+	if (r->waking_order != r->node.start_order)
+		fsd_backoff_wake(&r->backoff);
+	r->waking_order = r->node.start_order;
 	if (r->node.order == FSD_ORDER_MOVE && has_instance(r)) {
 		stop(r, false, "it moves to another node"); /* if the move fails, it starts again */
 		fsd_run_node_tell(&r->node, activity_of(r));

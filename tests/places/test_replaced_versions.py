@@ -86,6 +86,19 @@ def leave_alone(survivor, other):
     survivor.machine.sh(f"dqlitefs app start {survivor.quoted} --timeout 0")
 
 
+def test_mistyped_upgrade_of_the_last_machine_keeps_its_ban_and_ends_maintenance(pair):
+    first, second = pair
+    must_install(first, "_2")
+    first.machine.sh(f"systemctl stop {first.unit('dqlitefs-run')}")
+    result = install(second, "_typo")
+    assert result.code and "maintenance is off again" in result.err and not second.status()["maintenance"], result
+    await_message(second, "application-failed", "may be outdated")
+    refusal = second.machine.run(f"dqlitefs app start {second.quoted}").err
+    assert "is banned for its version" in refusal and f"app start {second.quoted} --force'" in refusal, refusal
+    assert not second.pid()
+    assert "the application runs" in must_install(second, "_2")
+
+
 def restart_supervisor(app):
     app.machine.sh(f"systemctl restart {app.unit('dqlitefs-run')}")
 

@@ -79,6 +79,15 @@ static void notification_names_the_ban_of_a_machine(void **state)
 		       "m1:7000 is banned by an operator's stop: run 'dqlitefs app start /app'\n"));
 }
 
+static void assert_first_machine(json_t *status, const char *expected)
+{
+	const json_t *machines;
+
+	fsd_conditions_judge(status, "/app");
+	machines = fsd_at(fsd_conditions_find(status, "application-down", NULL), "machines");
+	assert_string_equal(fsd_text_at(json_array_get(machines, 0), "message"), expected);
+}
+
 /* Asserts what `application-down` says of a standby. `leader` is a node's ID, and `code` that of an unhealthy voter. */
 static void assert_prospect(const char *leader, const char *hindrance, const char *code,
 			    const char *expected)
@@ -89,11 +98,8 @@ static void assert_prospect(const char *leader, const char *hindrance, const cha
 		"address", "m2:7000", "role", "voter", "connected", 1, "application", "node", "2",
 		"state", "standby", "hindrance", hindrance, "quorum", "unhealthy", "node", "2",
 		"code", code);
-	const json_t *machines;
 
-	fsd_conditions_judge(status, "/app");
-	machines = fsd_at(fsd_conditions_find(status, "application-down", NULL), "machines");
-	assert_string_equal(fsd_text_at(json_array_get(machines, 0), "message"), expected);
+	assert_first_machine(status, expected);
 }
 
 static void standby_that_cannot_lead_promises_no_turn(void **state)
@@ -104,6 +110,19 @@ static void standby_that_cannot_lead_promises_no_turn(void **state)
 	assert_prospect("", "node-down", "no-leader", "m2:7000 waits for the election of a leader");
 }
 
+static void standby_promises_no_turn_after_an_operators_stop(void **state)
+{
+	json_auto_t *status = json_pack(
+		"{s:s, s:{s:s}, s:[{s:s, s:s, s:s, s:b}], s:[{s:s, s:s, s:b}, {s:s, s:s, s:s}]}",
+		"application_state", "down", "leader", "node", "1", "members", "node", "2",
+		"address", "m2:7000", "role", "voter", "connected", 1, "application", "node", "1",
+		"state", "failed", "stopped_by_operator", 1, "node", "2", "state", "standby",
+		"hindrance", "none");
+
+	assert_first_machine(status,
+			     "m2:7000 does not take over after an operator's stop on the leader");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -111,6 +130,7 @@ int main(void)
 		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
 		cmocka_unit_test(notification_names_the_ban_of_a_machine),
 		cmocka_unit_test(standby_that_cannot_lead_promises_no_turn),
+		cmocka_unit_test(standby_promises_no_turn_after_an_operators_stop),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

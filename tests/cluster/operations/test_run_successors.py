@@ -87,6 +87,29 @@ def test_drained_server_gets_its_turn_last_and_keeps_the_application(single):
     until("the drained server tries", lambda: pids(drained))
     wait_states(drained, {leader: "standby", other: "standby"})  # both have rested
     assert [len(pids(node)) for node in (leader, other, drained)] == [1, 1, 1]
+    result = run([PROGRAM, "app", "exec", drained.mnt, "--", "sh", "-c", f"sleep 2; echo >{drained.mnt}/new"])
+    assert result.code == 0 and len(pids(drained)) == 2 and drained.status()["follow_writer"]["drained"], result
+
+
+def test_app_start_ends_the_rest_of_a_repaired_standby(single):
+    """Without an order, a fourth turn comes 40 s after the third."""
+    first, other = single.wait_leader(), single.followers()[0]
+
+    def rests_long():
+        assert run([PROGRAM, "app", "start", other.mnt, "--timeout=0"]).code == 0
+        return sum(entry["turns"] >= 3 for entry in other.status()["application"]) == 2
+
+    for node in first, other:
+        (node.dir / "broken").touch()
+        supervise(node, "--health=[ ! -e broken ]")
+    until("both have tried", lambda: pids(first) and pids(other))
+    until("the rests are long", rests_long, 60, 1)
+    shortcut = f" s, or at once after 'dqlitefs app start {other.mnt}'"
+    resting = until("one rests", lambda: [a for a, line in prospects(other).items() if line.endswith(shortcut)])
+    node = next(node for node in single.nodes if node.address in resting)
+    (node.dir / "broken").unlink()
+    result = run([PROGRAM, "app", "start", node.mnt, "--timeout=25"])
+    assert result.code == 0 and pids(node, "worker"), result
 
 
 def test_status_and_app_start_give_the_reason_of_each_machine(single):
@@ -101,6 +124,7 @@ def test_status_and_app_start_give_the_reason_of_each_machine(single):
     until("the leader says when it tries", lambda: "tries again" in prospects(leader).get(leader.address, ""))
     reasons = prospects(leader)
     assert "has no 'dqlitefs run'" in reasons[without.address] and "is not connected" in reasons[gone.address]
+    assert "systemctl restart" in reasons[without.address]  # a frozen `run` is still active
     for text in run([PROGRAM, "status", leader.mnt]).out, run([PROGRAM, "app", "start", leader.mnt, "--timeout=1"]).err:
         assert all(f"{node.address} {reasons[node.address][:30]}" in text for node in (without, gone)), text
 
