@@ -109,7 +109,10 @@ def test_write_succeeds_if_a_removal_overtakes_its_commit():
 def test_higher_seeds_have_a_tiebreaker_and_settings():
     status, output = simulate("--first", 10_000_000, "--seeds", 20, "--counts", *BRIEF)
     assert status == 0, output
-    assert "tiebreaker: terms led" in output and "settings: changes acknowledged" in output
+    assert "tiebreaker: runs" in output and "settings: changes acknowledged" in output
+    # Whether a drawn tiebreaker wins an election depends on the order of all threads, so transfers make it lead.
+    status, output = simulate("--first", 10_000_000, "--seeds", 5, "--counts", *SETTINGS["tiebreaker-keeps-lead"])
+    assert status == 0 and "tiebreaker: terms led" in output, output
 
 
 def test_seed_repeats_its_trace():
