@@ -1071,6 +1071,7 @@ static int import_top(struct copy *c, const struct fsd_mountinfo *mount, int fro
 
 	if (fstat(from_fd, &top.st) || fsd_each_name(to_fd, is_any_name, NULL))
 		return 0;
+	fsd_saved_top_of_data(from_fd, &top.st);
 	if (c->part.below[0]) /* the top of a mount has none */
 		fsd_sink_xattrs(&(struct fsd_sink){.dir_fd = to_fd, .name = "."}, &top);
 	if (c->part.below[0] || !is_applications_directory(from_fd, &top.st) ||

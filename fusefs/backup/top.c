@@ -1,15 +1,18 @@
 #include "backup/top.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "backup/sink.h"
 #include "client/client.h"
 #include "cluster_settings.h"
 #include "format.h"
 #include "node/identity.h"
+#include "scope.h"
 
 #define TOP_DIR \
 	FSD_STATE_DIR "/top" /* daemon/start.c; unlike the mount, it answers without a daemon */
@@ -27,6 +30,17 @@ json_t *fsd_saved_top_json(const char *data)
 	return json_pack("{s:o, s:o, s:o}", "uid", fsd_number_json(st.st_uid), "gid",
 			 fsd_number_json(st.st_gid), "mode",
 			 json_sprintf("%04o", st.st_mode & ALLPERMS));
+}
+
+void fsd_saved_top_of_data(int dir_fd, struct stat *st)
+{
+	struct fsd_sink place;
+	struct stat top;
+	AUTO_CLOSE const int state_fd = fsd_sink_find(&place, dir_fd, TOP_DIR, false);
+
+	if (state_fd >= 0 && !fstatat(state_fd, place.name, &top, AT_SYMLINK_NOFOLLOW) &&
+	    S_ISDIR(top.st_mode))
+		*st = top;
 }
 
 static mode_t parse_mode(const char *text)

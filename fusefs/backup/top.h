@@ -8,7 +8,7 @@
 
 #include <jansson.h>
 #include <stdbool.h>
-#include <sys/types.h>
+#include <sys/stat.h>
 #include "mount/mountinfo.h"
 
 #define FSD_TOP_KEY "mount_point" /* {"uid": 33, "gid": 33, "mode": "0750"} */
@@ -24,6 +24,9 @@ struct fsd_saved_top {
 
 /* The value for FSD_TOP_KEY from the node of the data directory `data`, as a new reference. NULL if that cannot be read. */
 json_t *fsd_saved_top_json(const char *data);
+
+/* If `dir_fd` is a node's data directory, sets `st` to the attributes of its mount point. Otherwise `st` stays as it is. */
+void fsd_saved_top_of_data(int dir_fd, struct stat *st);
 
 /* The mount point's owner and mode as the list of a tar file has them; unknown if it has none. */
 struct fsd_saved_top fsd_saved_top_of_list(const json_t *list);

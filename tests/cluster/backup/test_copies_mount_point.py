@@ -51,6 +51,21 @@ def test_import_keeps_the_directory_of_an_application_of_root_private(workspace,
     assert top_of(node.mnt) == (0, 0, 0o700)
 
 
+def test_rescue_from_a_data_directory_keeps_the_owner_of_its_mount_point(workspace, node):
+    backup, rebuilt = workspace.base / "rescued.tar.zst", workspace.base / "rebuilt"
+    give(node.mnt, APPS)
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    os.chown(node.path("a.db"), *APPS[:2])
+    node.stop()
+    rescue = Node(workspace, "rescue").start().wait_settled()
+    succeeds("import", node.data, rescue.mnt)
+    succeeds("backup", rescue.mnt, backup)
+    rebuilt.mkdir()
+    give(rebuilt, ROOTS)
+    succeeds("restore", backup, rebuilt)
+    assert top_of(rebuilt) == APPS
+
+
 def test_restore_gives_the_mount_point_its_owner(workspace, node):
     of_root, whole, part = (workspace.base / f"{name}.tar" for name in ("root", "whole", "part"))
     sql(node, "a.db", "CREATE TABLE t(x)")
