@@ -512,8 +512,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .warns_every_check = true,
 	 .summary = "the application stays stopped until a restore finishes",
 	 .remedy =
-		 "if it was interrupted, repeat that command (with --force, unless it had --if-empty), or abandon it",
-	 .command = "dqlitefs app start {dir} --force"},
+		 "if it was interrupted, repeat that command (with --force, unless it had --if-empty)"},
 	{.name = "application-failed",
 	 .find = fsd_find_application_failed,
 	 .scope = FSD_OF_CLUSTER,

@@ -105,7 +105,8 @@ def test_copies_of_half_a_restore_are_refused_or_named(workspace, node, kill_at)
     before = node.status()["commit_index"]
     with halfway(workspace, kill_at, "restore", backup, node.mnt, "--force") as restore:
         restore.kill()
-    assert "a restore began" in node.text_status()
+    shown = node.text_status()
+    assert "a restore began" in shown and "repeat that command" in shown and "app start" not in shown, shown
     seen_everywhere([node], "restore-unfinished")
     archiver.wait_has(node.status()["commit_index"])
     archiver.end()
