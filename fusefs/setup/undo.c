@@ -71,6 +71,12 @@ static bool stop_node(struct fsd_job *job)
 	return fsd_service_stop(job, FSD_UNIT_NODE);
 }
 
+/* Has this machine left with --force? Then it may have the only copy of the data. */
+static bool has_left_by_force(const struct fsd_job *job)
+{
+	return job->request->is_forced && job->stage == FSD_STAGE_LEFT;
+}
+
 /* Moves the data directory aside, so that a later setup starts empty. Call it while the mount point still remembers it. */
 static bool move_data_aside(struct fsd_job *job)
 {
@@ -79,6 +85,9 @@ static bool move_data_aside(struct fsd_job *job)
 	const bool is_disk = !fsd_mountinfo_at(data, &mount);
 	const char *aside =
 		is_disk ? fsd_old_data_name(data) : fsd_setup_free_name(data, ".before-undo");
+	const char *advice = has_left_by_force(job)
+				     ? ": keep it until you have checked another copy of the data"
+				     : ", for you to delete";
 
 	if (!fsd_setup_exists(fsd_setup_text("%s/" FSD_STATE_DIR, data)))
 		return true;
@@ -89,12 +98,12 @@ static bool move_data_aside(struct fsd_job *job)
 			      data);
 		return true;
 	}
-	if (!fsd_job_announce(job, "move the data directory aside to %s, for you to delete", aside))
+	if (!fsd_job_announce(job, "move the data directory aside to %s%s", aside, advice))
 		return true;
 	if (!is_disk && !fsd_setup_rename(data, aside))
 		return false;
 	if (!fsd_setup_is_verbose())
-		fsd_setup_say("The data directory is now %s, for you to delete.", aside);
+		fsd_setup_say("The data directory is now %s%s.", aside, advice);
 	return true;
 }
 
@@ -340,6 +349,7 @@ static bool leave(struct fsd_job *job)
 		 move_data_aside,  free_mountpoint, return_own_files,
 		 fsd_bound_return, remove_files,    NULL};
 	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
+	const bool is_alone = has_left_by_force(job); /* before the steps that tell the others */
 	const char *others = fsd_remote_machines_names(job);
 
 	if (!fsd_directory_users_check_leaving(job))
@@ -354,10 +364,14 @@ static bool leave(struct fsd_job *job)
 		return resume_own_application(job);
 	if (!(is_tiebreaker ? remove_record(job) : fsd_job_enter(job, FSD_STAGE_RETIRED)))
 		return false;
-	conclude(job, "This machine has left the cluster. The application and its data are on the "
-		      "other machines;\nthe last one on which you run --undo gets the plain "
-		      "directory.");
-	if (others && !job->plan.of[FSD_PLAN_JOIN])
+	if (is_alone)
+		conclude(job, "This machine has left the cluster. Setup has not checked that "
+			      "another machine has the data.");
+	else
+		conclude(job, "This machine has left the cluster. The application and its data are "
+			      "on the other machines;\nthe last one on which you run --undo gets "
+			      "the plain directory.");
+	if (!is_alone && others && !job->plan.of[FSD_PLAN_JOIN])
 		fsd_setup_say(
 			"If you meant to end the cluster, and to keep the data on this machine:\n  %s --undo --machine %s",
 			fsd_job_command(job, "setup"), fsd_setup_word(others));

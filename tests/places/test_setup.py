@@ -415,6 +415,19 @@ def test_undo_refuses_half_a_restore(app):
 
 
 @soak
+def test_forced_undo_of_a_dead_node_promises_no_other_copy(app):
+    app.set_up()
+    folder = f"/run/systemd/system/{app.unit()}.d"
+    app.machine.sh(f"mkdir -p {folder}; cat >{folder}/dead.conf", "[Service]\nExecStartPre=false\nRestart=no\n")
+    app.machine.sh(f"systemctl daemon-reload; systemctl stop {app.unit()}")
+    said = app.must("--undo --force")
+    assert "keep it until" in said and "has not checked" in said, said
+    assert "for you to delete" not in said and "are on the other machines" not in said, said
+    app.must("--undo --force")
+    assert app.machine.sh(f"stat -c %u:%g:%a {app.quoted}") == "0:0:755", "so a restore sets the owner"
+
+
+@soak
 def test_undo_without_a_data_directory_promises_no_data(app):
     app.set_up()
     app.machine.sh(f"systemctl stop {app.unit()}; rm -r /var/lib/dqlitefs/{app.instance}")
