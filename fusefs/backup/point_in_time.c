@@ -408,7 +408,12 @@ static int keep_only(struct plan *p, int root_fd, struct fsd_replay *counts)
 	AUTO_CLOSE const int fd = dir_fd < 0 ? -1 : fsd_name_open_file(dir_fd, place.name, &st);
 
 	if (fd < 0) {
-		fsd_complain("the archive has no database or file %s at that moment", p->only);
+		const bool is_directory = dir_fd >= 0 &&
+					  !fstatat(dir_fd, place.name, &st, AT_SYMLINK_NOFOLLOW) &&
+					  S_ISDIR(st.st_mode);
+
+		fsd_complain("the archive has no database or file %s at that moment%s", p->only,
+			     is_directory ? FSD_ONLY_IS_DIRECTORY : "");
 		return -ENOENT;
 	}
 	counts->databases = p->keeps_sides =

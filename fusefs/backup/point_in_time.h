@@ -7,6 +7,10 @@
 #include "backup/top.h"
 #include "node/origin.h"
 
+/* Ends the error message if --only names a directory. */
+#define FSD_ONLY_IS_DIRECTORY \
+	": it is a directory. Restore without --only into a new directory, and copy it from there with 'cp -a'"
+
 struct fsd_restored {
 	uint64_t index;	 /* as of this entry */
 	int64_t from_ms; /* when it had been committed, and no later one */

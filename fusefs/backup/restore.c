@@ -706,8 +706,9 @@ static int select_members(struct restore *r)
 	r->count = kept;
 	if (!r->only || ((wanted = find_member(r, r->only)) && S_ISREG(wanted->type)))
 		return 0;
-	fsd_complain("%s has no database or file %s: 'tar -tf' lists its names", r->source,
-		     r->only);
+	fsd_complain("%s has no database or file %s%s", r->source, r->only,
+		     wanted && S_ISDIR(wanted->type) ? FSD_ONLY_IS_DIRECTORY
+						     : ": 'tar -tf' lists its names");
 	return -ENOENT;
 }
 

@@ -87,6 +87,7 @@ def test_only_restores_one_database(workspace, node):
             sql(node, name, "INSERT INTO t VALUES(9)")
         for missing in ("b.db", "sub"):
             fails("has no database", "restore", source, node.mnt, "--only", missing, "--force")
+        fails("without --only into a new directory", "restore", source, node.mnt, "--only", "sub")
         result = succeeds("restore", source, node.mnt, "--only", "./sub/a.db", "--force")
         assert result.out.startswith("restored 1 database and 0 other files")
         assert [sql(node, name, "SELECT max(x) FROM t") for name in names] == ["9", "1", "9"]
