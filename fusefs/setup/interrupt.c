@@ -4,8 +4,12 @@
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/wait.h>
+#include <termios.h>
+#include <unistd.h>
 
-static volatile sig_atomic_t caught, watched, tied;
+static volatile sig_atomic_t caught, watched, tied, has_modes;
+static struct termios modes;
 static bool is_ignoring;
 
 static void on_signal(int number)
@@ -47,21 +51,37 @@ void fsd_interrupt_watch(pid_t child)
 		kill(child, SIGTERM);
 }
 
-static void end_with_group(int number)
+static void end_at_once(int number)
 {
 	if (tied > 0)
 		kill(-tied, SIGKILL);
+	if (has_modes && watched > 0 && !kill(watched, SIGKILL))
+		waitpid(watched, NULL, 0);
+	if (has_modes && tcgetpgrp(STDIN_FILENO) == getpgrp())
+		tcsetattr(STDIN_FILENO, TCSANOW, &modes);
 	signal(number, SIG_DFL);
 	raise(number);
 }
 
-void fsd_interrupt_tie(pid_t group)
+static void replace_default_action(void)
 {
 	struct sigaction current;
 
-	tied = group;
 	if (!sigaction(SIGINT, NULL, &current) && current.sa_handler == SIG_DFL)
-		handle_with(end_with_group);
+		handle_with(end_at_once);
+}
+
+void fsd_interrupt_tie(pid_t group)
+{
+	tied = group;
+	replace_default_action();
+}
+
+void fsd_interrupt_guard_terminal(bool is_on)
+{
+	has_modes = is_on && !tcgetattr(STDIN_FILENO, &modes);
+	if (has_modes)
+		replace_default_action();
 }
 
 void fsd_interrupt_in_child(void)

@@ -22,6 +22,10 @@ void fsd_interrupt_watch(pid_t child);
 /* Before fsd_interrupt_catch(), an interrupt ends setup at once. This makes it kill that process group too; 0 stands for none. */
 void fsd_interrupt_tie(pid_t group);
 
+/* Notes the modes of the terminal on standard input. Call it before the start of a child that may ask for a password, and with
+ * false after its end. An interrupt that ends setup meanwhile kills the watched child, and restores those modes. */
+void fsd_interrupt_guard_terminal(bool is_on);
+
 /* In a child that executes no program: lets the signals end it, unless they are ignored. */
 void fsd_interrupt_in_child(void);
 

@@ -103,11 +103,14 @@ static bool call(struct fsd_ssh *ssh, const char *option, const char *command, c
 						 .timeout_ms = timeout_ms,
 						 .death_signal = SIGTERM,
 						 .has_own_session = !is_login};
-	int rv = fsd_child_start(&child);
+	int rv;
 
+	fsd_interrupt_guard_terminal(is_login && ssh->may_ask);
+	rv = fsd_child_start(&child);
 	fsd_interrupt_watch(command ? child.pid : 0);
 	rv = rv ? rv : fsd_child_wait(&child);
 	fsd_interrupt_watch(0);
+	fsd_interrupt_guard_terminal(false);
 	ssh->code = child.code;
 	ssh->output = safe_lines(child.output);
 	ssh->errors = safe_lines(child.errors);

@@ -4,6 +4,7 @@ import contextlib
 import os
 import select
 import subprocess
+import termios
 
 import pytest
 from booted import PATIENCE
@@ -17,7 +18,7 @@ sed -i 's/^ExecStart=.*/& -o PermitRootLogin=yes/' /etc/systemd/system/test-sshd
 systemctl daemon-reload; systemctl restart test-sshd
 """
 # A shared connection of this ssh expires after two idle seconds.
-SSH = '#!/bin/sh\nexec /usr/bin/ssh -oControlPersist=2 "$@"\n'
+SSH = '#!/bin/sh\necho $$ >/run/ssh.pid\nexec /usr/bin/ssh -oControlPersist=2 "$@"\n'
 CONFIG = "Host behind\nHostName m2\nProxyJump boss@m2\n"
 
 
@@ -114,6 +115,18 @@ def test_lost_connection_asks_for_the_password_again(apps):
     terminal.type_password()
     assert_both_end_as_members(first, second)
     terminal.hang_up()
+
+
+def test_interrupt_at_the_password_prompt_leaves_the_echo_on(apps):
+    first, _ = apps
+    terminal = Terminal(first, "boss@m2")
+    wait("ssh asks", lambda: terminal.shows("password:"))
+    assert not termios.tcgetattr(terminal.fd)[3] & termios.ECHO
+    first.machine.sh("kill -STOP $(cat /run/ssh.pid)")  # so it cannot restore the echo before setup ends
+    terminal.interrupt_until("exit 130")
+    assert termios.tcgetattr(terminal.fd)[3] & termios.ECHO
+    terminal.hang_up()
+    first.assert_serves(False)
 
 
 def test_further_interrupts_do_not_break_the_rollback(apps):
