@@ -51,10 +51,11 @@ def write_simulators(tree):
     """Stand-ins that note their arguments for seen()."""
     text = '#!/bin/sh\necho "${0##*/} $*" >>seen\necho "1 passed, 0 failed"\n'
     for build in ("build", "build/sanitized"):
-        for program in ("dqlitefs-sim", "tests/sim/dqlitefs-world"):
+        for program in ("dqlitefs-sim", "tests/sim/dqlitefs-world", "tests/sim/dqlitefs-placement"):
             write(tree, f"{build}/{program}", text)
     write(tree, "scripts/instrument", "#!/bin/sh\n")
     write(tree, "tests/test_plants.py", PASSES)
+    write(tree, "tests/test_placement.py", PASSES)
 
 
 def seen(tree):
