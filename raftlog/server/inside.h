@@ -56,8 +56,8 @@ struct peer {
 	uint32_t write_ms; /* its longest write before its last report; 0: it has not reported */
 	uint32_t packets, retransmitted; /* sent to it when `is_lossy` was last judged */
 	bool is_lossy;			 /* the link to it loses many packets */
-	uint64_t avoided_until_ms; /* it has been too slow as the leader */
-	unsigned yields;	   /* how often */
+	uint64_t avoided_until_ms;	 /* it has been too slow as the leader */
+	unsigned yields;		 /* how often */
 };
 
 /* The leader's times against those of the other voters, summed over a period. */
