@@ -201,8 +201,9 @@ static bool verify_own_files(struct verify *v, json_t *member)
 {
 	json_t *node = json_object_get(member, "node");
 	json_auto_t *answer = fsd_client_call(
-		v->data, json_pack("{s:s, s:{s:s}, s:O, s:i}", "command", "call", "call", "name",
-				   "own_files", "only", node, "wait_ms", OWN_FILES_MS));
+		v->data, json_pack("{s:s, s:{s:s}, s:O, s:i, s:b}", "command", "call", "call", "name",
+				   "own_files", "only", node, "wait_ms", OWN_FILES_MS,
+				   "unannounced", 1));
 	json_t *reply = json_object_get(json_object_get(answer, "replies"), json_string_value(node));
 	const char *lost = json_string_value(json_object_get(reply, "lost"));
 	json_auto_t *line = NULL;

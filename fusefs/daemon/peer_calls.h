@@ -7,7 +7,8 @@
  *   lease        reserves the cluster for one tour: application.h
  *   own_files    checks the daemon's own files for `verify`: own_files.h
  *
- * A daemon that takes calls has the fact "calls". Release 0.6.0 and older ones do not, so nobody waits for their replies.
+ * A daemon that takes calls has the fact "calls". Release 0.6.0 and older ones do not, so only a request with "unannounced" waits
+ * for their replies. That flag also reaches a member whose facts have not arrived yet.
  */
 #ifndef FUSEFS_DAEMON_PEER_CALLS_H
 #define FUSEFS_DAEMON_PEER_CALLS_H

@@ -196,7 +196,7 @@ def test_idle_node_repairs_its_log_without_a_newer_snapshot(node, db):
 @provokes("own-file-lost")
 def test_loss_fails_verify_and_the_strict_check_until_it_is_repaired(workspace):
     cluster = Cluster(workspace).start()
-    leader, victim = cluster.wait_leader(), cluster.followers()[0]
+    leader, victim = cluster.wait_leader(), cluster.followers()[-1]  # the leader may still lack its facts
     obstacle = victim.data / ".dqlitefs/raft/snapshot.tmp"
     obstacle.mkdir()
     hit([victim], SEGMENTS, remove)
