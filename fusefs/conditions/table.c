@@ -55,7 +55,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "a database is damaged, and no other node has a copy",
 	 .remedy =
 		 "see the daemon log, and restore it from a backup or remove it; first start any node that is down; "
-		 "it may be a regular file, and 'dqlitefs verify' names it",
+		 "'dqlitefs verify' names the damaged database or file",
 	 .command = "journalctl -n 50 -u dqlitefs@{instance}"},
 	{.name = "request-stuck",
 	 .find = fsd_find_request_stuck,
