@@ -13,21 +13,24 @@ TOP = Path(__file__).resolve().parents[1]
 sys.path[:0] = [str(TOP / "tests" / folder) for folder in ("cluster/support", "bench", "apps", "places")]
 import peers  # noqa: E402
 import plot  # noqa: E402
+from btrfs import btrfs  # noqa: E402
 from costs import COSTS  # noqa: E402
 from curves import CURVES, Curves  # noqa: E402
 from fallbacks import FALLBACK_PARTS, Fallbacks  # noqa: E402
 from figures import Run, machine, ratio  # noqa: E402
 from harness import Workspace, run  # noqa: E402
 from layouts import Layouts  # noqa: E402
+from media import media  # noqa: E402
 from outages import OUTAGES  # noqa: E402
 from places import DISK, Client, transports  # noqa: E402
 from rows import PARTS, Rows  # noqa: E402
-from scale import SCALE, Growth  # noqa: E402
+from scale import GROWTH, Growth  # noqa: E402
 from sheet import Sheet  # noqa: E402
 from spread import SPREAD  # noqa: E402
 from stage import Stage  # noqa: E402
 
 OUTPUT = TOP / "build" / "bench"
+SCALE = {"media": media, "btrfs": btrfs} | {name: COSTS[name] for name in ("usual", "usual_site", "idle_setup")} | GROWTH
 
 
 def note(text):
@@ -185,14 +188,15 @@ def measure_part(name: str, client: Client, sheet: Sheet | Growth, args: argpars
 
 
 def measure_targets(args: argparse.Namespace, workspace: Workspace, about: str, load: float) -> None:
-    client, sheet = Client(workspace), Growth() if args.scale else Sheet()
+    client, sheet, growth = Client(workspace), Sheet(note), Growth()
+    sheets = {name: growth if args.scale and name in GROWTH else sheet for name in args.parts}
     try:
-        failed = [name for name in args.parts if not measure_part(name, client, sheet, args)]
+        failed = [name for name in args.parts if not measure_part(name, client, sheets[name], args)]
     finally:  # also when it is interrupted
-        print(aligned(sheet.markdown()))
+        print("\n\n".join(aligned(table.markdown()) for table in (sheet, growth) if table.lines))
         print(f"\n{about}; load {load:.2f} before.")
         if args.json:
-            rows = [vars(line) for line in sheet.lines.values()]
+            rows = [vars(line) for table in (sheet, growth) for line in table.lines.values()]
             args.json.write_text(json.dumps({"machine": about, "load": load, "rows": rows}, indent=1) + "\n")
     if failed:
         sys.exit(f"bench: could not measure {', '.join(failed)}")
@@ -238,8 +242,8 @@ def arguments():
     known = CURVES if args.scaling else FALLBACK_PARTS if args.fallbacks or args.layouts else PARTS
     args.staged = SPREAD if args.spread else COSTS if args.costs else SCALE if args.scale else OUTAGES if args.outages else {}
     known = list(args.staged or known)
-    if (args.runs is not None and not args.outages or args.baseline) and not (args.spread or args.costs):
-        parser.error("--runs and --baseline need --spread or --costs; --runs also goes with --outages")
+    if (args.runs is not None and not args.outages or args.baseline) and not (args.spread or args.costs or args.scale):
+        parser.error("--runs and --baseline need --spread, --costs or --scale; --runs also goes with --outages")
     if args.transport and (args.staged or args.scaling or args.fallbacks or args.layouts):
         parser.error("--transport is for the main table only")
     if args.transport and args.transport not in transports():
@@ -256,6 +260,9 @@ def arguments():
         if not args.baseline.is_file() or not os.access(args.baseline, os.X_OK):
             parser.error(f"--baseline: {args.baseline} is no program")
     wanted = args.only.split(",") if args.only else known[:1] if args.outages else known
+    if args.scale and not args.only and not (args.install_peers or peers.etcd_program()):
+        note("idle_setup is left out, because it needs etcd: add --install-peers")
+        wanted = set(wanted) - {"idle_setup"}
     unknown = set(wanted) - set(known)
     if unknown:
         parser.error(f"--only: no {', '.join(sorted(unknown))} among {', '.join(known)}")

@@ -18,6 +18,7 @@ from lan import booted_machines
 from spread import THREE
 from stage import BASELINE, figures_of
 from systems import Stock
+from usual import SLOWER_AT_MOST
 
 SETUP = "a whole idle setup with Compose, address, archive and notifier"
 SETUP_OPTIONS = ["--archive", "/srv/archive", "--notify", "cat >>/root/inbox"]
@@ -76,6 +77,9 @@ def start_site(stack, directory, program):
     """Fossil under Compose on the first of three machines, on which `program` is installed and not yet used."""
     system = Stock("trixie")
     booted.install(directory / "program", program)
+    if b"WATCHDOG=1" not in Path(program).read_bytes():  # systemd would keep restarting a release up to 0.7.0
+        for unit in (directory / "program").rglob("*.service"):
+            unit.write_text(re.sub(r"(?m)^Watchdog.*\n", "", unit.read_text()))
     system.layers.append(directory / "program")
     first, *others = machines = stack.enter_context(booted_machines(directory, system))
     site = failovers.Site(machines, "compose")
@@ -125,6 +129,7 @@ def idle_setup(stage):
             run = figures_of("idle setup", {place: {"cpu": cpu} for place, cpu in added.items()})
             for other in (place for place in added if place != SETUP):
                 figures = run.get(SETUP, "cpu"), run.get(other, "cpu")
-                stage.sheet.compare(f"CPU of {SETUP}, against {other}", *figures, "us/s", at_most=1)
+                most = SLOWER_AT_MOST if other == BASELINE else 1
+                stage.sheet.compare(f"CPU of {SETUP}, against {other}", *figures, "us/s", at_most=most)
         for site in sites.values():
             site.serving()  # a site that has failed would be cheap

@@ -3,6 +3,7 @@
 import fcntl
 import json
 import os
+import queue
 import random
 import resource
 import select
@@ -10,6 +11,7 @@ import sqlite3
 import statistics
 import subprocess
 import sys
+import threading
 import time
 from typing import Callable
 
@@ -258,6 +260,14 @@ def large_database(path: str, rows: str) -> None:
     db.close()
 
 
+def snapshot_indexes(snapshot: str) -> set[bytes]:
+    """The index in the snapshot's header, or nothing before the first snapshot."""
+    if not os.path.exists(snapshot):
+        return set()
+    with open(snapshot, "rb") as file:
+        return {file.read(24)[16:]}
+
+
 def churn(path: str, snapshot: str, count: str) -> None:
     """Rewrites random rows until the index in the snapshot's header has changed so often."""
     db = create(path)
@@ -268,10 +278,57 @@ def churn(path: str, snapshot: str, count: str) -> None:
         for _ in range(16):
             db.execute("REPLACE INTO t VALUES(?, randomblob(?))", [random.randint(1, rows), ROW_BYTES])
         db.execute("COMMIT")
-        if os.path.exists(snapshot):
-            with open(snapshot, "rb") as file:
-                seen.add(file.read(24)[16:])
+        seen |= snapshot_indexes(snapshot)
     db.close()
+    say()
+
+
+def upload(top: str, snapshot: str, least: str) -> None:
+    """The slowest creation and rename of files that are saved as rsync does, until a snapshot has ended."""
+
+    def write() -> None:
+        with open(f"{top}/part", "wb") as file:
+            file.write(os.urandom(6000))
+
+    os.mkdir(top)
+    before, creations, renames = snapshot_indexes(snapshot), [], []
+    while len(renames) < int(least) or snapshot_indexes(snapshot) == before:
+        creations.append(timed(write))
+        renames.append(timed(os.rename, f"{top}/part", f"{top}/{len(renames)}"))
+    say(creation=max(creations), rename=max(renames))
+
+
+def rename_folders(top: str, count: str) -> None:
+    """The median for renaming a new folder with one file."""
+
+    def once() -> float:
+        write_files(f"{top}/draft", 1)
+        return timed(os.rename, f"{top}/draft", f"{top}/{os.urandom(8).hex()}")
+
+    say(median=statistics.median(once() for _ in range(int(count))))
+
+
+def insert(database: str, count: str) -> None:
+    say(mean=statistics.mean(commits(create(database), count)))
+
+
+def first_commit(*paths: str) -> None:
+    """After a line on stdin, tries to commit on each path. Prints the monotonic clock's seconds at the first success."""
+    moments: queue.Queue[float] = queue.Queue()
+
+    def keep_trying(path: str) -> None:
+        while True:
+            try:
+                commit(sqlite3.connect(path, timeout=0, isolation_level=None))
+                return moments.put(time.monotonic())
+            except sqlite3.OperationalError:
+                time.sleep(0.005)
+
+    say(ready=True)
+    sys.stdin.readline()
+    for path in paths:
+        threading.Thread(target=keep_trying, args=[path], daemon=True).start()
+    say(at=moments.get())
 
 
 def rename_tenth(top: str) -> None:
@@ -284,4 +341,5 @@ if __name__ == "__main__":
     JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam, site, tree, waits)}
     JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database)}
     JOBS |= {job.__name__: job for job in (churn, rename_tenth, commit_and_read, scan, replace, push, steady)}
+    JOBS |= {job.__name__: job for job in (upload, rename_folders, insert, first_commit)}
     JOBS[sys.argv[1]](*sys.argv[2:])

@@ -52,9 +52,8 @@ def measure(stage, form, system):
                     leader = site.serving()
                     time.sleep(REST)
                     silence = visitors.longest_silence(lambda: (event(leader), site.serving()))
-                    line = stage.sheet.record(f"{form}: {words}", silence - own, "s", at_most=target)
-                    line.sides.append((silence, own))
-                    line.sides_unit = "s"
+                    sides = {"sides": (silence, own), "sides_unit": "s"}
+                    stage.sheet.record(f"{form}: {words}", silence - own, "s", at_most=target, **sides)
         assert not (lost := visitors.lost()), f"acknowledged pages are lost: {lost}"
 
 

@@ -1,4 +1,4 @@
-"""The parts of scripts/bench --scale: each operates on a load of the usual size, and on one of ten times that."""
+"""The parts of scripts/bench --scale without targets: each operates on a usual load, and on ten times that."""
 
 import os
 import resource
@@ -238,4 +238,4 @@ def large(stage: Stage) -> None:
     at_both_sizes(stage, "large", 2 * ROWS_PER_GB, work)
 
 
-SCALE = {part.__name__: part for part in (files, databases, large)}
+GROWTH = {part.__name__: part for part in (files, databases, large)}

@@ -38,26 +38,28 @@ class Line:
 class Sheet:
     HEAD = ["", "range of the runs", "target", "met in", "medians of the runs"]
 
-    def __init__(self):
+    def __init__(self, show=None):
+        """`show` gets the text of a line whenever that has a new value."""
+        self.show = show
         self.lines = {}
 
-    def record(self, words, value, unit="", at_most=None, at_least=None):
-        """Adds the value of one run to the line with these words, and returns the line."""
-        line = self.lines.setdefault(words, Line(words, unit, at_most, at_least))
+    def record(self, words, value, unit="", at_most=None, at_least=None, sides=(), sides_unit=""):
+        """Adds the value of one run to the line with these words."""
+        line = self.lines.setdefault(words, Line(words, unit, at_most, at_least, sides_unit=sides_unit))
         line.values.append(value)
-        return line
+        if sides:
+            line.sides.append(sides)
+        if self.show:
+            self.show(" | ".join(filter(None, line.cells())))
 
     def compare(self, words, figure, reference, unit, **target):
         """Records the ratio of two figures of one run. `unit` is theirs."""
-        line = self.record(words, ratio(figure, reference), **target)
-        line.sides.append((figure.value, reference.value))
-        line.sides_unit = unit
+        self.record(words, ratio(figure, reference), sides=(figure.value, reference.value), sides_unit=unit, **target)
 
     def subtract(self, words, figure, reference, **target):
         """Records by how many milliseconds a figure exceeds another of the same run. Both are microseconds."""
-        line = self.record(words, (ratio(figure, reference) - 1) * reference.value / 1000, "ms", **target)
-        line.sides.append((figure.value, reference.value))
-        line.sides_unit = "us"
+        excess = (ratio(figure, reference) - 1) * reference.value / 1000
+        self.record(words, excess, "ms", sides=(figure.value, reference.value), sides_unit="us", **target)
 
     def markdown(self):
         rows = [self.HEAD, ["---"] * len(self.HEAD), *(line.cells() for line in self.lines.values())]

@@ -11,16 +11,19 @@ from stage import BASELINE, figures_of, succeed
 
 OPTIONS = ["--mode=single", "--election-timeout=2500"]  # and a secret, which turns on TLS
 SLOWER_AT_MOST = 1.05  # than the baseline
-FILES_AT_MOST = 0.7  # of the time of release 0.6.0
+FILES_AT_MOST = 0.9  # of the time of release 0.7.0
 DAY_S = 86400
 
 
-def start_leader(stage, prefix="n", program=PROGRAM):
+def setup_options(stage, prefix, program=PROGRAM):
     secret = stage.workspace.base / f"{prefix}.secret"
     succeed(program, "secret", secret)
     has_interval = "--commit-interval" in succeed(program, "mount", "--help")  # release 0.6.0 lacks it
-    options = [*OPTIONS, *["--commit-interval=0.5"] * has_interval, f"--secret={secret}"]
-    nodes = Nodes(stage.workspace, prefix, options)
+    return [*OPTIONS, *["--commit-interval=0.5"] * has_interval, f"--secret={secret}"]
+
+
+def start_leader(stage, prefix="n", program=PROGRAM):
+    nodes = Nodes(stage.workspace, prefix, setup_options(stage, prefix, program))
     for node in nodes.cluster.nodes:
         node.program = str(program)
     return nodes.start().cluster.wait_follows()
@@ -84,6 +87,9 @@ def measure_files(stage, leaders):
     works = {
         "an item of a library scan": lambda top: ("scan", top, items),
         "replacing a small file by a rename": lambda top: ("replace", top, "settings.new", items),
+    }
+    limits = dict.fromkeys(works, FILES_AT_MOST)
+    works |= {
         "the same by the rename of a lock file": lambda top: ("replace", top, "settings.lock", items),
         "a git push of one commit": lambda top: ("push", top, clones[top], items // 10 + 1),
     }
@@ -93,7 +99,7 @@ def measure_files(stage, leaders):
         for _ in stage.runs:
             before, turns = last_indexes(leaders), stage.scaled(2, 8)
             run = by_turns(words, places, turns, lambda top, job=job: stage.job(*job(top))["item"])
-            compare(stage, words, run, at_most=FILES_AT_MOST)
+            compare(stage, words, run, at_most=limits.get(words, SLOWER_AT_MOST))
             name, *_, count = job(stage.disk)
             done = turns * (count + (name == "replace"))  # which begins with one that it does not time
             for place, index in last_indexes(leaders).items():

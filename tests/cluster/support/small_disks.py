@@ -46,6 +46,13 @@ class Disk:
         about = os.statvfs(self.point)
         return about.f_bavail * about.f_bsize
 
+    def written_bytes(self):
+        """Syncs the file system, and returns what its device has written so far."""
+        assert run(["sync", "--file-system", self.point]).code == 0
+        device = run(["findmnt", "--noheadings", "--output=SOURCE", self.point]).out.strip()
+        with open(f"/sys/block/{os.path.basename(device)}/stat") as counters:
+            return 512 * int(counters.read().split()[6])
+
     def take(self, leave=0):
         """All that is free now, but for `leave`."""
         fd = os.open(self.balloon, os.O_RDWR | os.O_CREAT, 0o600)
