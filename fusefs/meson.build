@@ -340,6 +340,7 @@ fusefs_sources = files(
   'setup/rollback.c',
   'setup/say.c',
   'setup/schedule.c',
+  'setup/servers.c',
   'setup/services.c',
   'setup/setup.c',
   'setup/shared_units.c',

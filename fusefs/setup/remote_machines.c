@@ -79,21 +79,13 @@ static void add_named(const struct fsd_plan *plan)
 				add(key, name, NULL);
 }
 
-/* An ssh destination for the node at `address`: its host, with the user of the destination `like` if that has one. */
-static const char *destination_at(const char *address, const char *like)
-{
-	char host[FSD_ADDRESS_SIZE] = "", port[FSD_ADDRESS_SIZE];
-	const char *at = strrchr(like, '@');
-
-	fsd_addr_split(address, host, port);
-	return fsd_setup_text("%.*s%s", at ? (int)(at + 1 - like) : 0, like, host);
-}
-
 /* The ssh destination of a machine whose node has moved from `previous` to `address`: `name`, unless that is the previous
  * host. */
 static const char *renamed(const char *name, const char *previous, const char *address)
 {
-	return strcmp(name, destination_at(previous, name)) ? name : destination_at(address, name);
+	return strcmp(name, fsd_ssh_destination_at(previous, name))
+		       ? name
+		       : fsd_ssh_destination_at(address, name);
 }
 
 static void add_remembered(const struct fsd_job *job)
@@ -120,7 +112,7 @@ static void add_remembered(const struct fsd_job *job)
 			add(FSD_PLAN_MACHINES, name, address);
 	}
 	if (others && !find(fsd_job_address(job)))
-		add(FSD_PLAN_MACHINES, destination_at(fsd_job_address(job), others->name),
+		add(FSD_PLAN_MACHINES, fsd_ssh_destination_at(fsd_job_address(job), others->name),
 		    fsd_job_address(job));
 	if (others)
 		find(fsd_job_address(job))->state = DONE;
@@ -213,12 +205,10 @@ static void note_outcome(const struct other *o, const char *outcome)
 
 static void reach(struct other *o)
 {
-	/* A remembered name may be an alias that only another machine knows. */
-	if (!fsd_ssh_open(&o->remote.ssh) && !is_named(o) &&
-	    strstr(o->remote.ssh.errors, "resolve hostname")) {
-		o->remote.ssh.destination = destination_at(o->address, o->name);
+	if (is_named(o))
 		fsd_ssh_open(&o->remote.ssh);
-	}
+	else
+		fsd_ssh_open_member(&o->remote.ssh, o->address);
 	o->state = o->remote.ssh.is_open ? REACHED : UNREACHED;
 }
 
@@ -635,12 +625,7 @@ const char *fsd_remote_machines_names(const struct fsd_job *job)
 	const char *words = job->plan.of[FSD_PLAN_MACHINES], *names = NULL;
 
 	FSD_EACH(member, json_object_get(status, "members")) {
-		const char *address = fsd_text_at(member, "address");
-		const char *key = fsd_setup_text(" %s=", address);
-		const char *at = words ? strstr(fsd_setup_text(" %s", words), key) : NULL;
-		const char *name = at ? fsd_setup_text("%.*s", (int)strcspn(at + strlen(key), " "),
-						       at + strlen(key))
-				      : destination_at(address, "");
+		const char *name = fsd_ssh_remembered(words, fsd_text_at(member, "address"));
 
 		if (!fsd_is_same_node(member, status) && fsd_plan_is_text(name) &&
 		    fsd_ssh_is_destination(name))

@@ -11,6 +11,7 @@
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/un.h>
+#include "node/addr.h"
 #include "node/child.h"
 #include "node/escape.h"
 #include "node/parse.h"
@@ -36,6 +37,25 @@
 bool fsd_ssh_is_destination(const char *text)
 {
 	return text[0] && text[0] != '-' && !strpbrk(text, " ,='\"`$;&|<>(){}");
+}
+
+const char *fsd_ssh_destination_at(const char *address, const char *like)
+{
+	char host[FSD_ADDRESS_SIZE] = "", port[FSD_ADDRESS_SIZE];
+	const char *at = strrchr(like, '@');
+
+	fsd_addr_split(address, host, port);
+	return fsd_setup_text("%.*s%s", at ? (int)(at + 1 - like) : 0, like, host);
+}
+
+const char *fsd_ssh_remembered(const char *machines, const char *address)
+{
+	const char *key = fsd_setup_text("%s=", address);
+
+	FSD_EACH_PART(word, machines, " ")
+		if (!strncmp(word, key, strlen(key)))
+			return fsd_setup_text("%s", word + strlen(key));
+	return fsd_ssh_destination_at(address, "");
 }
 
 /* ---- the process -------------------------------------------------------------------------------- */
@@ -71,8 +91,12 @@ static const char *socket_of(const struct fsd_ssh *ssh)
 /* Returns the lines of `text`, each made safe for a terminal and ended with a newline. */
 static const char *safe_lines(const char *text)
 {
-	const char *all = "";
+	AUTO_FREE char *all = NULL;
+	size_t len;
+	FILE *out = open_memstream(&all, &len);
 
+	if (!out)
+		abort();
 	for (char *rest = fsd_setup_text("%s", text); rest && *rest;) {
 		char *line = strsep(&rest, "\n"), *end = line + strlen(line);
 		AUTO_FREE char *shown = NULL;
@@ -80,9 +104,11 @@ static const char *safe_lines(const char *text)
 		while (end > line && end[-1] == '\r')
 			*--end = '\0';
 		shown = fsd_plan_is_text(line) ? strdup(line) : fsd_escaped(FSD_FOR_PEOPLE, line);
-		all = fsd_setup_text("%s%s\n", all, shown ? shown : "");
+		fprintf(out, "%s\n", shown ? shown : "");
 	}
-	return all;
+	if (fclose(out))
+		abort();
+	return fsd_setup_text("%s", all);
 }
 
 /* Runs ssh, and sets `output` and `errors`. Returns whether it has exited with 0. */
@@ -105,6 +131,10 @@ static bool call(struct fsd_ssh *ssh, const char *option, const char *command, c
 						 .has_own_session = !is_login};
 	int rv;
 
+	if (ssh->shows_output && command && !is_login) {
+		child.output_fd = STDOUT_FILENO;
+		child.errors_fd = STDERR_FILENO;
+	}
 	fsd_interrupt_guard_terminal(is_login && ssh->may_ask);
 	rv = fsd_child_start(&child);
 	fsd_interrupt_watch(command ? child.pid : 0);
@@ -157,6 +187,16 @@ static bool run_as_root(struct fsd_ssh *ssh, const char *command, const char *in
 bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input)
 {
 	return run_as_root(ssh, fsd_setup_text("dqlitefs %s", arguments), input, SETUP_MS);
+}
+
+json_t *fsd_ssh_json(const struct fsd_ssh *ssh)
+{
+	json_t *object = NULL;
+
+	for (const char *at = ssh->output; !object && (at = strchr(at, '{')); at++)
+		if (at == ssh->output || at[-1] == '\n')
+			object = json_loads(at, JSON_DISABLE_EOF_CHECK, NULL);
+	return object;
 }
 
 bool fsd_ssh_read(struct fsd_ssh *ssh, const char *path)
@@ -281,4 +321,14 @@ bool fsd_ssh_open(struct fsd_ssh *ssh)
 {
 	ssh->is_open = log_in(ssh) && (ssh->is_this_machine || find_program(ssh));
 	return ssh->is_open;
+}
+
+bool fsd_ssh_open_member(struct fsd_ssh *ssh, const char *address)
+{
+	if (!fsd_plan_is_text(ssh->destination) || !fsd_ssh_is_destination(ssh->destination))
+		return advise(ssh, "ssh cannot use its name: give another with 'setup --machine'");
+	if (fsd_ssh_open(ssh) || !strstr(ssh->errors, "resolve hostname"))
+		return ssh->is_open;
+	ssh->destination = fsd_ssh_destination_at(address, ssh->destination);
+	return fsd_ssh_is_destination(ssh->destination) && fsd_ssh_open(ssh);
 }
