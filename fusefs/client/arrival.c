@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 #include "client/client.h"
-#include "conditions/inquiry.h"
+#include "conditions/prospects.h"
 #include "node/report_json.h"
 
 #define LOOK_US 50000
@@ -68,13 +68,17 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 	}
 }
 
-static void print_machines(json_t *status, const char *mountpoint)
+/* A ban is known even where the application does not count as down: in maintenance, and just after a start or an election. */
+static void print_machines(const json_t *status, const char *mountpoint)
 {
+	json_auto_t *machines = fsd_prospects_json(
+		&(struct fsd_inquiry){.status = status, .mountpoint = mountpoint});
 	char line[FSD_SHOWN_SIZE];
 
-	fsd_conditions_judge(status, mountpoint);
-	FSD_EACH(machine, fsd_at(fsd_conditions_find(status, "application-down", NULL), "machines"))
-		fsd_complain("%s", fsd_client_text(machine, "message", line));
+	FSD_EACH(machine, machines)
+		if (fsd_says_at(status, "application_state", "down") ||
+		    fsd_flag_at(machine, "banned"))
+			fsd_complain("%s", fsd_client_text(machine, "message", line));
 }
 
 void fsd_arrival_explain(const char *mountpoint)
@@ -84,7 +88,7 @@ void fsd_arrival_explain(const char *mountpoint)
 				      ? NULL
 				      : fsd_query_call(&q, fsd_client_brief_status());
 
-	if (status)
+	if (status && !fsd_member_in_exec(status)) /* whose ban may end with its command */
 		print_machines(status, q.mount.mountpoint);
 	fsd_query_close(&q);
 }

@@ -18,7 +18,7 @@ enum fsd_arrival {
  * address. The wait ends before `timeout_ms` if the application keeps failing on all nodes that count. */
 enum fsd_arrival fsd_arrival_await(const char *mountpoint, bool elsewhere, uint64_t timeout_ms);
 
-/* While the application is down, prints each machine's reason on stderr. */
+/* Prints each machine's ban on stderr, and while the application is down also the other machines' reasons. */
 void fsd_arrival_explain(const char *mountpoint);
 
 #endif

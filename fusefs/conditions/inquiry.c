@@ -27,6 +27,14 @@ json_t *fsd_member_facts(const json_t *status, const json_t *member, const char 
 			       topic);
 }
 
+json_t *fsd_member_in_exec(const json_t *status)
+{
+	FSD_EACH(member, fsd_at(status, "members"))
+		if (fsd_member_facts(status, member, "exec"))
+			return member;
+	return NULL;
+}
+
 bool fsd_member_is_present(const json_t *status, const json_t *member)
 {
 	return fsd_is_same_node(status, member) || fsd_flag_at(member, "connected");

@@ -35,6 +35,8 @@ bool fsd_is_same_node(const json_t *a, const json_t *b);
 json_t *fsd_entry_about(const json_t *list, const json_t *member);
 /* A topic of a member's facts, or NULL. */
 json_t *fsd_member_facts(const json_t *status, const json_t *member, const char *topic);
+/* The member on which an `app exec` runs, or NULL. */
+json_t *fsd_member_in_exec(const json_t *status);
 /* Is the member this node, or connected to it? */
 bool fsd_member_is_present(const json_t *status, const json_t *member);
 /* Where the cluster expects an application, each connected server reports on it once a second, even without a `run`. */
