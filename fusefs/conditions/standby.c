@@ -57,6 +57,19 @@ static const char *const version_remedies[] = {
 	[FSD_VERSION_OF_PROGRAM] = "install the same program on both",
 };
 
+/* A package that is not the application's own only lowers the rank. Once it bans the member, the proof fails instead. */
+static void add_behind(struct fsd_inquiry *q, const json_t *member)
+{
+	json_t *entry =
+		fsd_found(q, member,
+			  "%s still has %s, which 'dqlitefs app exec' has replaced elsewhere",
+			  fsd_text_at(member, "address"),
+			  fsd_text_at(proof_of(q, member), "behind"));
+
+	fsd_found_remedy(q, entry, "upgrade that package there", NULL);
+	json_object_set_new(entry, "blocks_failover", json_false());
+}
+
 void fsd_find_standby_differs(struct fsd_inquiry *q)
 {
 	const json_t *leader = proof_of(q, fsd_at(q->status, "leader"));
@@ -74,14 +87,6 @@ void fsd_find_standby_differs(struct fsd_inquiry *q)
 					  address, fsd_text_at(its, "name"), fsd_text_at(its, key),
 					  fsd_text_at(leader, key)),
 				version_remedies[fsd_version_kind(fsd_text_at(leader, key))], NULL);
-		else if (fsd_at(its, "behind"))
-			fsd_found_remedy(
-				q,
-				fsd_found(
-					q, member,
-					"%s still has %s, which 'dqlitefs app exec' has replaced elsewhere",
-					address, fsd_text_at(its, "behind")),
-				"upgrade that package there", NULL);
 		else if (differ(its, leader, "id_map"))
 			fsd_found_remedy(
 				q,
@@ -102,6 +107,8 @@ void fsd_find_standby_differs(struct fsd_inquiry *q)
 				"give both the same unit files or Compose files, or create the container alike; "
 				"then remove a Compose project's old containers on the standby",
 				NULL);
+		else if (fsd_at(its, "behind"))
+			add_behind(q, member);
 	}
 }
 

@@ -117,6 +117,7 @@ def test_other_package_never_bans_a_machine_that_has_run_with_it(pair):
     must_install(first, "-lib_2")
     first.sql("INSERT INTO t VALUES('new'); VACUUM; ANALYZE")
     await_message(second, "standby-differs", f"still has {first.name}-lib 1")
+    assert not conditions(second)["standby-differs"]["blocks_failover"]
     assert transfer(second).code == 0
     wait("the old package runs", second.pid)
     second.machine.sh(f"dqlitefs app exec {second.quoted} -- sqlite3 {second.quoted}/app.db 'CREATE TABLE u(x)'")
