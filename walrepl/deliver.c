@@ -874,6 +874,17 @@ static bool is_proposal(enum wrep_entry_type type)
 	       type != WREP_ENTRY_DISCARD && type != WREP_ENTRY_GROUP;
 }
 
+/* Does the entry count for wrep_last_change_of_files()? */
+static bool changes_data(const struct wrep_entry *e)
+{
+	if (e->type == WREP_ENTRY_CREATE)
+		return e->content.commit || e->link_to || e->plain;
+	if (e->type == WREP_ENTRY_SETATTR)
+		return e->setattr.valid != WREP_ATTR_TIMES;
+	return e->type != WREP_ENTRY_MKDIR && e->type != WREP_ENTRY_DISCARD &&
+	       !wrep_entry_is_setting(e);
+}
+
 static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 {
 	struct wrep *w = d->w;
@@ -899,7 +910,7 @@ static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 			    (unsigned long long)d->at.index);
 		return 0;
 	}
-	if (!wrep_entry_is_setting(&d->e))
+	if (changes_data(&d->e))
 		atomic_store_explicit(&w->delivery.last_of_files, d->at.index,
 				      memory_order_relaxed);
 	if (wrep_in_doubt_delivered(w, d->req))

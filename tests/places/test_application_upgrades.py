@@ -123,7 +123,7 @@ def test_upgrade_and_rollback_never_start_an_old_version_on_new_data(site):
 def test_broken_package_is_repaired_and_a_lost_upgrade_is_abandoned(site):
     (m1, m2, m3), replace = site
     m2.sh("rm /opt/app")
-    refused(m2.run(f"{EXEC} touch {DIRECTORY}/changed"), "cannot start here")
+    refused(m2.run(f"{EXEC} cp /etc/hostname {DIRECTORY}/changed"), "cannot start here")
     m2.sh(f"{EXEC} sh -ec 'dpkg -i /srv/app1.deb; ! systemctl is-active app'; dqlitefs app start {DIRECTORY}")
     await_health(m1, 1)
 

@@ -24,7 +24,8 @@ bool wrep_setting_get(struct wrep *w, const char *name, char out[WREP_SETTING_SI
  * than that timeout, or gets a snapshot meanwhile. */
 int wrep_setting_set(struct wrep *w, const char *name, const char *value, struct wrep_op *op);
 
-/* The Raft log index of the last entry that was no setting, among those delivered since the daemon started; or 0. */
+/* The Raft log index of the last entry that may have changed data, among those delivered since the daemon started; or 0.
+ * Settings, times, and new files and directories that are empty do not count. */
 uint64_t wrep_last_change_of_files(struct wrep *w);
 
 #endif

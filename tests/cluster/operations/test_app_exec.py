@@ -59,6 +59,15 @@ def test_failure_that_changes_nothing_resumes_the_application(single):
     assert (result.code, result.out) == (3, "0\n") and running(single) == [node], result
 
 
+def test_failure_that_leaves_only_empty_files_resumes_the_application(single):
+    node = single.followers()[0]
+    for script in ("sqlite3 mistyped.db 'SELECT * FROM t'", "mkdir new; touch new/file; : >log; false"):
+        result = execute(node, "sh", "-c", f"cd {node.mnt}; {script}")
+        assert result.code == 1 and running(single) == [node], result
+    (node.mnt / "log").write_text("data")
+    assert "stays stopped" in execute(node, "sh", "-c", f": >{node.mnt}/log; false").err
+
+
 def test_failure_after_a_write_leaves_maintenance_on_and_so_does_the_next_command(single):
     node = single.followers()[0]
     for code in (3, 0):
