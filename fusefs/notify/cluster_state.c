@@ -6,6 +6,7 @@
 #include <xxhash.h>
 #include "client/client.h"
 #include "conditions/inquiry.h"
+#include "node/strv.h"
 
 #define FAILED "notify-failed"
 #define UNKNOWN "verdict-unknown"
@@ -78,6 +79,28 @@ static unsigned delays_of(const json_t *status, const json_t *c)
 	return !facts_of(status, status) || fsd_says_at(c, "name", FAILED) ? BLIND_DELAYS : 1;
 }
 
+/* Does an `app exec` explain the condition, because it runs now, or has yet to be repeated on the condition's machine? */
+static bool follows_upgrade(const json_t *status, const json_t *c)
+{
+	const char *name = fsd_text_at(c, "name");
+	const bool is_of_standbys =
+		fsd_strv_contains(FSD_STRV("no-standby", "standby-unfit", "standby-differs",
+					   "configuration-differs"),
+				  name);
+
+	if (fsd_member_in_exec(status))
+		return is_of_standbys ||
+		       fsd_strv_contains(FSD_STRV("maintenance", "leader-unfit"), name);
+	FSD_EACH(member, fsd_at(status, "members")) {
+		const json_t *proof = fsd_member_facts(status, member, "application");
+
+		if ((fsd_flag_at(proof, "banned") || fsd_at(proof, "behind")) &&
+		    (!node_of(c) || fsd_is_same_node(c, member)))
+			return is_of_standbys;
+	}
+	return false;
+}
+
 /* The problem that a condition belongs to. All conditions about an unreachable machine are one problem. */
 static struct fsd_notify_problem problem_of(const json_t *status, const json_t *c)
 {
@@ -92,7 +115,8 @@ static struct fsd_notify_problem problem_of(const json_t *status, const json_t *
 						  is_critical(c),
 					   .node = node,
 					   .delays = delays_of(status, c),
-					   .follows_absence = row && row->is_consequence};
+					   .follows_absence = row && row->is_consequence,
+					   .follows_upgrade = follows_upgrade(status, c)};
 }
 
 /* ---- the other notifiers ------------------------------------------------------------------------ */

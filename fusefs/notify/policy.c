@@ -52,15 +52,18 @@ static void note_absences(struct fsd_notify_policy *p,
 		p->tour_until_ms = now_ms + (FSD_NOTIFY_REBOOT_DELAYS - 1) * p->delay_ms;
 }
 
-/* Does a reboot or a tour explain the problem? The ordinary delay begins when this excuse ends. */
+/* Does a reboot, a tour or an upgrade explain the problem? The ordinary delay begins when this excuse ends. */
 static bool is_excused(const struct fsd_notify_policy *p, const struct fsd_notify_problem *problem,
-		       uint64_t now_ms)
+		       uint64_t appeared_ms, uint64_t now_ms)
 {
+	const uint64_t excuse_ms = (FSD_NOTIFY_REBOOT_DELAYS - 1) * p->delay_ms;
+
 	for (const struct fsd_notify_absence *a = p->away; a < p->away + p->away_count; a++)
 		if ((problem->follows_absence || problem->node == a->node) &&
-		    now_ms - a->since_ms < (FSD_NOTIFY_REBOOT_DELAYS - 1) * p->delay_ms)
+		    now_ms - a->since_ms < excuse_ms)
 			return true;
-	return now_ms < p->tour_until_ms;
+	return now_ms < p->tour_until_ms ||
+	       (problem->follows_upgrade && now_ms - appeared_ms < excuse_ms);
 }
 
 static void note_problem(struct fsd_notify_policy *p, const struct fsd_notify_problem *problem,
@@ -70,7 +73,9 @@ static void note_problem(struct fsd_notify_policy *p, const struct fsd_notify_pr
 
 	if (!t)
 		return;
-	t->is_excused = is_excused(p, problem, now_ms);
+	if (!t->is_present)
+		t->appeared_ms = now_ms;
+	t->is_excused = is_excused(p, problem, t->appeared_ms, now_ms);
 	if (!t->is_present || t->is_excused) {
 		t->since_ms = now_ms;
 		t->has_lasted = false;

@@ -35,6 +35,7 @@ struct fsd_notify_problem {
 	uint64_t node;	      /* its subject, or 0 */
 	unsigned delays;      /* how long it must last */
 	bool follows_absence; /* the absence of any machine can cause it */
+	bool follows_upgrade; /* an upgrade of the application is under way, and explains it */
 };
 
 /* The last message. */
@@ -61,6 +62,7 @@ struct fsd_notify_cluster_state {
 struct fsd_notify_track {
 	uint32_t key;
 	uint64_t first_ms, since_ms, seen_ms; /* the first onset, the latest, and the last look */
+	uint64_t appeared_ms;		      /* as `since_ms`, but no excuse moves it */
 	unsigned onsets, lasting_onsets;
 	bool is_present, is_excused, has_lasted, is_told;
 };

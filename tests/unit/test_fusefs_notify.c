@@ -7,6 +7,7 @@
 #include <cmocka.h>
 #include <string.h>
 
+#include "notify/cluster_state.h"
 #include "notify/policy.h"
 
 enum { MACHINES = 3, STEP_SECONDS = 5, MINUTE = 60, HOUR = 3600, DAY = 86400 };
@@ -153,6 +154,43 @@ static void tour_is_told_once_at_its_end_or_when_it_drags_on(void **state)
 	assert_string_equal(pass(70, AT_RISK), "PBP");
 }
 
+/* Lets one notifier see the critical condition `name`, or none for NULL, while a member has these `facts`. Returns all messages. */
+static const char *pass_with_facts(unsigned seconds, const char *name, const char *facts)
+{
+	json_auto_t *status = json_pack("{s:s, s:[{s:s}], s:{s:o}}", "node", "1", "members", "node",
+					"1", "facts", "1", json_loads(facts, 0, NULL));
+	json_auto_t *conditions =
+		name ? json_pack("[{s:s, s:s}]", "name", name, "severity", "critical")
+		     : json_array();
+	struct fsd_notify_cluster_state observed;
+
+	fsd_notify_see(status, conditions, NULL, &observed);
+	for (unsigned i = 0; i < seconds; i++) {
+		world.now_ms += 1000;
+		look(0, &observed);
+	}
+	return world.messages;
+}
+
+static void upgrade_is_silent_unless_it_drags_on_or_leaves_the_application_stopped(void **state)
+{
+	const char *executes = "{\"exec\": {}}", *banned = "{\"application\": {\"banned\": true}}";
+
+	(void)state;
+	for (unsigned upgrades = 0; upgrades < 4; upgrades++) {
+		pass_with_facts(2 * MINUTE, "no-standby", executes);
+		pass_with_facts(3 * MINUTE, "no-standby", banned);
+		pass_with_facts(STEP_SECONDS, "no-standby", "{}");
+		assert_string_equal(pass_with_facts(MINUTE, NULL, "{}"), "");
+	}
+	assert_string_equal(pass_with_facts(9 * MINUTE, "no-standby", banned), "");
+	assert_string_equal(pass_with_facts(70, "no-standby", banned), "P");
+	assert_string_equal(pass_with_facts(HOUR, NULL, "{}"), "PB");
+	assert_string_equal(pass_with_facts(3 * MINUTE, "maintenance", executes), "PB");
+	assert_string_equal(pass_with_facts(70, "maintenance", banned), "PBP");
+	assert_string_equal(pass_with_facts(70, "application-down", banned), "PBPP");
+}
+
 static void reboot_does_not_excuse_another_machine(void **state)
 {
 	(void)state;
@@ -214,6 +252,9 @@ int main(void)
 		cmocka_unit_test_setup(rolling_reboots_are_silent_until_a_machine_stays_away,
 				       reset),
 		cmocka_unit_test_setup(tour_is_told_once_at_its_end_or_when_it_drags_on, reset),
+		cmocka_unit_test_setup(
+			upgrade_is_silent_unless_it_drags_on_or_leaves_the_application_stopped,
+			reset),
 		cmocka_unit_test_setup(reboot_does_not_excuse_another_machine, reset),
 		cmocka_unit_test(flapping_neither_floods_nor_stays_silent),
 		cmocka_unit_test_setup(different_faults_in_a_row_do_not_flap, reset),
