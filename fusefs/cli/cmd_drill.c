@@ -117,13 +117,15 @@ static enum fsd_drill_result perform(struct fsd_drill *d)
 
 	if (d->query.uses_control) /* before the choice, and not as part of the downtime */
 		fsd_drill_renew_proofs(d, NULL);
-	if (!fsd_drill_await_start(d, true) || !fsd_drill_prepare(d))
+	if (!fsd_drill_await_start(d, true) || !fsd_drill_prepare(d) || !fsd_drill_can_crash(d))
 		return FSD_DRILL_REFUSED;
 	warn_of_risk(d);
 	warn_of_undecided_state(d);
 	fsd_drill_find_targets(d);
 	strcpy(why_unchecked, d->move.reason);
 	d->move.reason[0] = '\0';
+	d->move.reached = NULL;
+	d->kills = d->crashes;
 	has_begun = true;
 	fsd_drill_say(d, "moving the application from %s to %s", FSD_DRILL_LABEL(d, d->move.from),
 		      FSD_DRILL_LABEL(d, d->move.to));
@@ -163,10 +165,13 @@ static bool parse_options(struct fsd_drill *d, int argc, char **argv)
 		if (c == '?' || (c == FSD_OPT_TIMEOUT &&
 				 !fsd_option_duration("timeout", optarg, &range, &d->timeout_ms)))
 			return false;
+		if (c == FSD_OPT_URL && !fsd_url_parse(optarg, &d->url))
+			return false;
 		if (c == FSD_OPT_TO)
 			d->wanted = optarg;
 		d->has_timeout |= c == FSD_OPT_TIMEOUT;
 		d->prints_json |= c == FSD_OPT_JSON;
+		d->crashes |= c == FSD_OPT_CRASH;
 		d->is_tour |= c == FSD_OPT_ALL;
 		d->is_scheduled |= c == FSD_OPT_SCHEDULED;
 	}

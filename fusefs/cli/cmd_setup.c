@@ -8,6 +8,7 @@
 #include "cli/command.h"
 #include "client/bindings.h"
 #include "client/cli.h"
+#include "client/site.h"
 #include "node/paths.h"
 #include "node/text.h"
 #include "setup/application.h"
@@ -53,6 +54,11 @@ static const char *role(const char *option, char *text)
 	const char *word = one_of(option, text, "voter", "tiebreaker");
 
 	return word && !strcmp(word, "voter") ? "" : word;
+}
+
+static const char *url(const char *option, char *text)
+{
+	return fsd_url_parse(text, &(struct fsd_url){0}) ? text : NULL;
 }
 
 static const char *count(const char *option, char *text)

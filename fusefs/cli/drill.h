@@ -20,6 +20,7 @@
 #include "client/client.h"
 #include "client/health.h"
 #include "client/members.h"
+#include "client/site.h"
 #include "conditions/takeover.h"
 #include "node/parse.h"
 
@@ -40,6 +41,8 @@ struct fsd_drill_move {
 	json_t *handover_ms, *down_ms; /* durations from `begun_ms`; NULL: it has not come so far */
 	json_t *reached;	       /* a boolean; NULL: not checked */
 	json_t *left_behind;	       /* the message of the condition about that */
+	json_t *depends_on; /* the instance's connections to other members, as an array of "HOST:PORT" */
+	bool lacks_condition; /* the visit is skipped for a cause that no condition reports */
 	char reason[FSD_SHOWN_SIZE];
 };
 
@@ -48,7 +51,8 @@ struct fsd_drill {
 	const char *wanted;  /* --to, or NULL */
 	uint64_t timeout_ms; /* of each move */
 	bool has_timeout; /* otherwise `run` alone limits the application's stop and first start */
-	bool prints_json, is_tour, is_scheduled;
+	bool prints_json, is_tour, is_scheduled, crashes;
+	struct fsd_url url; /* --url, or that of setup */
 
 	struct fsd_query query;
 	json_t *status; /* the latest, or NULL */
@@ -58,6 +62,7 @@ struct fsd_drill {
 	bool doubts_home; /* the first leader has failed a visit, so ports reached on a standby count too */
 	uint32_t lease; /* the ID of the tour's lease while it has one, or 0 */
 	uint64_t lease_renewed_ms;
+	bool kills;	       /* the next move kills the application */
 	bool reports_progress; /* to the notifiers, with each renewal */
 	bool may_be_cancelled; /* a wait ends early if fsd_drill_is_cancelled() */
 	struct fsd_drill_move move;
@@ -94,6 +99,8 @@ bool fsd_drill_renew_proofs(struct fsd_drill *d, const json_t *node);
 /* Takes the lease (placement/leader.h). Returns 0, -EBUSY if another tour has it, or -EIO; both with a reason. */
 int fsd_drill_take_lease(struct fsd_drill *d);
 void fsd_drill_end_lease(struct fsd_drill *d);
+/* Renews the tour's lease if that is due. Does not wait for the members, because one that hangs must not delay the tour. */
+void fsd_drill_renew_lease(struct fsd_drill *d);
 
 /* These return the leader, the report of a node's `run`, and its proof from `d->status`: borrowed, or NULL. */
 json_t *fsd_drill_leader(const struct fsd_drill *d);
@@ -110,7 +117,7 @@ uint64_t fsd_drill_new_failures(const struct fsd_drill *d);
  * and aims the move at it. */
 bool fsd_drill_await_start(struct fsd_drill *d, bool chooses);
 
-/* Checks that this caller may move the application, and reads this machine's floating addresses into `d->addresses`. */
+/* Checks that this caller may move the application, and reads this machine's floating addresses and URL. */
 bool fsd_drill_prepare(struct fsd_drill *d);
 
 /* Appends the member's name, and what keeps it from taking over. */
@@ -122,7 +129,10 @@ void fsd_drill_explain_obstacle(struct fsd_drill *d, const json_t *member,
 /* Ends the previous move, and prepares one from the leader to `to`. With NULL it only releases the previous one. */
 void fsd_drill_aim(struct fsd_drill *d, json_t *to);
 
-/* Stops the application, and hands leadership over. */
+/* Can each server that the application will leave kill it? True without --crash. */
+bool fsd_drill_can_crash(struct fsd_drill *d);
+
+/* Stops or kills the application, and hands leadership over. */
 bool fsd_drill_transfer(struct fsd_drill *d);
 
 /* Waits until the application runs on the target and nowhere else, and until the floating addresses have followed. In a tour,
@@ -142,11 +152,16 @@ uint64_t fsd_drill_elapsed_ms(const struct fsd_drill *d);
 
 /* Between moves: finds the TCP ports of the leader's instance that another machine can reach. Sets `targets` to an array
  * of {"floating": ADDRESS or null, "port": N, "outcome": enum fsd_reach}. It is empty if there are none, and stays NULL if that
- * could not be found out. If it is empty, a tour sets `unreached` to such an array of all the ports. */
+ * could not be found out. A target with "is_proxy" is the URL's port, or port 80 or 443 of a floating address, and another program
+ * listens on it. If no other target is reached, a tour sets `unreached` to such an array of all the instance's ports.
+ * If the URL does not answer, it fails, and sets the move's `reached` to false. */
 bool fsd_drill_find_targets(struct fsd_drill *d);
 
+/* What the `targets` cover: "tour.last.reach" in docs/reference/formats.md. */
+const char *fsd_drill_reach_word(const struct fsd_drill *d);
+
 /* After a move: waits until the new instance listens on each of the `targets`, and another machine has reached them; or until
- * it listens on one of the `unreached`. Sets the move's `reached`, unless it has passed without targets, or the check itself has
+ * it listens on one of the `unreached`. Sets the move's `reached`, unless it has passed with only a proxy or no target, or the check itself has
  * failed. Renews the new leader's proof at least once. */
 bool fsd_drill_await_reach(struct fsd_drill *d);
 

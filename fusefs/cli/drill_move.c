@@ -28,6 +28,7 @@ void fsd_drill_aim(struct fsd_drill *d, json_t *to)
 	json_decref(m->handover_ms);
 	json_decref(m->down_ms);
 	json_decref(m->left_behind);
+	json_decref(m->depends_on);
 	*m = (struct fsd_drill_move){.from = to ? json_incref(fsd_drill_leader(d)) : NULL,
 				     .to = to,
 				     .failures = fsd_number_at(fsd_drill_report(d, to), "failures"),
@@ -39,7 +40,7 @@ uint64_t fsd_drill_elapsed_ms(const struct fsd_drill *d)
 	return rlog_clock_ms() - d->move.begun_ms;
 }
 
-bool fsd_drill_transfer(struct fsd_drill *d)
+static bool transfer(struct fsd_drill *d)
 {
 	struct fsd_drill_move *m = &d->move;
 	char timeout[FSD_QUANTITY_SIZE];
@@ -69,6 +70,45 @@ bool fsd_drill_transfer(struct fsd_drill *d)
 	if (answer)
 		m->handover_ms = fsd_number_json(fsd_drill_elapsed_ms(d));
 	return answer;
+}
+
+/* Tells the node whether its next move kills the application. Returns whether the node can do that. */
+static bool arm(struct fsd_drill *d, const json_t *node, bool kills)
+{
+	json_auto_t *replies =
+		fsd_drill_call(d, json_pack("{s:s, s:b}", "name", "crash", "armed", (int)kills),
+			       "only", node);
+
+	return fsd_flag_at(json_object_get(replies, fsd_text_at(node, "node")), "can_crash");
+}
+
+static bool explain_no_crash(struct fsd_drill *d, const json_t *node)
+{
+	fsd_drill_explain(
+		d,
+		"%s cannot kill the application: --crash needs this release of dqlitefs there, for the node and for 'dqlitefs run'",
+		FSD_DRILL_LABEL(d, node));
+	return false;
+}
+
+bool fsd_drill_can_crash(struct fsd_drill *d)
+{
+	FSD_EACH(report, fsd_at(d->status, "application"))
+		if (d->crashes && (d->is_tour || fsd_is_same_node(report, d->move.from)) &&
+		    !arm(d, report, false))
+			return explain_no_crash(d, report);
+	return true;
+}
+
+bool fsd_drill_transfer(struct fsd_drill *d)
+{
+	bool has_moved;
+
+	if (!d->kills)
+		return transfer(d);
+	has_moved = arm(d, d->move.from, true) ? transfer(d) : explain_no_crash(d, d->move.from);
+	arm(d, d->move.from, false);
+	return has_moved;
 }
 
 /* ---- the application ---------------------------------------------------------------------------- */

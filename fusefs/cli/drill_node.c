@@ -101,8 +101,7 @@ static json_t *lease_call(uint32_t tour, int ms)
 	return json_pack("{s:s, s:I, s:i}", "name", "lease", "tour", (json_int_t)tour, "ms", ms);
 }
 
-/* Renews the tour's lease if that is due. Does not wait for the members, because one that hangs must not delay the tour. */
-static void renew_lease(struct fsd_drill *d)
+void fsd_drill_renew_lease(struct fsd_drill *d)
 {
 	if (!d->lease || rlog_clock_ms() - d->lease_renewed_ms < RENEW_LEASE_MS)
 		return;
@@ -118,7 +117,7 @@ json_t *fsd_drill_ask(struct fsd_drill *d, json_t *request)
 	char error[FSD_SHOWN_SIZE];
 	json_t *answer;
 
-	renew_lease(d);
+	fsd_drill_renew_lease(d);
 	answer = fsd_query_ask(&d->query, request);
 	if (answer && !fsd_at(answer, "error"))
 		return answer;

@@ -74,18 +74,28 @@ static void say_checks(const struct fsd_drill *d, bool is_reached)
 	FSD_EACH(target, d->targets)
 		if (used < sizeof(ports))
 			used += (size_t)snprintf(ports + used, sizeof(ports) - used,
-						 "%sport %" PRIu64 "%s%s", used ? ", " : "",
+						 "%s%sport %" PRIu64 "%s%s", used ? ", " : "",
+						 fsd_flag_at(target, "is_proxy") ? "a proxy's "
+										 : "",
 						 fsd_number_at(target, "port"),
 						 fsd_text_at(target, "floating")[0] ? " of " : "",
 						 fsd_text_at(target, "floating"));
-	if (is_reached && used)
+	if (is_reached && used) {
 		fsd_drill_say(d, "checked: that another machine reaches it at %s", ports);
-	else if (d->targets && !used)
+		fsd_drill_say(
+			d, "%s",
+			d->url.port
+				? "checked: that it answers the URL"
+				: "not checked: that clients get an answer, through any proxy and with a valid certificate: give --url");
+	} else if (d->targets && !used) {
 		fsd_drill_say(
 			d,
 			"not checked: that clients reach it, as no other machine could reach any TCP port of it before");
-	else if (!d->move.reached)
+	} else if (!d->move.reached) {
 		fsd_drill_say(d, "not checked: that clients reach it there: %s", d->move.reason);
+	}
+	if (d->crashes)
+		fsd_drill_say(d, "checked: that it starts after it was killed on another machine");
 	if (!d->address_count)
 		fsd_drill_say(
 			d,
@@ -107,7 +117,7 @@ static void say_pass(const struct fsd_drill *d)
 		printf("to move back, run: dqlitefs transfer %s --to %s\n",
 		       FSD_SHELL_WORD(d->query.mount.mountpoint),
 		       FSD_SHELL_WORD(fsd_text_at(m->from, "address")));
-	say_checks(d, json_is_true(m->reached));
+	say_checks(d, !m->reason[0]);
 }
 
 void fsd_drill_print_single(const struct fsd_drill *d, enum fsd_drill_result result)
@@ -142,6 +152,11 @@ void fsd_drill_print_visit(const struct fsd_drill *d, const json_t *visit)
 		say_arrival(d, "passed");
 	else
 		fsd_drill_say(d, "%s: %s", fsd_text_at(visit, "result"), d->move.reason);
+	FSD_EACH(peer, fsd_at(visit, "depends_on"))
+		fsd_complain(
+			"warning: the application on %s is connected to %s, and may fail with that member: run that service on each machine, or move it with the application",
+			FSD_DRILL_LABEL(d, d->move.to),
+			json_is_string(peer) ? json_string_value(peer) : "a service");
 }
 
 static void quote_last_lines(const struct fsd_drill *d, const json_t *visit)

@@ -1,9 +1,9 @@
 /* Is the application reached from another machine? What could be reached before a move must be reached after it. See drill.h.
  *
  * The daemons of all other members connect (daemon/reach.h), through the floating addresses if there are any. One success is
- * enough, because a member at another site may have no route.
+ * enough, because a member at another site may have no route. This command then asks for the URL, or for the certificate
+ * of port 443 (client/site.h). No daemon starts a program or learns the URL.
  */
-#include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
 #include "cli/drill.h"
@@ -16,6 +16,7 @@
 #define OPENING_MS 30000 /* for the instance before a tour to open its first port */
 #define NETWORK_MS 3000	 /* for an obstacle that a starting application does not explain */
 #define HEALTHY_MS 10000 /* for a healthy application to open its other ports */
+#define PROXY_MS 15000	 /* nginx shuns a server for ten seconds after it was down */
 
 /* The host through which clients get to the target on `member`. Returns a borrowed text, or `out`. */
 static const char *host_of(const json_t *target, const json_t *member, char out[FSD_ADDRESS_SIZE])
@@ -56,6 +57,23 @@ static size_t try_batch(struct fsd_drill *d, json_t *targets, size_t first, cons
 	return replies ? json_array_size(ports) : 0;
 }
 
+/* Raises the target's "found" if the site answers there, and otherwise sets its "cause". */
+static void ask_site(struct fsd_drill *d, json_t *target, const json_t *member)
+{
+	char buffer[FSD_ADDRESS_SIZE];
+	const char *host = host_of(target, member, buffer);
+	json_t *cause;
+
+	json_object_del(target, "cause");
+	if (fsd_number_at(target, "found") != FSD_REACH_OPEN ||
+	    fsd_number_at(target, "port") != (d->url.port ? d->url.port : FSD_HTTPS_PORT))
+		return;
+	fsd_drill_renew_lease(d);
+	cause = d->url.port ? fsd_site_request(&d->url, host) : fsd_site_check_dates(host);
+	json_object_set_new(target, cause ? "cause" : "found",
+			    cause ? cause : fsd_number_json(FSD_REACH_ANSWERED));
+}
+
 static bool try_all(struct fsd_drill *d, json_t *targets, const json_t *member)
 {
 	for (size_t first = 0, count; first < json_array_size(targets); first += count) {
@@ -63,11 +81,13 @@ static bool try_all(struct fsd_drill *d, json_t *targets, const json_t *member)
 		if (!count)
 			return false;
 	}
+	FSD_EACH(target, targets)
+		ask_site(d, target, member);
 	return true;
 }
 
 /* How an instance listens on a port. With several sockets, the highest value counts. */
-enum listener { NOT_LISTENING, ON_LOOPBACK, PUBLISHED, UNREPORTED, LISTENING };
+enum listener { NOT_LISTENING, ON_LOOPBACK, PUBLISHED, UNREPORTED, LISTENING, BY_PROXY };
 
 static enum listener listener_of(const struct fsd_drill *d, const json_t *target,
 				 const json_t *member)
@@ -77,14 +97,15 @@ static enum listener listener_of(const struct fsd_drill *d, const json_t *target
 	enum listener best =
 		ports || fsd_uses_at(d->status, member, "network") ? NOT_LISTENING : UNREPORTED;
 
+	if (fsd_flag_at(target, "is_proxy"))
+		return BY_PROXY;
 	FSD_EACH(port, ports) {
 		const char *address = fsd_text_at(port, "address");
 
 		if (!fsd_says_at(port, "protocol", "tcp") ||
 		    !json_equal(fsd_at(port, "port"), fsd_at(target, "port")))
 			continue;
-		if (!strncmp(address, "127.", 4) || !strncmp(address, "::ffff:127.", 11) ||
-		    !strcmp(address, "::1"))
+		if (fsd_reach_is_loopback(address))
 			best = MAX(best, ON_LOOPBACK);
 		else
 			best = MAX(best, fsd_flag_at(port, "published") ? PUBLISHED : LISTENING);
@@ -100,20 +121,67 @@ static void explain_no_witness(struct fsd_drill *d, const json_t *member)
 		FSD_DRILL_LABEL(d, member));
 }
 
+static const char *why_missed(const struct fsd_drill *d, const json_t *target, const json_t *member)
+{
+	const bool is_blocked = fsd_number_at(target, "found") == FSD_REACH_BLOCKED;
+
+	if (fsd_at(target, "cause"))
+		return fsd_text_at(target, "cause");
+	switch (listener_of(d, target, member)) {
+	case NOT_LISTENING:
+		return "the application does not listen on it";
+	case ON_LOOPBACK:
+		return "the application listens only on loopback there";
+	case BY_PROXY:
+		return "check the firewall, and the proxy in front of the application";
+	case PUBLISHED:
+		return is_blocked ? "check the firewall"
+				  : "check the firewall, and the listener in the container";
+	default:
+		return is_blocked ? "check the firewall"
+				  : "check the firewall, and the address that it listens on";
+	}
+}
+
+static void explain_miss(struct fsd_drill *d, const json_t *target, const json_t *member)
+{
+	const char *floating = fsd_text_at(target, "floating");
+
+	if (fsd_number_at(target, "found") == FSD_REACH_UNTRIED) {
+		explain_no_witness(d, member);
+		return;
+	}
+	d->move.reached = json_false();
+	fsd_drill_explain(d, "port %" PRIu64 " %s on %s%s%s: %s", fsd_number_at(target, "port"),
+			  fsd_number_at(target, "port") == d->url.port ? "did not answer the URL"
+								       : "was not reached",
+			  FSD_DRILL_LABEL(d, member), floating[0] ? " through " : "", floating,
+			  why_missed(d, target, member));
+}
+
 /* ---- before the move ---------------------------------------------------------------------------- */
 
-static void add_targets(json_t *targets, const json_t *ports, json_t *floating)
+static void add_target(json_t *targets, json_t *floating, uint64_t port, bool is_proxy)
 {
-	json_auto_t *seen = json_object();
+	FSD_EACH(known, targets)
+		if (fsd_number_at(known, "port") == port &&
+		    (!floating || fsd_at(known, "floating") == floating))
+			return;
+	json_array_append_new(targets, json_pack("{s:O?, s:o, s:b}", "floating", floating, "port",
+						 fsd_number_json(port), "is_proxy", (int)is_proxy));
+}
 
-	FSD_EACH(port, ports) {
-		json_auto_t *key = json_sprintf("%" PRIu64, fsd_number_at(port, "port"));
-
-		if (!fsd_says_at(port, "protocol", "tcp") || fsd_at(seen, json_string_value(key)))
-			continue;
-		json_object_set(seen, json_string_value(key), json_true());
-		json_array_append_new(targets, json_pack("{s:O?, s:O}", "floating", floating,
-							 "port", fsd_at(port, "port")));
+static void add_targets(const struct fsd_drill *d, json_t *targets, const json_t *ports,
+			json_t *floating)
+{
+	FSD_EACH(port, ports)
+		if (fsd_says_at(port, "protocol", "tcp"))
+			add_target(targets, floating, fsd_number_at(port, "port"), false);
+	if (d->url.port) {
+		add_target(targets, floating, d->url.port, true);
+	} else if (floating) {
+		add_target(targets, floating, FSD_HTTP_PORT, true);
+		add_target(targets, floating, FSD_HTTPS_PORT, true);
 	}
 }
 
@@ -144,20 +212,37 @@ static json_t *try_leader(struct fsd_drill *d, const json_t *leader)
 		fsd_at(fsd_member_facts(d->status, leader, "address"), "addresses");
 
 	FSD_EACH(address, floating)
-		add_targets(all, ports, address);
+		add_targets(d, all, ports, address);
 	if (!json_array_size(floating))
-		add_targets(all, ports, NULL);
+		add_targets(d, all, ports, NULL);
 	return ports && try_all(d, all, leader) ? TAKE_POINTER(all) : NULL;
 }
 
-/* Should a tour wait for the leader's instance to open a port? Without --health, it counts as running before it has one. A
- * container's published port does not count while it refuses connections or hangs up. */
+/* A target of the URL, if that has answered at none of them; otherwise NULL. */
+static const json_t *silent_url(const struct fsd_drill *d, const json_t *targets)
+{
+	const json_t *silent = NULL;
+
+	FSD_EACH(target, targets) {
+		if (fsd_number_at(target, "found") == FSD_REACH_ANSWERED)
+			return NULL;
+		if (fsd_number_at(target, "port") == d->url.port && !fsd_at(silent, "cause"))
+			silent = target;
+	}
+	return silent;
+}
+
+/* Should a tour wait for the leader's instance to answer the URL, or to open a port? Without --health, it counts as running
+ * before it has one. A container's published port does not count while it refuses connections or hangs up. */
 static bool may_still_open(const struct fsd_drill *d, const json_t *all, const json_t *leader)
 {
+	if (d->url.port)
+		return d->is_tour && !fsd_drill_is_cancelled() && silent_url(d, all);
 	FSD_EACH(target, all)
-		if (listener_of(d, target, leader) != PUBLISHED ||
-		    (fsd_number_at(target, "found") != FSD_REACH_REFUSED &&
-		     fsd_number_at(target, "found") != FSD_REACH_HUNG_UP))
+		if (!fsd_flag_at(target, "is_proxy") &&
+		    (listener_of(d, target, leader) != PUBLISHED ||
+		     (fsd_number_at(target, "found") != FSD_REACH_REFUSED &&
+		      fsd_number_at(target, "found") != FSD_REACH_HUNG_UP)))
 			return false;
 	return d->is_tour && !fsd_drill_is_cancelled() &&
 	       !fsd_flag_at(fsd_drill_proof(d, leader), "has_health");
@@ -174,8 +259,9 @@ static json_t *await_open_port(struct fsd_drill *d, const json_t *leader)
 		if (!all || !may_still_open(d, all, leader) || rlog_clock_ms() >= until_ms)
 			return TAKE_POINTER(all);
 		if (is_first)
-			fsd_drill_say(d,
-				      "waiting for the application to open a port, if it has one");
+			fsd_drill_say(d, "waiting for the application to %s",
+				      d->url.port ? "answer the URL"
+						  : "open a port, if it has one");
 		sleep(1);
 		if (!fsd_drill_renew_proofs(d, leader))
 			return NULL;
@@ -190,24 +276,48 @@ static json_t *await_open_port(struct fsd_drill *d, const json_t *leader)
 bool fsd_drill_find_targets(struct fsd_drill *d)
 {
 	json_auto_t *leader = json_incref(fsd_drill_leader(d)), *all = await_open_port(d, leader);
-	json_auto_t *reached = json_array();
+	json_auto_t *reached = json_array(), *own = json_array();
+	bool reaches_own = false;
 
 	if (!all)
 		return false;
+	if (silent_url(d, all)) {
+		explain_miss(d, silent_url(d, all), leader);
+		return false;
+	}
 	FSD_EACH(target, all) {
-		if (fsd_number_at(target, "found") == FSD_REACH_UNTRIED) {
+		const uint64_t found = fsd_number_at(target, "found");
+
+		json_object_set(target, "outcome", fsd_at(target, "found"));
+		if (found >= FSD_REACH_HUNG_UP)
+			json_array_append(reached, target);
+		if (fsd_flag_at(target, "is_proxy"))
+			continue;
+		if (found == FSD_REACH_UNTRIED) {
 			explain_no_witness(d, leader);
 			return false;
 		}
-		json_object_set(target, "outcome", fsd_at(target, "found"));
-		if (fsd_number_at(target, "found") >= FSD_REACH_HUNG_UP)
-			json_array_append(reached, target);
+		json_array_append(own, target);
+		reaches_own |= found >= FSD_REACH_HUNG_UP;
 	}
 	json_decref(d->targets);
 	json_decref(d->unreached);
-	d->unreached = d->is_tour && !json_array_size(reached) ? TAKE_POINTER(all) : NULL;
+	d->unreached = d->is_tour && !reaches_own ? TAKE_POINTER(own) : NULL;
 	d->targets = TAKE_POINTER(reached);
 	return true;
+}
+
+const char *fsd_drill_reach_word(const struct fsd_drill *d)
+{
+	if (!json_array_size(d->targets))
+		return "none";
+	if (d->url.port)
+		return "url";
+	FSD_EACH(target, d->targets)
+		if (fsd_flag_at(target, "is_proxy") ||
+		    fsd_number_at(target, "port") == FSD_HTTPS_PORT)
+			return "proxy";
+	return "port";
 }
 
 /* ---- after the move ----------------------------------------------------------------------------- */
@@ -230,45 +340,15 @@ static const json_t *first_missed(const struct fsd_drill *d)
 static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
 {
 	const enum listener listener = listener_of(d, target, d->move.to);
+	const bool is_starting =
+		d->is_tour && !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health");
 
+	if (fsd_at(target, "cause") || listener == BY_PROXY)
+		return MIN(is_starting && d->url.port ? UINT64_MAX : PROXY_MS, d->timeout_ms);
 	if (listener == LISTENING || listener == ON_LOOPBACK ||
 	    (fsd_number_at(target, "found") == FSD_REACH_BLOCKED && !d->unreached))
 		return NETWORK_MS;
-	return !d->is_tour || fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health")
-		       ? MIN(HEALTHY_MS, d->timeout_ms)
-		       : d->timeout_ms;
-}
-
-static const char *why_missed(const struct fsd_drill *d, const json_t *target)
-{
-	const bool is_blocked = fsd_number_at(target, "found") == FSD_REACH_BLOCKED;
-
-	switch (listener_of(d, target, d->move.to)) {
-	case NOT_LISTENING:
-		return "the application does not listen on it";
-	case ON_LOOPBACK:
-		return "the application listens only on loopback there";
-	case PUBLISHED:
-		return is_blocked ? "check the firewall"
-				  : "check the firewall, and the listener in the container";
-	default:
-		return is_blocked ? "check the firewall"
-				  : "check the firewall, and the address that it listens on";
-	}
-}
-
-static void explain_miss(struct fsd_drill *d, const json_t *target)
-{
-	const char *floating = fsd_text_at(target, "floating");
-
-	if (fsd_number_at(target, "found") == FSD_REACH_UNTRIED) {
-		explain_no_witness(d, d->move.to);
-		return;
-	}
-	d->move.reached = json_false();
-	fsd_drill_explain(d, "port %" PRIu64 " was not reached on %s%s%s: %s",
-			  fsd_number_at(target, "port"), FSD_DRILL_LABEL(d, d->move.to),
-			  floating[0] ? " through " : "", floating, why_missed(d, target));
+	return is_starting ? d->timeout_ms : MIN(HEALTHY_MS, d->timeout_ms);
 }
 
 bool fsd_drill_await_reach(struct fsd_drill *d)
@@ -291,11 +371,12 @@ bool fsd_drill_await_reach(struct fsd_drill *d)
 			limit_ms = patience_ms(d, missed);
 			since_ms = tried_ms;
 		} else if (rlog_clock_ms() - since_ms >= limit_ms) {
-			explain_miss(d, missed);
+			explain_miss(d, missed, d->move.to);
 			return false;
 		}
 	}
-	if (json_array_size(d->targets))
-		d->move.reached = json_true();
+	FSD_EACH(target, d->targets)
+		if (d->url.port || !fsd_flag_at(target, "is_proxy"))
+			d->move.reached = json_true();
 	return true;
 }

@@ -18,6 +18,9 @@ struct tour {
 	json_t *visits;
 	json_t *interrupted; /* the visit that a signal has ended, borrowed; or NULL */
 	bool is_on_trail;    /* the application runs on the trail's top */
+	/* The members that the application could not visit or leave because of a condition. They get no recorded failure, which
+	 * would outlast that condition. */
+	json_t *excused;
 };
 
 static json_t *last_of(const json_t *list)
@@ -128,7 +131,7 @@ static enum fsd_drill_result prepare(struct tour *t)
 
 	if (result != FSD_DRILL_PASSED)
 		return result;
-	if (!fsd_drill_renew_proofs(d, NULL) || !may_begin(d))
+	if (!fsd_drill_renew_proofs(d, NULL) || !may_begin(d) || !fsd_drill_can_crash(d))
 		return FSD_DRILL_REFUSED;
 	t->home = json_incref(fsd_drill_leader(d));
 	t->standbys = standbys_of(d);
@@ -141,11 +144,15 @@ static enum fsd_drill_result prepare(struct tour *t)
 				  FSD_DRILL_LABEL(d, t->home));
 		return FSD_DRILL_REFUSED;
 	}
-	if (!may_leave_home(t))
+	if (!may_leave_home(t)) {
+		json_array_append(t->excused, t->home);
 		return FSD_DRILL_FAILED;
+	}
 	d->doubts_home =
 		fsd_conditions_find(d->status, "tour-failed", fsd_text_at(t->home, "node"));
-	return fsd_drill_find_targets(d) ? FSD_DRILL_PASSED : FSD_DRILL_REFUSED;
+	if (fsd_drill_find_targets(d))
+		return FSD_DRILL_PASSED;
+	return json_is_false(d->move.reached) ? FSD_DRILL_FAILED : FSD_DRILL_REFUSED;
 }
 
 /* ---- the visits --------------------------------------------------------------------------------- */
@@ -162,6 +169,8 @@ static void return_to(struct tour *t, size_t index)
 {
 	json_auto_t *member = json_incref(json_array_get(t->trail, index));
 
+	/* After a failure or an interruption, the application gets its best chance. */
+	t->drill->kills = t->drill->crashes && t->is_on_trail && !fsd_drill_is_cancelled();
 	json_array_append_new(t->visits, fsd_drill_return(t->drill, member));
 	t->is_on_trail = has_result(last_of(t->visits), "passed");
 	json_array_remove(t->trail, index);
@@ -177,13 +186,17 @@ static void return_to_trail(struct tour *t)
 
 static void visit(struct tour *t, json_t *standby)
 {
-	json_t *visit = fsd_drill_visit(t->drill, standby);
+	json_t *visit;
 
+	t->drill->kills = t->drill->crashes;
+	visit = fsd_drill_visit(t->drill, standby);
 	json_array_append_new(t->visits, visit);
 	if (has_result(visit, "passed"))
 		json_array_append(t->trail, standby);
 	else if (fsd_drill_is_cancelled())
 		t->interrupted = visit;
+	else if (has_result(visit, "skipped") && !t->drill->move.lacks_condition)
+		json_array_append(t->excused, standby);
 	t->is_on_trail = !has_result(visit, "failed");
 }
 
@@ -254,18 +267,21 @@ static void record(struct tour *t, enum fsd_drill_result result)
 	struct fsd_drill *d = t->drill;
 	struct fsd_visit visits[RLOG_MEMBERS_MAX];
 	struct fsd_tour_result all = {.visits = visits,
+				      .is_partial = json_array_size(t->excused),
+				      .reach = fsd_drill_reach_word(d),
 				      .is_tour =
 					      !fsd_drill_is_cancelled() && !is_in_maintenance(d)};
 	json_auto_t *counted = json_array();
 	char error[FSD_SHOWN_SIZE];
-	bool has_cause = false;
+	bool has_cause = all.is_partial;
 
 	for (size_t i = json_array_size(t->visits); i-- && all.visit_count < RLOG_MEMBERS_MAX;) {
 		json_t *visit = json_array_get(t->visits, i);
 		const char *failure = fsd_string_at(visit, "reason");
 
-		if (visit == t->interrupted || fsd_entry_about(counted, visit) ||
-		    (failure && is_in_maintenance(d)))
+		all.depends |= json_array_size(fsd_at(visit, "depends_on")) > 0;
+		if (visit == t->interrupted || fsd_entry_about(t->excused, visit) ||
+		    fsd_entry_about(counted, visit) || (failure && is_in_maintenance(d)))
 			continue;
 		json_array_append(counted, visit);
 		visits[all.visit_count++] = (struct fsd_visit){fsd_text_at(visit, "node"), failure};
@@ -279,8 +295,8 @@ static void record(struct tour *t, enum fsd_drill_result result)
 
 int fsd_drill_tour(struct fsd_drill *d)
 {
-	json_auto_t *trail = json_array(), *visits = json_array();
-	struct tour t = {.drill = d, .trail = trail, .visits = visits};
+	json_auto_t *trail = json_array(), *visits = json_array(), *excused = json_array();
+	struct tour t = {.drill = d, .trail = trail, .visits = visits, .excused = excused};
 	enum fsd_drill_result result = prepare(&t);
 
 	if (result == FSD_DRILL_PASSED) {

@@ -1,6 +1,7 @@
 /* One stop of a tour: the application must start there, be healthy, be reached, and have all its data. See drill.h. */
 #include <unistd.h>
 #include "cli/drill.h"
+#include "conditions/uses.h"
 #include "node/application.h"
 #include "node/outdated.h"
 
@@ -15,6 +16,8 @@ static json_t *end_visit(struct fsd_drill *d, enum fsd_drill_result result, bool
 	json_object_set(visit, "node", fsd_at(d->move.to, "node"));
 	json_object_set_new(visit, "is_return", json_boolean(is_return));
 	json_object_set_new(visit, "last_lines", json_array());
+	json_object_set_new(visit, "depends_on",
+			    d->move.depends_on ? json_incref(d->move.depends_on) : json_array());
 	fsd_drill_print_visit(d, visit);
 	return visit;
 }
@@ -42,6 +45,7 @@ static bool has_same_version(struct fsd_drill *d)
 	if (!fsd_versions_differ(its, running) &&
 	    !version[0] == !fsd_text_at(running, "version")[0])
 		return true;
+	d->move.lacks_condition = !fsd_versions_differ(its, running);
 	fsd_drill_explain(d, "%s has another version of the application: %s instead of %s",
 			  FSD_DRILL_LABEL(d, d->move.to), version[0] ? version : "unknown",
 			  fsd_text_at(running, "version")[0] ? fsd_text_at(running, "version")
@@ -82,12 +86,16 @@ static bool may_visit(struct fsd_drill *d, json_t *standby)
 
 /* ---- after the move ----------------------------------------------------------------------------- */
 
-/* Does the moved application run, answer, and have all its data? Only a running instance shows its databases, so that is last. */
+/* Does the moved application run, answer, and have all its data? An instance may open its databases and connections only for a
+ * request, so those are observed last. */
 static bool works(struct fsd_drill *d)
 {
-	return fsd_drill_await_arrival(d) && fsd_drill_await_reach(d) &&
-	       fsd_drill_keeps_running(d) && fsd_drill_survey(d) && fsd_drill_still_runs(d) &&
-	       has_all_data(d);
+	if (!fsd_drill_await_arrival(d) || !fsd_drill_await_reach(d) ||
+	    !fsd_drill_keeps_running(d) || !fsd_drill_renew_proofs(d, d->move.to) ||
+	    !fsd_drill_survey(d))
+		return false;
+	d->move.depends_on = json_incref(fsd_uses_at(d->status, d->move.to, "depends_on"));
+	return fsd_drill_still_runs(d) && has_all_data(d);
 }
 
 json_t *fsd_drill_visit(struct fsd_drill *d, json_t *standby)

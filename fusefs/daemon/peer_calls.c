@@ -10,6 +10,7 @@
 #include "daemon/last_lines.h"
 #include "daemon/own_files.h"
 #include "daemon/reach.h"
+#include "daemon/runs.h"
 #include "guarded.h"
 #include "node/identity.h"
 #include "node/task.h"
@@ -120,6 +121,8 @@ static json_t *perform(struct fsd *fs, const json_t *call)
 		return fsd_last_lines_perform(call);
 	if (fsd_says_at(call, "name", "lease"))
 		return fsd_application_lease(call);
+	if (fsd_says_at(call, "name", "crash"))
+		return fsd_runs_arm_crash(call);
 	if (fsd_says_at(call, "name", "own_files"))
 		return fsd_own_files_perform(fs);
 	return json_pack("{s:s}", "error", "unknown call");

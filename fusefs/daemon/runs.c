@@ -22,6 +22,7 @@
 #include "scope.h"
 #include "silence.h"
 
+#define ARMED_MS 10000
 #define RUNS_MAX 256
 #define SLEEPERS_MAX 4 /* each occupies a worker of the control socket */
 #define SLEEPER_LOOK_MS 1000
@@ -31,12 +32,12 @@ struct run {
 	uint64_t id, until_ms;
 	int fd;	   /* its connection to the status socket, or -1 */
 	pid_t pid; /* 0: it has such a connection, or is in another PID namespace */
-	bool may_run, moves, is_last;
+	bool may_run, moves, is_last, can_crash;
 };
 
 struct orders {
 	const char *maintenance;
-	bool is_leaving, is_moving;
+	bool is_leaving, is_moving, is_crash;
 };
 
 /* This lock is taken before those of walrepl and application.c. */
@@ -44,6 +45,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct run runs[RUNS_MAX] GUARDED_BY(lock);
 static uint64_t others_until_ms GUARDED_BY(lock); /* an ordinary user's command may run */
 static uint64_t move_term GUARDED_BY(lock), move_until_ms GUARDED_BY(lock);
+static uint64_t armed_until_ms GUARDED_BY(lock); /* a move kills the application */
 
 void fsd_runs_order_move(uint64_t term, unsigned lasts_ms)
 {
@@ -101,6 +103,18 @@ struct fsd_runs_state fsd_runs_state(void)
 		state.runs_moving_command |= r->moves && r->may_run;
 	}
 	return state;
+}
+
+json_t *fsd_runs_arm_crash(const json_t *call)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+	LOCK_SCOPE(lock);
+	bool can_crash = true;
+
+	for (struct run *r = runs; r < runs + RUNS_MAX; r++)
+		can_crash &= !is_connected(r, now_ms) || !r->moves || r->can_crash;
+	armed_until_ms = fsd_flag_at(call, "armed") ? now_ms + ARMED_MS : 0;
+	return json_pack("{s:b}", "can_crash", (int)can_crash);
 }
 
 static bool may_have_instance(struct run *r, uint64_t now_ms) REQUIRES(lock)
@@ -173,6 +187,7 @@ static void note(const json_t *request, const struct fsd_caller *caller, bool ma
 			     .may_run = fsd_flag_at(request, "active") || may_start,
 			     .moves = moves(request) &&
 				      (may_start || !fsd_flag_at(request, "stuck")),
+			     .can_crash = fsd_flag_at(request, "can_crash"),
 			     .is_last = fsd_flag_at(request, "last")};
 	if (fsd_flag_at(request, "ends"))
 		slot->until_ms = 0;
@@ -188,6 +203,7 @@ static struct orders admit(struct fsd *fs, const json_t *request, const struct f
 	LOCK_SCOPE(lock);
 	struct orders o = {.maintenance = fsd_maintenance_reason(fs),
 			   .is_leaving = rlog_clock_ms() < fs->daemon->leaves_until_ms,
+			   .is_crash = rlog_clock_ms() < armed_until_ms,
 			   .is_moving = moves(request) && is_moving(led_term)};
 
 	if ((o.maintenance || o.is_leaving) && fsd_flag_at(request, "last") &&
@@ -238,7 +254,7 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	if (o.is_leaving || (o.maintenance && !fsd_flag_at(request, "of_node")))
 		serves = leads = o.is_moving = false;
 	return json_pack(
-		"{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:b, s:s?, s:o, s:o, s:o, s:b, s:o, s:b}",
+		"{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:b, s:s?, s:o, s:o, s:o, s:b, s:o, s:b, s:b}",
 		"single", (int)!fs->follow_writer, "serves", (int)serves, "leads",
 		(int)(leads && !o.is_moving), "has_leader", status.view.leader_id != 0, "forwards",
 		(int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)), "election_timeout_ms",
@@ -247,5 +263,5 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 		fsd_number_json(fsd_maintenance_start_order(fs)), "activity",
 		fsd_number_json(fsd_activity()), "led_term", fsd_number_json(led_term), "deposed",
 		(int)fsd_deposed_is_awaited(), "outdated", fsd_outdated_json(fs), "rests",
-		(int)rlog_rests_through(wrep_log(fs->wrep), 0));
+		(int)rlog_rests_through(wrep_log(fs->wrep), 0), "crash", o.is_moving && o.is_crash);
 }

@@ -21,6 +21,7 @@
  *   "address"    with "last": see address.h
  *   "active"     its command may be running
  *   "stuck"      but `run` has given up stopping it, so a move need not wait
+ *   "can_crash"  it obeys "crash" in the answer, which turns the order "moving" into a kill
  *   "busy_ms"    by how much its next request may be late
  *   "ends"       there is no next request
  *   "of_node"    "serves" and "leads" should ignore maintenance
@@ -38,6 +39,10 @@ void fsd_runs_hung_up(const struct fsd_caller *caller);
 /* Gives the order "moving" for so long, while this node leads in `term`. It replaces an earlier one; term 0 ends that. */
 void fsd_runs_order_move(uint64_t term, unsigned lasts_ms);
 bool fsd_runs_are_moving(uint64_t term);
+
+/* Performs the call {"name": "crash", "armed": BOOL} (peer_calls.h). If armed, a move in the next ten seconds kills the application.
+ * Returns {"can_crash": BOOL}, which is false if a `run` of an earlier release would only stop it. */
+json_t *fsd_runs_arm_crash(const json_t *call);
 
 struct fsd_runs_state {
 	bool has_run;

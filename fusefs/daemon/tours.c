@@ -126,7 +126,7 @@ json_t *fsd_tours_answer(struct fsd *fs, const json_t *request)
 {
 	const json_int_t now = time(NULL);
 	json_t *cause = fsd_at(request, "cause"), *its_cause;
-	bool has_passed = !json_is_string(cause);
+	bool has_passed = !json_is_string(cause) && !fsd_flag_at(request, "partial");
 	json_auto_t *known = NULL;
 	struct rlog_status status;
 	const char *node;
@@ -149,9 +149,11 @@ json_t *fsd_tours_answer(struct fsd *fs, const json_t *request)
 	}
 	if (fsd_flag_at(request, "is_tour"))
 		json_object_set_new(known, "last",
-				    json_pack("{s:I, s:b, s:O?}", "at", now, "passed",
+				    json_pack("{s:I, s:b, s:O?, s:s?, s:b}", "at", now, "passed",
 					      (int)has_passed, "cause",
-					      json_is_string(cause) ? cause : NULL));
+					      json_is_string(cause) ? cause : NULL, "reach",
+					      fsd_string_at(request, "reach"), "depends",
+					      (int)fsd_flag_at(request, "depends")));
 	rv = save(fs, known);
 	if (!rv)
 		rv = fsd_run_history_save(fs);

@@ -89,6 +89,7 @@ enum fsd_key_trait {
 	ROW(ARCHIVE_KEEP, "archive-keep", days, COMMON, OR_EMPTY, SERVERS, OF_ARCHIVE) \
 	ROW(NOTIFY, "notify", as_it_is, COMMON, OR_EMPTY, SHOWN, COMMAND) \
 	ROW(DRILL, "drill", as_it_is, COMMON, OR_EMPTY, SERVERS) \
+	ROW(URL, "url", url, COMMON, OR_EMPTY, SERVERS) \
 	/* The bound directories, without the mount point; the paths and volumes that stay local. */ \
 	ROW(DIRECTORIES, "directories", path, COMMON, VALUE, LINES) \
 	ROW(LEAVE, "leave", path_or_volume, COMMON, VALUE, LINES) \

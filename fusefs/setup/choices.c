@@ -189,8 +189,9 @@ static bool fits_together(const struct fsd_job *job)
 	if (of[FSD_PLAN_FAILOVER_AFTER] && !fsd_job_is_single(job))
 		return fsd_setup_fail("with --mode=all the application runs everywhere: remove "
 				      "--failover-after");
-	if (of[FSD_PLAN_DRILL] && !fsd_job_is_single(job))
-		return fsd_setup_fail("with --mode=all no application moves: remove --drill");
+	if ((of[FSD_PLAN_DRILL] || of[FSD_PLAN_URL]) && !fsd_job_is_single(job))
+		return fsd_setup_fail("with --mode=all no application moves: remove --%s",
+				      of[FSD_PLAN_DRILL] ? "drill" : "url");
 	FSD_EACH_KEY(key, FSD_KEY_OF_HEALTH)
 		if (of[key] && !of[FSD_PLAN_HEALTH])
 			return fsd_setup_fail("--%s has no effect by itself: add --health COMMAND",

@@ -6,6 +6,8 @@
 #include "client/client.h"
 #include "client/health.h"
 #include "conditions/inquiry.h"
+#include "conditions/uses.h"
+#include "node/reach.h"
 #include "setup/application.h"
 #include "setup/archive_space.h"
 #include "setup/await.h"
@@ -20,10 +22,12 @@
 #include "setup/state.h"
 #include "setup/warnings.h"
 
-/* Is the option a mere detail of the plan? The machines get lines of their own, and two defaults need no check by the operator. */
+/* Is the option a mere detail of the plan? The machines get lines of their own, and the operator need not check two
+ * defaults, or what the command line has just said. */
 static bool is_detail(const struct fsd_job *job, enum fsd_plan_key key)
 {
 	return fsd_plan_is(key, FSD_KEY_DETAIL) ||
+	       (fsd_plan_is(key, FSD_KEY_SERVERS) && job->request->given.of[key]) ||
 	       (key == FSD_PLAN_MODE && fsd_job_is_single(job)) ||
 	       (key == FSD_PLAN_ELECTION_TIMEOUT && !job->request->given.of[key]);
 }
@@ -61,22 +65,39 @@ void fsd_report_plan(const struct fsd_job *job)
 	fsd_setup_say("%s", "");
 }
 
-static void report_original(const struct fsd_job *job, const char *directory)
+static void report_originals(const struct fsd_job *job)
 {
-	const char *original = fsd_places_aside(job, directory);
+	const char *originals = NULL;
 
-	if (!original || !fsd_setup_exists(original))
-		return;
-	if (strcmp(directory, job->mountpoint) != 0
-		    ? fsd_plan_has(&job->plan, FSD_PLAN_IMPORTED, directory)
-		    : !job->plan.of[FSD_PLAN_JOIN])
-		fsd_setup_say("The original files are in %s: delete them when all works.",
-			      original);
-	else if (!fsd_directory_is_empty(original)) {
-		fsd_setup_say("This machine's own files are in %s, and not in the cluster.",
-			      original);
-		fsd_result_add("unused_files", original);
+	FSD_EACH_STRING(directory, fsd_places_replicated(job)) {
+		const char *aside = fsd_places_aside(job, directory);
+
+		if (!aside || !fsd_setup_exists(aside))
+			continue;
+		if (strcmp(directory, job->mountpoint) != 0
+			    ? fsd_plan_has(&job->plan, FSD_PLAN_IMPORTED, directory)
+			    : !job->plan.of[FSD_PLAN_JOIN]) {
+			originals =
+				originals ? fsd_setup_text("%s and %s", originals, aside) : aside;
+		} else if (!fsd_directory_is_empty(aside)) {
+			fsd_setup_say("This machine's own files are in %s, and not in the cluster.",
+				      aside);
+			fsd_result_add("unused_files", aside);
+		}
 	}
+	if (originals)
+		fsd_setup_say("The original files are in %s: delete them when all works.",
+			      originals);
+}
+
+static bool listens_only_on_loopback(const json_t *status)
+{
+	json_auto_t *ports = fsd_uses_ports(status, fsd_at(status, "leader"));
+
+	FSD_EACH(port, ports)
+		if (!fsd_reach_is_loopback(fsd_text_at(port, "address")))
+			return false;
+	return json_array_size(ports);
 }
 
 /* Has the last tour passed, and has every voting server run the application? */
@@ -90,12 +111,42 @@ static bool has_run_everywhere(const json_t *status)
 	return fsd_flag_at(status, "tour.last.passed");
 }
 
-/* Says that a machine may fail now, or suggests a tour, which alone shows that. Call it if no check objects to a failover. */
+/* Why the last tour, which has passed, does not show that clients are served after a failover; or NULL. */
+static const char *doubt_of(const struct fsd_job *job, const json_t *last)
+{
+	if (fsd_flag_at(last, "depends"))
+		return "It connects to a service at one member's own address, and may fail with that machine.";
+	if (fsd_says_at(last, "reach", "proxy"))
+		return fsd_setup_text(
+			"The tour has not checked that the site answers with a valid certificate: give '%s' a --url.",
+			fsd_job_command(job, "setup"));
+	if (fsd_says_at(last, "reach", "none"))
+		return fsd_setup_text(
+			"The tour has not checked that clients reach %s: no other machine can connect to a port of it.",
+			fsd_setup_application_name(&job->plan));
+	return NULL;
+}
+
+/* Is the last tour older than the URL, or of a release that did not record what it has reached? */
+static bool is_outdated(const struct fsd_job *job, const json_t *last)
+{
+	if (!job->plan.of[FSD_PLAN_URL])
+		return !fsd_string_at(last, "reach");
+	return !fsd_says_at(last, "reach", "url") ||
+	       (!job->tour && fsd_job_sets(job, FSD_PLAN_URL));
+}
+
+/* Says that a machine may fail now, or what is unchecked, or suggests a tour. Call it if no check objects to a failover. */
 static void report_readiness(const struct fsd_job *job, const json_t *status)
 {
-	if (!fsd_job_is_single(job) || has_run_everywhere(status))
-		fsd_setup_say("%sAny one machine may fail now.",
-			      job->tour ? "The application has run on each standby. " : "");
+	const json_t *last = fsd_at(status, "tour.last");
+
+	if (!fsd_job_is_single(job))
+		fsd_setup_say("Any one machine may fail now.");
+	else if (has_run_everywhere(status) && !is_outdated(job, last))
+		fsd_setup_say("The application has run on each standby. %s",
+			      doubt_of(job, last) ? doubt_of(job, last)
+						  : "Any one machine may fail now.");
 	else if (job->tour != FSD_TOUR_INTERRUPTED &&
 		 !json_is_object(json_object_get(status, "maintenance")))
 		fsd_setup_say("The standbys pass their checks. Try a failover to each:\n  %s --all",
@@ -113,12 +164,17 @@ void fsd_report_result(const struct fsd_job *job)
 	fsd_setup_say("%s%s %s set up%s.", job->has_changed && fsd_setup_is_verbose() ? "\n" : "",
 		      fsd_places_name(job), job->plan.of[FSD_PLAN_DIRECTORIES] ? "are" : "is",
 		      job->has_changed ? "" : ", and nothing needed a change");
-	FSD_EACH_STRING(path, fsd_places_replicated(job))
-		report_original(job, path);
+	report_originals(job);
 	if (job->has_imported)
 		fsd_setup_say(
 			"Check your backup jobs: one that stays on a file system, such as 'restic backup -x /', now skips %s.",
 			fsd_places_name(job));
+	if (job->has_imported && !job->plan.of[FSD_PLAN_URL] && listens_only_on_loopback(status))
+		fsd_setup_say(
+			"The application listens only on loopback. Its proxy and certificate must fail over too: see docs/https.md.");
+	if (members == 2 && job->tour == FSD_TOUR_PASSED &&
+	    doubt_of(job, fsd_at(status, "tour.last")))
+		fsd_setup_say("%s", doubt_of(job, fsd_at(status, "tour.last")));
 	if (job->is_outdated)
 		fsd_setup_say(
 			"Another machine has newer options. '%s' shows the command that brings them here.",
@@ -289,8 +345,8 @@ void fsd_report_commands(const struct fsd_job *job)
 		report_application_commands(job);
 	if (of[FSD_PLAN_DRILL] && !fsd_job_is_tiebreaker(job))
 		fsd_setup_say(
-			"  # From cron, at the times of --drill: dqlitefs drill %s --all --scheduled",
-			directory);
+			"  # From cron, at the times of --drill: dqlitefs drill %s --all --scheduled%s",
+			directory, option(job, NULL, FSD_PLAN_URL));
 	if (of[FSD_PLAN_NOTIFY])
 		fsd_setup_say("  dqlitefs notify %s%s", directory,
 			      option(job, "command", FSD_PLAN_NOTIFY));

@@ -16,7 +16,7 @@
 /* The longest pause between the schedule's next times, in seconds. 0 after an error message. */
 static time_t longest_pause_s(const char *schedule)
 {
-	const char *output;
+	const char *output, *format;
 	time_t previous = 0, longest = 0;
 
 	if (!fsd_machine_capture(FSD_STRV("systemd-analyze", "calendar", ITERATIONS, "--",
@@ -27,11 +27,14 @@ static time_t longest_pause_s(const char *schedule)
 			fsd_setup_word(schedule), (int)strcspn(output, "\n"), output);
 		return 0;
 	}
-	/* Each time is printed in UTC once, whatever the machine's time zone. */
-	for (const char *at = output; (at = strstr(at, ": ")); at++) {
+	/* Each time is repeated in UTC, unless the machine's zone, of whatever name, has that time all year. */
+	format = strstr(output, "(in UTC)") ? ": %a %Y-%m-%d %H:%M:%S UTC"
+					    : ": %a %Y-%m-%d %H:%M:%S";
+	output = strstr(output, "Next elapse");
+	for (const char *at = output; at && (at = strstr(at, ": ")); at++) {
 		struct tm fields = {0};
 
-		if (!strptime(at, ": %a %Y-%m-%d %H:%M:%S UTC\n", &fields))
+		if (!strptime(at, format, &fields))
 			continue;
 		if (previous)
 			longest = MAX(longest, timegm(&fields) - previous);
@@ -43,29 +46,37 @@ static time_t longest_pause_s(const char *schedule)
 	return longest;
 }
 
-/* Refuses if a member runs a release without --drill, which neither reports the schedule nor counts it as an option. */
-static bool all_nodes_know_schedules(const struct fsd_job *job)
+/* Refuses if a member runs a release without the option, whose digest of the options would differ for ever. */
+static bool all_nodes_know(const struct fsd_job *job, const char *option)
 {
-	json_auto_t *status = fsd_job_status(job);
+	json_auto_t *status = job->request->invitation ? NULL : fsd_job_status(job);
 
 	FSD_EACH(member, json_object_get(status, "members")) {
 		const json_t *options = fsd_member_facts(status, member, "options");
 		const char *address = fsd_text_at(member, "address");
 
-		if (options && !json_object_get(options, "drill"))
+		if (options && !json_object_get(options, option))
 			return fsd_setup_fail(
-				"the node at %s runs an older dqlitefs, which has no --drill, so nothing was changed: upgrade that machine, and restart its node",
-				fsd_plan_is_text(address) ? address : "another address");
+				"the node at %s runs an older dqlitefs, which has no --%s, so nothing was changed: upgrade that machine, and restart its node",
+				fsd_plan_is_text(address) ? address : "another address", option);
 	}
 	return true;
 }
 
+static bool check_url(const struct fsd_job *job)
+{
+	if (!fsd_job_is_tiebreaker(job) && !fsd_machine_ask(FSD_STRV("curl", "--version"))[0])
+		return fsd_setup_fail("--url needs curl on every server: install it here");
+	return all_nodes_know(job, "url");
+}
+
 bool fsd_schedule_check(struct fsd_job *job)
 {
+	if (fsd_job_sets(job, FSD_PLAN_URL) && !check_url(job))
+		return false;
 	if (!fsd_job_sets(job, FSD_PLAN_DRILL))
 		return true;
-	return longest_pause_s(job->plan.of[FSD_PLAN_DRILL]) &&
-	       (job->request->invitation || all_nodes_know_schedules(job));
+	return longest_pause_s(job->plan.of[FSD_PLAN_DRILL]) && all_nodes_know(job, "drill");
 }
 
 bool fsd_schedule_stop(struct fsd_job *job)

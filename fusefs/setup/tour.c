@@ -31,10 +31,6 @@ static const char *run_tour(const struct fsd_job *job)
 	json_auto_t *result = json_loads(output, 0, NULL);
 	char reason[FSD_SHOWN_SIZE];
 
-	if (has_passed && !fsd_flag_at(json_array_get(fsd_at(result, "visits"), 0), "reached"))
-		fsd_setup_say(
-			"The tour has not checked that clients reach %s: no other machine can connect to a port of it.",
-			fsd_setup_application_name(&job->plan));
 	if (has_passed)
 		return NULL;
 	return fsd_text_at(result, "reason")[0]

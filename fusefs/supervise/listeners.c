@@ -2,16 +2,20 @@
 #include "supervise/listeners.h"
 
 #include <arpa/inet.h>
+#include <netdb.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "conditions/inquiry.h"
+#include "node/addr.h"
 #include "node/open_files.h"
+#include "node/reach.h"
 #include "node/text.h"
 #include "node/values.h"
 #include "scope.h"
 #include "supervise/engine.h"
+#include "supervise/family.h"
 #include "supervise/proof.h"
 #include "supervise/step.h"
 #include "supervise/unit.h"
@@ -19,7 +23,7 @@
 #define RANDOM_RANGE "/proc/sys/net/ipv4/ip_local_port_range"
 #define PORT_SSDP 1900
 #define PORT_MDNS 5353
-#define GENERATIONS_MAX 64
+#define PEERS_MAX 4
 
 /* ---- the kernel's tables ------------------------------------------------------------------------ */
 
@@ -50,15 +54,16 @@ static const char *address_of(const char *hex, char out[INET6_ADDRSTRLEN])
 }
 
 /* Appends the listening sockets of a table in /proc/net. A line is "SLOT: ADDRESS:PORT PEER:PORT STATE TX:RX TIMER:WHEN RETRIES
- * UID TIMEOUT INODE ...". TCP's listeners come before its connections, of which a busy machine has many. */
-static void read_table(const char *protocol, const char *suffix, json_t *sockets)
+ * UID TIMEOUT INODE ...". TCP's listeners come before its connections, of which a busy machine has many. With a `pid`, it reads
+ * the table of that process, with the connections. These have a "peer" and a "peer_port". */
+static void read_table(const char *pid, const char *protocol, const char *suffix, json_t *sockets)
 {
-	enum { ADDRESS = 1, PORT, STATE = 5, INODE = 13 };
+	enum { ADDRESS = 1, PORT, PEER, PEER_PORT, STATE, INODE = 13 };
 	const bool is_tcp = !strcmp(protocol, "tcp");
 	char line[512], address[INET6_ADDRSTRLEN];
 	FILE *table;
 
-	snprintf(line, sizeof(line), "/proc/net/%s%s", protocol, suffix);
+	snprintf(line, sizeof(line), "/proc/%s/net/%s%s", pid ? pid : "self", protocol, suffix);
 	table = fopen(line, "re");
 	if (!table)
 		return;
@@ -69,11 +74,19 @@ static void read_table(const char *protocol, const char *suffix, json_t *sockets
 
 		if (is_heading || (!is_tcp && state != TCP_CLOSE))
 			continue;
-		if (is_tcp && state != TCP_LISTEN)
+		if (is_tcp && state != TCP_LISTEN && !pid)
 			break;
 		socket = port_json(protocol, address_of(fsd_strv_get(fields, ADDRESS), address),
 				   strtoul(fsd_strv_get(fields, PORT), NULL, 16));
 		json_object_set_new(socket, "inode", json_string(fsd_strv_get(fields, INODE)));
+		if (is_tcp && state != TCP_LISTEN) {
+			json_object_set_new(socket, "peer",
+					    json_string(address_of(fsd_strv_get(fields, PEER),
+								   address)));
+			json_object_set_new(socket, "peer_port",
+					    json_integer(strtol(fsd_strv_get(fields, PEER_PORT),
+								NULL, 16)));
+		}
 		json_array_append_new(sockets, socket);
 	}
 	fclose(table);
@@ -83,10 +96,10 @@ static json_t *read_sockets(void)
 {
 	json_t *sockets = json_array();
 
-	read_table("tcp", "", sockets);
-	read_table("tcp", "6", sockets);
-	read_table("udp", "", sockets);
-	read_table("udp", "6", sockets);
+	read_table(NULL, "tcp", "", sockets);
+	read_table(NULL, "tcp", "6", sockets);
+	read_table(NULL, "udp", "", sockets);
+	read_table(NULL, "udp", "6", sockets);
 	return sockets;
 }
 
@@ -143,34 +156,6 @@ static json_t *owner_of(const struct owners *owners, const json_t *socket)
 	return json_object_get(owners->by_inode, fsd_text_at(socket, "inode"));
 }
 
-static int note_parent(const struct fsd_process *process, void *parents)
-{
-	char pid[16];
-
-	snprintf(pid, sizeof(pid), "%d", process->pid);
-	json_object_set_new(parents, pid, json_sprintf("%d", process->parent));
-	return 0;
-}
-
-/* Appends the process `root` and its descendants to `pids`, in decimal. */
-static void add_family(pid_t root, const char ***pids)
-{
-	json_auto_t *parents = json_object();
-	const char *pid;
-	json_t *unused;
-
-	fsd_process_visit_all(note_parent, parents);
-	json_object_foreach(parents, pid, unused)
-	{
-		const char *ancestor = pid;
-
-		for (int i = 0; i < GENERATIONS_MAX && strtol(ancestor, NULL, 10) != root; i++)
-			ancestor = fsd_text_at(parents, ancestor);
-		if (root > 0 && strtol(ancestor, NULL, 10) == root)
-			fsd_strv_add(pids, pid);
-	}
-}
-
 /* ---- the application's ports -------------------------------------------------------------------- */
 
 static bool may_be_random(uint64_t port, const json_t *numbers)
@@ -220,7 +205,7 @@ void fsd_listeners_of_process(pid_t pid, const json_t *numbers, json_t *ports)
 {
 	AUTO_STRV const char **pids = NULL;
 
-	add_family(pid, &pids);
+	fsd_family_add(pid, &pids);
 	add_of_processes(pids, numbers, ports);
 }
 
@@ -298,12 +283,80 @@ int fsd_listeners_of_workload(struct fsd_workload *w, json_t *numbers, json_t *p
 		if (fsd_engine_is_down(container))
 			continue;
 		if (fsd_says_at(container, "HostConfig.NetworkMode", "host"))
-			add_family((pid_t)fsd_number_at(container, "State.Pid"), &pids);
+			fsd_family_add((pid_t)fsd_number_at(container, "State.Pid"), &pids);
 		else
 			add_published(w, container, ports);
 	}
 	add_of_processes(pids, numbers, ports);
 	return 0;
+}
+
+/* ---- its connections ---------------------------------------------------------------------------- */
+
+/* The numeric addresses of the other members, as the keys of a new object. */
+static json_t *addresses_of_others(const json_t *status)
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE];
+	json_t *addresses = json_object();
+	struct addrinfo *found;
+
+	FSD_EACH(member, fsd_at(status, "members")) {
+		if (fsd_is_same_node(member, status) ||
+		    fsd_addr_split(fsd_text_at(member, "address"), host, port) ||
+		    getaddrinfo(host, NULL, NULL, &found))
+			continue;
+		for (const struct addrinfo *ai = found; ai; ai = ai->ai_next)
+			if (!getnameinfo(ai->ai_addr, ai->ai_addrlen, host, sizeof(host), NULL, 0,
+					 NI_NUMERICHOST) &&
+			    !fsd_reach_is_loopback(host))
+				json_object_set(addresses, host, json_true());
+		freeaddrinfo(found);
+	}
+	return addresses;
+}
+
+/* Has the peer opened this connection? Then its port is that of a listener. */
+static bool is_accepted(const json_t *connection, const json_t *sockets)
+{
+	FSD_EACH(socket, sockets)
+		if (!fsd_at(socket, "peer") && collide(socket, connection))
+			return true;
+	return false;
+}
+
+json_t *fsd_listeners_used_on_members(struct fsd_workload *w, pid_t command, const json_t *status)
+{
+	AUTO_STRV const char **pids = fsd_family_of(w, command);
+	AUTO_STRV const char **peers = NULL;
+	json_auto_t *others = addresses_of_others(status), *networks = json_object(),
+		    *sockets = json_array();
+	struct owners own = owners_new();
+	char text[INET6_ADDRSTRLEN + 32];
+
+	FSD_EACH_STRING(pid, pids) {
+		char network[64] = "";
+
+		fsd_process_visit((pid_t)strtol(pid, NULL, 10), note_sockets, &own);
+		snprintf(text, sizeof(text), "/proc/%s/ns/net", pid);
+		if (readlink(text, network, sizeof(network) - 1) < 0 ||
+		    json_object_get(networks, network))
+			continue;
+		json_object_set(networks, network, json_true());
+		read_table(pid, "tcp", "", sockets);
+		read_table(pid, "tcp", "6", sockets);
+	}
+	FSD_EACH(socket, sockets) {
+		const char *peer = fsd_text_at(socket, "peer");
+
+		if (!owner_of(&own, socket) || !json_object_get(others, peer) ||
+		    is_accepted(socket, sockets) || fsd_strv_length(peers) == PEERS_MAX)
+			continue;
+		snprintf(text, sizeof(text), strchr(peer, ':') ? "[%s]:%u" : "%s:%u", peer,
+			 (unsigned)fsd_number_at(socket, "peer_port"));
+		fsd_strv_add_once(&peers, text);
+	}
+	json_decref(own.by_inode);
+	return fsd_strv_json(peers);
 }
 
 /* ---- what is in its way ------------------------------------------------------------------------- */

@@ -14,6 +14,10 @@ int fsd_listeners_of_workload(struct fsd_workload *w, json_t *numbers, json_t *p
 /* Adds to `ports` those on which a process and its descendants listen. `numbers` is as in fsd_listeners_of_workload(). */
 void fsd_listeners_of_process(pid_t pid, const json_t *numbers, json_t *ports);
 
+/* The listeners at the other members' own addresses to which the instance (family.h) has a TCP connection now, as a new array of
+ * at most four "HOST:PORT". It reads all connections, and may wait for a name server. */
+json_t *fsd_listeners_used_on_members(struct fsd_workload *w, pid_t command, const json_t *status);
+
 /* Those of `ports` that a socket of this machine occupies, as a new array of at most `max` objects. Each has "protocol", "port",
  * and as "holder" the name of a process, or "". */
 json_t *fsd_listeners_taken(const json_t *ports, size_t max);

@@ -41,13 +41,13 @@ static json_t *ask_role(struct fsd_run_node *n, enum fsd_run_activity activity, 
 	const struct fsd_run_options *o = n->options;
 	json_t *answer =
 		fsd_query_ask(&n->query,
-			      json_pack("{s:s, s:o, s:b, s:b, s:b, s:b, s:o, s:b, s:O*, s:b}",
+			      json_pack("{s:s, s:o, s:b, s:b, s:b, s:b, s:o, s:b, s:O*, s:b, s:b}",
 					"command", "role", "run", fsd_number_json(n->id),
 					"on_leader", (int)(o->on_leader && !o->on_change), "last",
 					(int)holds_address(o), "active", activity != FSD_RUN_IDLE,
 					"stuck", activity == FSD_RUN_STUCK, "busy_ms",
 					fsd_number_json(o->grace_ms), "ends", (int)ends, "address",
-					n->address.report, "keep_connection", 1));
+					n->address.report, "keep_connection", 1, "can_crash", 1));
 
 	fsd_systemd_reset_watchdog();
 	if (answer)
@@ -87,6 +87,7 @@ enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activit
 	if (!n->query.is_unmounted || fsd_query_is_mounted(&n->query))
 		answer = ask_role(n, activity, false);
 	n->order = order_of(answer);
+	n->is_crash = fsd_flag_at(answer, "crash");
 	n->rests = n->query.uses_control && fsd_flag_at(answer, "rests");
 	if (fsd_flag_at(answer, "leads") || n->order == FSD_ORDER_MOVE)
 		place = FSD_RUN_LEADER;

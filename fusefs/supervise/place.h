@@ -37,6 +37,7 @@ struct fsd_run_node {
 	/* As of the last fsd_run_node_ask(): */
 	enum fsd_run_order order;
 	const char *why_down; /* a constant */
+	bool is_crash;	      /* the move is that of `drill --crash` */
 	bool is_single;	      /* only the leader may write */
 	bool rests;	      /* the node is idle, and can tell when that ends */
 	uint64_t start_order, activity;

@@ -17,6 +17,7 @@
 #include "client/cli.h"
 #include "raftlog.h"
 #include "scope.h"
+#include "supervise/family.h"
 #include "supervise/step.h"
 #include "supervise/unit.h"
 
@@ -349,6 +350,8 @@ static int run(struct fsd_workload *w, struct fsd_proxy_board *board)
 	if (!rv) {
 		cause = start_and_watch(&p);
 		fsd_marks_clear(FSD_PERMITS);
+		if (board->crashes)
+			fsd_family_crash(w, 0);
 		if (board->stop_is_planned)
 			w->progress_ms = &board->progress_ms;
 		rv = stop(&p);
@@ -369,7 +372,7 @@ bool fsd_proxy_start(struct fsd_workload *w, struct fsd_proxy_board *board,
 
 	board->state = FSD_PROXY_STARTING;
 	board->instance = 0;
-	board->stop_is_planned = false;
+	board->stop_is_planned = board->crashes = false;
 	board->progress_ms = rlog_clock_ms();
 	snprintf(board->cause, sizeof(board->cause), "its supervisor was killed");
 	pid = fsd_run_fork(child);

@@ -27,6 +27,7 @@ struct fsd_proxy_board {
 	char cause[FSD_APP_CAUSE_SIZE]; /* why the last proxy exited */
 
 	/* `run` writes these: */
+	_Atomic bool crashes;	      /* the stop begins with a kill */
 	_Atomic bool stop_is_planned; /* the instance has not failed */
 	_Atomic uint64_t
 		progress_ms; /* when the current start or stop began, or last made progress */

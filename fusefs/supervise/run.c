@@ -32,6 +32,7 @@
 #include "node/identity.h"
 #include "node/log.h"
 #include "placement/turn.h"
+#include "supervise/family.h"
 #include "supervise/handles.h"
 #include "supervise/place.h"
 #include "supervise/prover.h"
@@ -411,7 +412,14 @@ static void follow_node(struct run *r)
 		fsd_backoff_wake(&r->backoff);
 	r->waking_order = r->node.start_order;
 	if (r->node.order == FSD_ORDER_MOVE && has_instance(r)) {
-		stop(r, false, "it moves to another node"); /* if the move fails, it starts again */
+		if (r->board)
+			r->board->crashes = r->node.is_crash;
+		else if (r->node.is_crash)
+			fsd_family_crash(NULL, r->processes.command.pid);
+		/* If the move fails, it starts again. */
+		stop(r, false,
+		     r->node.is_crash ? "'dqlitefs drill --crash' kills it"
+				      : "it moves to another node");
 		fsd_run_node_tell(&r->node, activity_of(r));
 	} else if (r->node.order != FSD_ORDER_MOVE && needs_action(r) &&
 		   (r->node.order || rlog_clock_ms() - r->seen_since_ms >= r->options->settle_ms)) {

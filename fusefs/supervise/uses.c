@@ -263,6 +263,9 @@ bool fsd_uses_observe(const struct fsd_observation *o)
 		observe_ports(o, numbers, uses);
 	else
 		compare_ports(o, status, uses);
+	if (o->runs && fsd_flag_at(status, "tour.under_way")) /* it has the room of "taken" */
+		json_object_set_new(uses, "depends_on",
+				    fsd_listeners_used_on_members(w, o->command, status));
 	if (fsd_at(status, "members"))
 		report(o, &query, uses);
 	fsd_query_close(&query);

@@ -5,6 +5,7 @@
  * Each key may be missing:
  *
  *   ports           where the instance listens, while it runs: [PROTOCOL, ADDRESS, NUMBER], and perhaps "shared" or "published"
+ *   depends_on      during a tour, the services of other members to which the instance is connected: ["HOST:PORT"]
  *   network         equal on nodes that share one machine's ports
  *   taken           on a standby, the leader's ports that another program has: [{"protocol": "tcp", "port": 80, "holder": "haproxy"}]
  *   absent          the paths that the unit names and this machine lacks: {PATH: true}

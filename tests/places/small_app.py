@@ -14,6 +14,7 @@ from systems import Borrowed
 NUMBERS = itertools.count(1)
 USER = 1000
 UNTRIED = "The standbys pass their checks"  # what setup says before any tour
+TOURED = "The application has run on each standby."
 SCRIPT = """{ echo ".timeout 60000"; echo "INSERT INTO starts VALUES('$(cat /etc/hostname)');"; sleep infinity; } |
     sqlite3 -bail "$(cat "$0.directory")/app.db"
 """
@@ -50,6 +51,10 @@ class App:
         self.machine.sh(f"mkdir -p {self.quoted}; cd {self.quoted}\n{DATA}systemctl enable --now {self.name}")
         wait("the application has started", self.starts)
         return self
+
+    def listen(self, address):
+        """From its next start on, the application also serves its directory by HTTP."""
+        self.machine.write(f"/srv/{self.name}.sh", f"busybox httpd -p {address} -h {self.quoted}\n{SCRIPT}")
 
     def command(self, options):
         declines = "--machine" in options and not self.tours

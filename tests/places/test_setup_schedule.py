@@ -46,6 +46,12 @@ def test_bad_schedule_is_refused_before_anything_changes(app):
     assert app.machine_state() == before
 
 
+@pytest.mark.parametrize("zone", ["GMT0", "<+00>0", "GMT0BST,M3.5.0/1,M10.5.0", "JST-9"])
+def test_schedule_is_accepted_in_every_time_zone(app, zone):
+    result = app.setup(f"--service {app.name} --drill 'Sun 04:00' --dry-run", f"TZ='{zone}'")
+    assert result.code == 0, result
+
+
 def test_schedule_reaches_a_joining_server_and_ends_with_an_empty_value_or_an_undo(machines, app):
     app.set_up("--drill 'Mon..Fri 04:00 UTC'")
     second, _ = joined(machines[1], app)

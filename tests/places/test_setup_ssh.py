@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from small_app import DATA, UNTRIED, App, machines_for_setup, refused, stop_all, wait
+from small_app import DATA, TOURED, UNTRIED, App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
 
 pytestmark = pytest.mark.soak
@@ -101,7 +101,7 @@ def test_wrong_directory_of_a_service_whose_database_is_closed(apps):
     remedy = re.search("run on it: (.*)", m.run(f"{setup} /opt/{first.name}").err)[1]
     for app in (second, third):
         app.machine.sh(remedy)
-    assert "Any one machine may fail now" in m.sh(f"{setup} /opt/{first.name}")
+    assert TOURED in m.sh(f"{setup} /opt/{first.name}")
 
 
 def test_search_for_closed_databases_that_gives_up_says_so(apps):
@@ -252,7 +252,7 @@ def test_user_with_sudo_and_an_alias_is_asked_once_for_each_password(apps):
         "Password for sudo on admin@m3:",
     ]
     assert "sesame" not in shown
-    assert "Any one machine may fail now" in shown
+    assert TOURED in shown
 
     third.must("--health 'true one'")  # that machine lacks the alias
     assert have(apps, "true one") == [True] * 3
@@ -264,7 +264,7 @@ def test_plain_setup_finishes_what_was_interrupted_or_has_failed(apps):
     first.machine.sh(f"""{command} >/root/said 2>&1 &
         until grep -q 'move .* aside' /root/said; do kill -0 $!; sleep 0.01; done; kill -KILL $!; wait""")
     assert not third.is_mounted()
-    assert "Any one machine may fail now" in first.must()
+    assert TOURED in first.must()
 
     folder = f"/etc/systemd/system/{second.unit()}.d"
     second.machine.sh(f"""mkdir {folder}; printf '[Service]\nExecStartPre=false\nRestart=no\n' >{folder}/broken.conf

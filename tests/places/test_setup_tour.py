@@ -7,7 +7,7 @@ import time
 import pytest
 from harness import until
 from notifiers import appends_to, messages_in, names_in
-from small_app import SCRIPT, UNTRIED, App, machines_for_setup, stop_all, wait
+from small_app import SCRIPT, TOURED, UNTRIED, App, machines_for_setup, stop_all, wait
 from sshd import allow_ssh
 
 pytestmark = pytest.mark.soak  # OpenSSH is downloaded
@@ -41,11 +41,24 @@ def test_only_the_first_setup_tours(apps):
     first = apps[0]
     assert json.loads(first.set_up("--machine m2,m3 --dry-run --json"))["tour"] == "planned"
     assert json.loads(first.set_up("--machine m2,m3 --dry-run --json --no-drill"))["tour"] is None
-    assert PROMISE in first.set_up("--machine m2,m3")
+    said = first.set_up("--machine m2,m3")
+    assert f"{TOURED} The tour has not checked that clients reach" in said and PROMISE not in said
     starts = first.starts()
     assert starts[-1] == "m1" and sorted(starts[-3:-1]) == ["m2", "m3"]
-    assert PROMISE in first.set_up("--machine m2,m3 --drill yearly")
+    assert TOURED in first.set_up("--machine m2,m3 --drill yearly")
     assert first.starts() == starts
+
+
+def test_application_behind_a_proxy_gets_the_promise_only_with_a_url(apps):
+    first = apps[0]
+    for app in apps:
+        app.listen("127.0.0.1:8080")
+        app.machine.sh("systemd-run --unit app0 busybox nc -ll -p 80 -e busybox nc 127.0.0.1 8080")
+    said = first.set_up("--machine m2,m3 --address 10.0.0.100")
+    assert "docs/https.md" in said and "a --url" in said and PROMISE not in said
+    assert UNTRIED in first.must("--url http://app.test/uploads/one")
+    assert "checked: that it answers the URL" in first.machine.sh(f"dqlitefs drill {first.quoted} --all")
+    assert PROMISE in first.must()
 
 
 def test_machines_that_are_added_later_get_no_tour(apps):

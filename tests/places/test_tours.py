@@ -6,6 +6,7 @@ of its own, and needs a cache on its machine.
 
 import json
 import os
+import shutil
 import subprocess
 
 import booted
@@ -16,6 +17,7 @@ from small_app import wait
 
 SOAK = os.environ.get("DQLITEFS_SOAK") == "1"
 DIRECTORY, ADDRESS, SECRET = "/var/lib/site", "10.0.0.100", "hunter2"
+DRILL = f"CURL_CA_BUNDLE=/srv/front/ca.pem dqlitefs drill {DIRECTORY}"
 
 START = f"""echo "the password is {SECRET}"
 . /srv/site/settings
@@ -68,9 +70,12 @@ class Site:
             m.sh("cat >/etc/systemd/system/cache.service; systemctl start cache", CACHE)
         self.home.sh(f"cd {DIRECTORY}; echo welcome >index.html; sqlite3 site.db 'CREATE TABLE t(x)'")
         options = self.start_unit() if form == "unit" else self.start_project()
-        self.home.sh(f"dqlitefs setup {DIRECTORY} {options} --address {ADDRESS} --listen 10.0.0.1")
+        self.change(f"{options} --address {ADDRESS} --listen 10.0.0.1")
+
+    def change(self, options):
+        self.home.sh(f"dqlitefs setup {DIRECTORY} {options}")
         invitation = self.home.sh("cat /etc/dqlitefs/setup/*.invitation") + "\n"
-        for m in machines[1:]:
+        for m in self.machines[1:]:
             m.sh("dqlitefs setup --join -", invitation)
         wait("the site answers", self.answers)
 
@@ -94,8 +99,8 @@ class Site:
     def answers(self):
         return self.home.segment.run(f"busybox timeout 2 busybox wget -qO- http://{ADDRESS}:8080/").out == "welcome\n"
 
-    def tour(self, machine=None):
-        result = (machine or self.home).run(f"dqlitefs drill {DIRECTORY} --all --json")
+    def tour(self, machine=None, options=""):
+        result = (machine or self.home).run(f"{DRILL} --all --json {options}")
         answer = json.loads(result.out)
         assert result.code == (answer["result"] != "passed"), result
         assert answer["ended_on_machine"] == self.home.name and self.answers(), result
@@ -137,6 +142,70 @@ def test_repaired_standby_passes_through_the_floating_address(site):
     assert result.code == 0 and f"another machine reaches it at port 8080 of {ADDRESS}" in result.out, result
 
 
+def test_crash_kills_the_application_on_every_machine(site):
+    tidy = f"trap 'echo stopped >>{DIRECTORY}/ends; exit' TERM\n{START.replace('exec busybox', 'busybox').strip()} & wait"
+    for m in site.machines:
+        m.write("/srv/site/start", tidy)
+    site.home.sh(f"dqlitefs drill {DIRECTORY} --to m2")
+    assert "after it was killed" in site.home.sh(f"dqlitefs drill {DIRECTORY} --to m1 --crash")
+    assert site.tour(options="--crash")["result"] == "passed"
+    site.home.sh(f"test ! -e {DIRECTORY}/ends")
+    assert not any(m.run("systemctl is-failed site").code == 0 for m in site.machines)
+    site.home.sh(f"dqlitefs app stop {DIRECTORY}; test -e {DIRECTORY}/ends; dqlitefs app start {DIRECTORY}")
+
+
+def serve_https(machine, days):
+    """Starts a front that is no part of the application, with a certificate for so many days."""
+    machine.sh(f"""cd /srv/front; systemctl stop front || true
+        openssl x509 -req -in request -copy_extensions copy -CA ca.pem -CAkey ca.key -days {days} -out site.pem
+        systemd-run --unit front --same-dir openssl s_server -accept 443 -www -cert site.pem -key site.key""")
+    wait("the front answers", lambda: not machine.run("curl -sk --noproxy '*' https://127.0.0.1").code)
+
+
+@pytest.fixture
+def front(site):
+    new = "openssl req -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+    site.home.sh(f"""mkdir /srv/front; cd /srv/front
+        {new} -x509 -keyout ca.key -out ca.pem -subj /CN=ca -addext basicConstraints=CA:TRUE
+        {new} -keyout site.key -out request -subj /CN=site -addext subjectAltName=DNS:site.test""")
+    for m in site.machines:
+        if m is not site.home:
+            shutil.copytree(site.home.root / "srv/front", m.root / "srv/front")
+        serve_https(m, 30)
+    yield
+    for m in site.machines:
+        m.sh("systemctl stop front; rm -r /srv/front")
+
+
+@pytest.mark.parametrize("site", ["unit"], indirect=True)
+@pytest.mark.usefixtures("front")
+def test_expired_certificate_of_a_proxy_on_the_floating_address_fails_the_tour(site):
+    serve_https(site.standby, -1)
+    assert f"through {ADDRESS}: its certificate has expired" in site.tour()["visits"][0]["reason"]
+    serve_https(site.standby, 30)
+    said = site.home.sh(f"dqlitefs drill {DIRECTORY} --all")
+    assert f"a proxy's port 443 of {ADDRESS}" in said and "not checked: that clients get an answer" in said
+
+
+@pytest.mark.parametrize("site", ["unit"], indirect=True)
+@pytest.mark.usefixtures("front")
+def test_each_visit_must_answer_the_url_of_setup(site):
+    for url, cause in ("https://other.test", "curl: (60)"), ("http://site.test:8080/absent", "404"):
+        answer = site.tour(options=f"--url {url} --timeout 1")
+        assert (answer["result"], answer["visits"]) == ("failed", []) and cause in answer["reason"], answer
+    site.change(f"--url https://user:{SECRET}@site.test/")
+    try:
+        assert site.tour(site.standby)["result"] == "passed"
+        serve_https(site.standby, -1)
+        result = site.home.run(f"{DRILL} --to m2")
+        assert "NOT REACHED" in result.out and "did not answer the URL" in result.err and "expired" in result.err
+        site.home.sh(f"{DRILL} --to m1")
+        status = site.home.sh(f"dqlitefs status {DIRECTORY} --json")
+        assert json.loads(status)["tour"]["last"]["reach"] == "url" and SECRET not in status + result.err
+    finally:
+        site.change("--url ''")
+
+
 def test_standby_with_another_version_is_never_started(site):
     if site.form == "unit":
         control = "Package: site\nVersion: {}\nArchitecture: all\nMaintainer: none\nDescription: none\n"
@@ -153,6 +222,7 @@ def test_standby_with_another_version_is_never_started(site):
     else:
         site.standby.sh("docker load -i /root/site.tar")
     assert (visit["result"], visit["handover_ms"]) == ("skipped", None) and "another version" in visit["reason"], visit
+    assert "tour-failed" not in site.home.sh(f"dqlitefs status {DIRECTORY} --json")
 
 
 @pytest.mark.parametrize("site", ["unit"], indirect=True)

@@ -17,12 +17,21 @@ from tiebreakers import Trio as TwoAndTiebreaker
 
 # Files in the node's directory steer it: "broken" ends it, "sick" fails its check, and "host" names where it listens.
 # "slow" has the seconds before it listens, and "brief" ends it soon after its last client.
+# With "claims", it owns a file in the mount until an orderly stop. "service" names a host to which it stays connected.
 SERVER = """import os, signal, socket, sys, time
 if os.path.exists("broken"):
     sys.exit(3)
 if os.path.exists("slow"):
     open("up", "w").close()
     time.sleep(int(open("slow").read()))
+if os.path.exists("claims"):
+    claim = open("claims").read()
+    if os.path.exists(claim) and open(claim).read() != os.getcwd():
+        sys.exit(4)
+    open(claim, "w").write(os.getcwd())
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(os.remove(claim)))
+if os.path.exists("service"):
+    service = socket.create_connection((open("service").read(), 6379))
 server = socket.create_server((open("host").read() if os.path.exists("host") else "", 8080))
 with open(sys.argv[1], "a") as starts:
     print(os.getcwd(), file=starts)
@@ -80,7 +89,7 @@ class Trio:
         for process in self.supervisors:
             process.wait(60)
         for node in self.cluster.nodes:
-            for name in "broken", "sick", "host", "slow", "brief", "up":
+            for name in "broken", "sick", "host", "slow", "brief", "claims", "service", "up":
                 (node.dir / name).unlink(missing_ok=True)
 
     def wait_runs_on(self, leader):
@@ -358,6 +367,7 @@ def test_second_tour_and_the_timer_of_the_visited_machine_leave_a_tour_alone(tri
         (trio.first.dir / "sick").unlink()
         out, err = process.communicate(timeout=100)
     assert (process.returncode, err) == (0, "") and "another machine reaches it at port 8080" in out
+    assert "not checked: that clients get an answer, through any proxy" in out
     assert trio.starts() == [trio.first, trio.second, trio.home]
 
 
@@ -381,12 +391,38 @@ def test_scheduled_tour_leaves_followers_and_an_impaired_cluster_alone(trio):
     assert run([PROGRAM, "app", "start", trio.home.mnt]).code == 0
 
 
-def test_standby_that_cannot_be_visited_fails_the_tour(trio):
+def test_standby_that_cannot_be_visited_fails_the_tour_but_leaves_no_alarm(trio):
+    before = trio.failed_visits()
     assert run([PROGRAM, "drain", trio.first.mnt]).code == 0
     answer = tour(trio.home)
     assert run([PROGRAM, "drain", trio.first.mnt, "--undo"]).code == 0
     assert (answer["result"], route(answer)[0]) == ("failed", (trio.first.address, "skipped"))
     assert trio.starts() == [trio.second, trio.home]
+    assert trio.failed_visits() <= before and not trio.home.status()["tour"]["last"]["passed"]
+
+
+def test_only_a_crash_finds_an_application_that_claims_its_data_for_one_machine(trio):
+    for node in trio.cluster.nodes:
+        (node.dir / "claims").write_text(str(node.path("claim")))
+    trio.restart()
+    until("it has claimed the data", trio.starts)
+    answer = tour(trio.home, "--crash")
+    assert [result for _, result in route(answer)] == ["failed", "passed"] * 2, answer
+    assert "exited with code 4" in answer["reason"] and answer["ended_on"] == trio.home.address
+    assert tour(trio.home)["result"] == "passed"
+
+
+def test_tour_warns_of_a_service_at_the_address_of_one_member(trio):
+    index, host = trio.cluster.nodes.index(trio.home), trio.home.address.rpartition(":")[0]
+    service = trio.segment.start(index, "/usr/bin/python3", "-Sc", RIVAL.replace("8080", "6379"), stdout=subprocess.PIPE)
+    trio.supervisors.append(service)
+    service.stdout.readline()
+    for node in trio.home, trio.first:
+        (node.dir / "service").write_text(host)
+    result = run([PROGRAM, "drill", trio.home.mnt, "--all", "--json"], 150)
+    assert result.code == 0 and f"is connected to {host}:6379" in result.err, result
+    assert [visit["depends_on"] for visit in json.loads(result.out)["visits"]] == [[f"{host}:6379"], [], []]
+    assert trio.home.status()["tour"]["last"]["depends"]
 
 
 def test_tour_from_a_tiebreaker_says_that_an_application_without_a_port_was_not_reached(workspace):
@@ -404,6 +440,13 @@ def test_tour_from_a_tiebreaker_says_that_an_application_without_a_port_was_not_
 def test_timer_of_a_stopped_node_does_nothing(tmp_path):
     result = run([PROGRAM, "drill", tmp_path, "--all", "--scheduled"])
     assert (result.code, result.out, result.err) == (0, "no tour now: the node is not mounted\n", "")
+
+
+@pytest.mark.parametrize("url", ["app.test", "file:///x", "https://", "http://a:0", "http://a:65536", 'http://a/"\n'])
+def test_bad_url_is_refused(url):
+    for command in "drill", "setup":
+        result = run([PROGRAM, command, "/nowhere", "--url", url])
+        assert result.code == 2 and "give a URL such as" in result.err, result
 
 
 @pytest.mark.parametrize("options", [["--scheduled"], ["--all", "--to=m2"]], ids=["scheduled", "to"])

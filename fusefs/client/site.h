@@ -1,0 +1,28 @@
+/* Asks a web site as a client does, but at a chosen `host`, which is an address or a name. [main thread] */
+#ifndef FUSEFS_CLIENT_SITE_H
+#define FUSEFS_CLIENT_SITE_H
+
+#include <jansson.h>
+#include <stdbool.h>
+
+#define FSD_HTTP_PORT 80
+#define FSD_HTTPS_PORT 443
+
+struct fsd_url {
+	char text[2048]; /* may hold a password */
+	char host[256];	 /* an IPv6 address has its brackets */
+	unsigned port;	 /* 0: there is no URL */
+};
+
+/* Parses the value of --url. Returns false after an error message. */
+bool fsd_url_parse(const char *text, struct fsd_url *out);
+
+/* Requests the URL with curl, verifies the certificate, and follows redirects, within eight seconds. Returns NULL after a status
+ * below 400, and otherwise the cause as a new string. */
+json_t *fsd_site_request(const struct fsd_url *url, const char *host);
+
+/* Gets the certificate that port 443 shows to a client without a server name. Returns NULL if it is within its dates, and
+ * otherwise the cause as a new string. Neither its issuer nor its names matter. */
+json_t *fsd_site_check_dates(const char *host);
+
+#endif
