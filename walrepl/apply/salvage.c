@@ -121,6 +121,48 @@ static int exchange(struct wrep_file *f, int fd) REQUIRES(f->db->lock)
 	return rc;
 }
 
+/* Copies a file's content and attributes, and syncs the copy. 0 or -errno. */
+static int copy_file(int from, int to)
+{
+	struct stat st;
+	off_t off = 0;
+	ssize_t sent;
+	int rc;
+
+	do
+		sent = sendfile(to, from, &off, INT32_MAX);
+	while (sent > 0);
+	if (sent < 0 || fstat(from, &st) < 0)
+		return -errno;
+	rc = wrep_attr_own(to, st.st_mode & 07777, st.st_uid, st.st_gid);
+	if (!rc && (futimens(to, (struct timespec[]){st.st_atim, st.st_mtim}) < 0 || fsync(to) < 0))
+		rc = -errno;
+	return rc;
+}
+
+int wrep_salvage_keep(struct wrep_db *db)
+{
+	struct wrep_file *f = db->files[WREP_DB];
+	int fd, rc;
+
+	if (!db->local.lost || db->life != WREP_LIVE || !f || !wrep_substitute_lacks_name(f->fd))
+		return 0;
+	rc = wrep_substitute_keep(db->w, db->id, f->fd);
+	if (rc != -EXDEV && rc != -ENOENT)
+		return rc == -EEXIST ? 0 : rc; /* the repair merges the two */
+	/* It is in memory for lack of inodes, or has had a name. Only a copy can be linked. */
+	fd = openat(db->w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+	if (fd < 0)
+		return -errno;
+	rc = copy_file(f->fd, fd);
+	if (!rc)
+		rc = wrep_substitute_keep(db->w, db->id, fd);
+	if (!rc)
+		return exchange(f, fd);
+	close(fd);
+	return rc;
+}
+
 /* Pins the database, with a substitute in place of a missing file. 0 or -errno. */
 static int pin_any_file(struct wrep_db *db) REQUIRES(db->lock)
 {
@@ -170,8 +212,7 @@ int wrep_salvage_isolate(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	rc = pin_any_file(db);
 	if (!rc) {
-		if (db->local.lost && db->life == WREP_LIVE && db->files[WREP_DB])
-			rc = wrep_substitute_keep(db->w, db->id, db->files[WREP_DB]->fd);
+		rc = wrep_salvage_keep(db);
 		if (!rc)
 			rc = absorb_wal(db);
 		wrep_db_unpin(db);
@@ -205,25 +246,6 @@ static bool lacks_name(struct wrep_db *db, enum wrep_kind kind)
 	wrep_db_backing_name(db, kind, name);
 	return is_open && fstatat(db->w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0 &&
 	       errno == ENOENT;
-}
-
-/* Copies a file's content and attributes, and syncs the copy. 0 or -errno. */
-static int copy_file(int from, int to)
-{
-	struct stat st;
-	off_t off = 0;
-	ssize_t sent;
-	int rc;
-
-	do
-		sent = sendfile(to, from, &off, INT32_MAX);
-	while (sent > 0);
-	if (sent < 0 || fstat(from, &st) < 0)
-		return -errno;
-	rc = wrep_attr_own(to, st.st_mode & 07777, st.st_uid, st.st_gid);
-	if (!rc && (futimens(to, (struct timespec[]){st.st_atim, st.st_mtim}) < 0 || fsync(to) < 0))
-		rc = -errno;
-	return rc;
 }
 
 /* Linux cannot link a file that has lost its last name. That is copied, while the lock keeps writers out. 0 or -errno. */

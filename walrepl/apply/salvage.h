@@ -13,6 +13,9 @@ bool wrep_wal_is_emptied(struct wrep_db *db) REQUIRES(db->lock);
 /* Does the wal-index name a frame that is damaged, missing or unreadable? Reads the whole open -wal. */
 bool wrep_wal_is_broken(struct wrep_db *db) REQUIRES(db->lock);
 
+/* Makes the substitute of a pinned file outlast a restart, if it has one (db/state_files.h). 0 or -errno. */
+int wrep_salvage_keep(struct wrep_db *db) REQUIRES(db->lock);
+
 /* Reduces a damaged file to one backing file, which can be written without SQLite. A database's handles are revoked, and its
  * -wal is copied and removed. A missing file gets a substitute (db/state_files.h).
  * 0; -EBUSY: a commit is undecided; -errno. */

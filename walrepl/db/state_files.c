@@ -131,17 +131,21 @@ int wrep_substitute_open(struct wrep *w, uint64_t id, bool may_create)
 	return openat(w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
 }
 
+bool wrep_substitute_lacks_name(int fd)
+{
+	struct stat st;
+
+	return fstat(fd, &st) < 0 || !st.st_nlink;
+}
+
 int wrep_substitute_keep(struct wrep *w, uint64_t id, int fd)
 {
 	const int state_fd = w->config.state_fd;
 	char name[WREP_MOVED_SIZE], path[32];
-	struct stat st;
 
-	if (fstat(fd, &st) == 0 && st.st_nlink)
-		return 0;
 	snprintf(path, sizeof path, "/proc/self/fd/%d", fd);
 	if (linkat(AT_FDCWD, path, state_fd, substitute_name(name, id), AT_SYMLINK_FOLLOW) < 0)
-		return errno == EIO ? -EIO : 0;
+		return -errno;
 	return fsync(fd) < 0 || fsync(state_fd) < 0 ? -EIO : 0;
 }
 

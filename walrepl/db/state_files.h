@@ -24,11 +24,12 @@ int wrep_damage_mark_set(struct wrep *w, uint64_t id);
 void wrep_damage_mark_remove(struct wrep *w, uint64_t id);
 
 /* A substitute takes the commits of a missing file, and may have their only copy. It has no name at first, because the replay
- * mostly removes the file. Once a repair begins, it is kept as substitute-ID. */
+ * mostly removes the file. It is kept as substitute-ID before a -wal, a backlog or the Raft log lets go of those commits. */
 #define WREP_SUBSTITUTE_PREFIX "substitute-"
 /* Opens the kept substitute, or else a new one if `may_create`. A descriptor, or -1 with errno. */
 int wrep_substitute_open(struct wrep *w, uint64_t id, bool may_create);
-/* Keeps `fd` durably if it is a new substitute. 0, also if the disk refuses the link: the repair must continue; or -EIO. */
+bool wrep_substitute_lacks_name(int fd);
+/* Gives a new substitute its name, durably. 0 or -errno, as linkat(). */
 int wrep_substitute_keep(struct wrep *w, uint64_t id, int fd);
 void wrep_substitute_remove(struct wrep *w, uint64_t id);
 

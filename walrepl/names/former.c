@@ -51,6 +51,9 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 		rc = -EBUSY;
 	else
 		rc = wrep_db_pin(db, true);
+	/* The rename ends the manifest's claim to the -wal and the backlog. */
+	if (!rc && !old->goes_on && (rc = wrep_salvage_keep(db)))
+		wrep_db_unpin(db);
 	old->held = !rc;
 	if (rc == -ENOENT) /* who opens it under its new name finds that out */
 		rc = 0;
@@ -142,6 +145,8 @@ int wrep_former_sync_kept(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_db_pin(db, true);
 	f = rc ? NULL : wrep_db_file(db, WREP_DB);
+	if (f)
+		rc = wrep_salvage_keep(db);
 	pthread_mutex_unlock(&db->lock);
 	if (f && fsync(f->fd) < 0)
 		rc = -EIO; /* as above */

@@ -61,6 +61,7 @@
 #include "db/naming.h"
 #include "db/shm.h"
 #include "db/spool.h"
+#include "db/state_files.h"
 #include "db/sync.h"
 #include "db/table.h"
 #include "local/local.h"
@@ -173,7 +174,7 @@ static void note_wal(struct wrep_db *db, struct wrep_manifest_db *d, struct wrep
 }
 
 /* Fills in the record of a database that has changed, and `s` with the files to sync, for which the database is pinned.
- * 0; -ENOENT: its file is gone; -EAGAIN: it is being renamed; -errno. */
+ * 0; -ENOENT: its file is gone; -EAGAIN: it is being renamed, or its substitute is not kept yet; -errno. */
 static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_db *d,
 		struct wrep_synced *s) REQUIRES(db->lock)
 {
@@ -186,6 +187,9 @@ static int note(const struct point *p, struct wrep_db *db, struct wrep_manifest_
 		return 0;
 	}
 	if (!db->files[WREP_DB])
+		return -EAGAIN;
+	if (db->local.lost && db->files[WREP_DB]->fd >= 0 &&
+	    wrep_substitute_lacks_name(db->files[WREP_DB]->fd))
 		return -EAGAIN;
 	if (db->sync.noted == WREP_NOTED_SYNCED) {
 		note_versions(p, db, d);

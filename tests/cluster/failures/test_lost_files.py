@@ -13,6 +13,7 @@ from archives import Archiver, restore
 from fetching import PAGE, Fetches, fill, outgrow
 from harness import PROGRAM, Cluster, Connection, Node, SqlError, Writer, drop_cache, flip, run, sql, until
 from holders import Program, holding
+from preloads import preloaded
 
 OPTIONS = ["--log-size", "4M", "--scrub-rate", "0", "--election-timeout", "2000"]
 CONTENT = bytes(range(251)) * 200
@@ -73,10 +74,10 @@ def wait_content(node, name, content=CONTENT):
     until(f"{node} reads {name}", reads)
 
 
-def wait_rows(node, rows="20|78000"):
+def wait_rows(node, rows="20|78000", db="app.db"):
     def reads():
         with contextlib.suppress(SqlError):
-            assert sql(node, "app.db", ROWS, busy_ms=5000) == rows
+            assert sql(node, db, ROWS, busy_ms=5000) == rows
             return True
         return False
 
@@ -396,9 +397,10 @@ def test_run_restarts_the_application_whose_database_was_emptied(trio, workspace
     wait_rows(leader, "21|78001")
 
 
-def start_without_database(workspace, commit_in):
-    """Returns a single node, and the backing file that was taken from it. That file lacks the last commit."""
-    node = Node(workspace, "alone", options=OPTIONS).start()
+@contextlib.contextmanager
+def crashing_after_commit(node, commit_in):
+    """Leaves a last commit that the backing file of app.db lacks, and kills the node after the body."""
+    node.start()
     fill(node, "app.db", 20)
     fill(node, "other.db", 2)
     node.stop()
@@ -407,8 +409,16 @@ def start_without_database(workspace, commit_in):
         connection.execute("INSERT INTO t VALUES(21, 'x')")
         if commit_in == "wal":
             outgrow(node, "other.db")
+        yield
         node.kill9()
         connection.kill9()
+
+
+def start_without_database(workspace, commit_in, prefix=()):
+    """Returns a single node, and the backing file that was taken from it. That file lacks the last commit."""
+    node = Node(workspace, "alone", options=OPTIONS, prefix=prefix)
+    with crashing_after_commit(node, commit_in):
+        pass
     taken = (node.data / "app.db").rename(workspace.base / "taken")
     node.start()
     until("the node gives up", lambda: unrepaired(node))
@@ -434,6 +444,49 @@ def test_file_that_is_put_back_gets_the_replayed_commits(workspace, commit_in, w
         node.start()
     wait_rows(node, "21|78001")
     until("no substitute is left", lambda: not substitutes(node))
+
+
+def test_replayed_commit_outlasts_a_full_disk(workspace, tmp_path_factory):
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'refused_link')}"]
+    node, taken = start_without_database(workspace, "log", prefix)
+    node.stop()
+    taken.rename(node.data / "app.db")
+    node.start()
+    wait_rows(node, "21|78001")
+
+
+def test_replayed_commit_outlasts_the_removal_of_its_substitute(workspace):
+    node, taken = start_without_database(workspace, "log")
+    substitutes(node)[0].unlink()
+    until("the substitute is kept again", lambda: substitutes(node))
+    outgrow(node, "other.db")
+    node.kill9()
+    taken.rename(node.data / "app.db")
+    node.start()
+    wait_rows(node, "21|78001")
+
+
+def test_commit_of_a_lost_file_outlasts_a_crash_after_its_replayed_rename(workspace, tmp_path_factory):
+    node = Node(workspace, "alone", options=OPTIONS)
+    with crashing_after_commit(node, "wal"):
+        content = (node.data / "app.db").read_bytes()
+        obstacles = [sums.with_name(sums.name.replace("sums", "moved")) for sums in node.data.glob(".dqlitefs/sums-*")]
+        for obstacle in obstacles:
+            obstacle.mkdir()
+        with pytest.raises(OSError):  # committed, but not carried out
+            node.path("app.db").rename(node.path("new.db"))
+    for obstacle in obstacles:
+        obstacle.rmdir()
+    (node.data / "app.db").unlink()
+    killer = f"LD_PRELOAD={preloaded(tmp_path_factory, 'kill_at')}"
+    node.prefix = ["env", killer, "KILL_CALL=unlinkat", "KILL_SUFFIX=wal-[0-9]*", "KILL_N=1"]
+    node.launch()
+    until("the -wal is dropped", lambda: not node.running)
+    node.kill9()
+    node.prefix = []
+    (node.data / "new.db").write_bytes(content)
+    node.start()
+    wait_rows(node, "21|78001", "new.db")
 
 
 def test_removal_of_a_lost_file_removes_its_substitute(workspace):

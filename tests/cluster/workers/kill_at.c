@@ -1,9 +1,9 @@
 /* A preloaded library that kills its process at a chosen system call, to hit instants that no
  * timer hits. Settings (environment):
  *
- *   KILL_CALL    open, pwrite, ftruncate, unlink, fdatasync; "state": whatever changes a node's state
- *                directory: the last four and write, pwritev2, mkdir, rmdir, rename, renameat, renameat2,
- *                unlinkat, fsync
+ *   KILL_CALL    open, pwrite, ftruncate, unlink, fdatasync, unlinkat; "state": whatever changes a node's state
+ *                directory: the last five and write, pwritev2, mkdir, rmdir, rename, renameat, renameat2,
+ *                fsync
  *   KILL_SUFFIX  only calls on files whose path ends so; a pattern, as of fnmatch()
  *   KILL_WHEN    before, after: the call itself is made, or not
  *   KILL_N       which of them, from 1; 0: none, only count
@@ -173,7 +173,7 @@ int unlink(const char *path)
 	return rc;
 }
 
-/* ---- of "state" only ---- */
+/* ---- mostly of "state" ---- */
 
 #define WRAP(type, name, counts, parameters, ...) \
 	type name parameters                      \
@@ -200,7 +200,8 @@ WRAP(int, renameat, is_state(), (int from_fd, const char *from, int to_fd, const
 WRAP(int, renameat2, is_state(),
      (int from_fd, const char *from, int to_fd, const char *to, unsigned flags), from_fd, from,
      to_fd, to, flags)
-WRAP(int, unlinkat, is_state(), (int fd, const char *path, int flags), fd, path, flags)
+WRAP(int, unlinkat, is_state() || (is_chosen("unlinkat") && path_matches(path)),
+     (int fd, const char *path, int flags), fd, path, flags)
 
 __attribute__((destructor)) static void report(void)
 {
