@@ -68,6 +68,7 @@ RULES = {
     "function": f"no function is longer than {FUNCTION_LINES} lines",
     "parameters": f"no function has more than {PARAMETERS} parameters",
     "owner": "a part of a shared struct is changed by the folders that it names",
+    "libraft": "only raftlog/server/overrides.h assigns to the fields of struct raft",
 }
 
 
@@ -352,6 +353,15 @@ def check_owners(tree):
                         yield "owner", f"{name}.{found[1]}", f"{file}:{number}: {found[0]}"
 
 
+def check_libraft(tree):
+    for file, text in tree.text.items():
+        if library(file) == "raftlog" and file != "raftlog/server/overrides.h":
+            pointers = [rf"\b{name}->" for name in re.findall(r"struct raft \*(\w+)", text)]
+            start = "|".join([r"->raft\.", *pointers])
+            for change in re.findall(rf"(?:{start})(?:[\w.]|\[[^]]*\])+\s*(?:[-+|&]?=(?!=)|\+\+|--)", text):
+                yield "libraft", file, change
+
+
 def violations(tree, build):
     yield from check_folders(tree)
     yield from check_includes(tree)
@@ -360,6 +370,7 @@ def violations(tree, build):
     yield from check_names(defined)
     yield from check_sizes(tree)
     yield from check_owners(tree)
+    yield from check_libraft(tree)
 
 
 # ---- the known ones, and what is told ------------------------------------------------------------

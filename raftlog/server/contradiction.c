@@ -121,7 +121,7 @@ static void keep_own_history(struct rlog_server *s, const struct peer *p)
 	const char *address;
 
 	if (rlog_server_leader(s, &address) == p->id)
-		rlog_server_forget_leader(s);
+		override_forget_leader(&s->raft);
 	if (rlog_server_leads(s) || has_agreeing_leader(s))
 		return;
 	if (!rlog_log_is_contradicted(s->log))

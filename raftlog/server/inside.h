@@ -6,6 +6,7 @@
 #ifndef RAFTLOG_SERVER_INSIDE_H
 #define RAFTLOG_SERVER_INSIDE_H
 
+#include "server/overrides.h"
 #include "server/server.h"
 
 #define NEVER UINT64_MAX
@@ -311,8 +312,6 @@ bool rlog_server_forgot(const struct rlog_server *s, uint64_t id);
 /* Has this node led long enough to have heard every member that answers heartbeats? */
 bool rlog_server_knows_who_answers(const struct rlog_server *s);
 bool rlog_server_sole_voter(const struct rlog_server *s);
-/* Makes this follower forget its leader, so that it may vote for another. */
-void rlog_server_forget_leader(struct rlog_server *s);
 /* Call after every step. Notices a membership that an entry has added or a truncation has removed. */
 void rlog_server_members_changed(struct rlog_server *s);
 /* Returns the first entry that this node's files lacked a moment ago; 0 if the owner does not report it. */

@@ -133,10 +133,8 @@ static uint64_t transfer_target(const struct rlog_server *s)
 /* Lets submissions continue. The target may still start the election that it was told to, as any node may at any time. */
 static void end_hold(struct rlog_server *s)
 {
-	if (s->raft.state == RAFT_LEADER) {
-		s->raft.leader_state.transferee = 0;
-		s->raft.leader_state.transferring = false;
-	}
+	if (s->raft.state == RAFT_LEADER)
+		override_cancel_transfer(&s->raft);
 	if (s->transfer.fired && s->raft.state == RAFT_LEADER) {
 		s->transfer.doubted_term = s->raft.current_term;
 		s->transfer.doubted_until_ms = s->now + s->timing.election_timeout_ms;
@@ -307,7 +305,7 @@ static void begin_campaign(struct rlog_server *s, uint64_t gone)
 	const struct raft *r = &s->raft;
 	const uint64_t delay = delay_ms(s, gone);
 
-	rlog_server_forget_leader(s);
+	override_forget_leader(&s->raft);
 	if (delay == NEVER)
 		return;
 	s->campaign.at_ms = s->now + delay;
@@ -345,7 +343,7 @@ bool rlog_server_campaign_if_overdue(struct rlog_server *s)
 
 	if (leader == 0 || !is_voter(s))
 		return false;
-	s->raft.election_timer_start = s->now;
+	override_timer_start(&s->raft, s->now);
 	begin_campaign(s, leader);
 	return true;
 }
@@ -441,11 +439,10 @@ static void count_votes(struct rlog_server *s)
 	int rv;
 
 	assert(r->voted_for == s->id);
-	r->candidate_state.in_pre_vote = false;
 	for (unsigned i = 0; i < r->configuration.n; i++) {
 		if (r->configuration.servers[i].role != RAFT_VOTER)
 			continue;
-		r->candidate_state.votes[voter++].grant = true;
+		override_grant_vote(r, voter++);
 		if (r->configuration.servers[i].id != s->id)
 			message.server_id = r->configuration.servers[i].id;
 	}

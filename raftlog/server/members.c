@@ -101,7 +101,7 @@ static bool may_stand_by_again(const struct tally *t)
 }
 
 /* Is this member's log recent enough to give it a vote? It must have the membership that tells it so: see the votes of
- * standbys in step.c. */
+ * standbys in overrides.h. */
 static bool has_the_log(const struct rlog_server *s, uint64_t id)
 {
 	const uint64_t match = rlog_server_match(s, id);

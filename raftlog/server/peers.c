@@ -227,16 +227,6 @@ uint64_t rlog_server_leader(const struct rlog_server *s, const char **address)
 	return 0;
 }
 
-void rlog_server_forget_leader(struct rlog_server *s)
-{
-	struct raft *r = &s->raft;
-
-	assert(r->state == RAFT_FOLLOWER);
-	raft_free(r->follower_state.current_leader.address);
-	r->follower_state.current_leader.address = NULL;
-	r->follower_state.current_leader.id = 0;
-}
-
 bool rlog_server_suits_as_leader(const struct rlog_server *s, uint64_t id)
 {
 	return s->cb.suits_as_leader == NULL || s->cb.suits_as_leader(s->ctx, id);

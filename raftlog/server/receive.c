@@ -180,7 +180,7 @@ static void forget_silent_leader(struct rlog_server *s, uint64_t candidate)
 	const uint64_t leader = s->raft.follower_state.current_leader.id;
 
 	if (leader != 0 && (leader == candidate || !rlog_server_heard(s, leader)))
-		rlog_server_forget_leader(s);
+		override_forget_leader(&s->raft);
 }
 
 static int step_vote(struct rlog_server *s, struct raft_event *event, uint64_t candidate)
@@ -192,11 +192,11 @@ static int step_vote(struct rlog_server *s, struct raft_event *event, uint64_t c
 		return rlog_server_step(s, event, NULL, NULL, NULL);
 	forget_silent_leader(s, candidate);
 	role = self->role;
-	self->role = RAFT_VOTER;
+	override_role(self, RAFT_VOTER);
 	rv = rlog_server_step(s, event, NULL, NULL, NULL);
 	self = rlog_configuration_find(&s->raft.configuration, s->raft.id);
 	if (self != NULL)
-		self->role = role;
+		override_role(self, role);
 	return rv;
 }
 

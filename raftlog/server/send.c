@@ -367,7 +367,7 @@ void rlog_server_keepalive(struct rlog_server *s, uint64_t from, const char *add
 	if (p == NULL)
 		return;
 	p->heard_ms = s->now;
-	r->election_timer_start = s->now;
+	override_timer_start(r, s->now);
 	if (s->now - p->keepalive_ms < r->heartbeat_timeout)
 		return;
 	/* A success that acknowledges what is committed and stored here, which every leader of this term or

@@ -82,7 +82,7 @@ static uint64_t raft_deadline(const struct rlog_server *s)
 static void time_out(struct rlog_server *s)
 {
 	if (rlog_server_abstains(s))
-		s->raft.election_timer_start = s->now;
+		override_timer_start(&s->raft, s->now);
 	else if (!rlog_server_campaign_if_overdue(s))
 		rlog_server_timeout(s);
 	if (raft_timeout(&s->raft) <= s->now)

@@ -119,10 +119,9 @@ int rlog_server_snapshot(struct rlog_server *s, struct rlog_buf *image, uint64_t
 		step_snapshot(s);
 	} else if (rlog_log_snapshot(s->log)->index == s->raft.trail.snapshot.index &&
 		   rlog_log_has_lost_segment(s->log)) {
-		/* An idle node gets no newer one, so libraft must take this one for new. */
 		rlog_log_compact(s->log, keep_bytes);
 		if (rlog_log_first(s->log) > first) {
-			s->raft.trail.snapshot.index--;
+			override_age_snapshot(&s->raft);
 			step_snapshot(s);
 		}
 	}

@@ -2,7 +2,7 @@
  *
  * libraft wants every entry's term and type, and the content of membership changes only. The one
  * decision made here is that of a server that is alone: it will lead at once, and must not do so in
- * the term it had before (see step.c).
+ * the term it had before (see overrides.h).
  */
 #include "server/inside.h"
 
@@ -186,7 +186,7 @@ int rlog_server_core(struct rlog_server *s, char errmsg[RLOG_ERRMSG_SIZE])
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "raft: %s", raft_strerror(rv));
 		return -ENOMEM;
 	}
-	s->raft.tracer = NULL; /* it formats its lines even when nobody reads them */
+	override_tracer(&s->raft);
 	raft_seed(&s->raft, s->timing.seed);
 	raft_set_pre_vote(&s->raft, true);
 	raft_set_max_inflight_entries(&s->raft, INFLIGHT_ENTRIES);

@@ -6,10 +6,7 @@
  * reports them persisted, so sending at once is right, and lets the leader's disk and its followers
  * work at the same time.
  *
- * libraft 0.22.1 has edges that the server keeps away from, here, in receive.c, server.c and snapshot.c:
- *  - A server that is the only voter becomes leader without a new term. Were it to crash with an
- *    entry sent to a standby but not on its own disk, it would lead the same term again and make
- *    another entry with the same index and term. So the term is moved here, durably, before.
+ * libraft 0.22.1 has edges that the server keeps away from, here, in overrides.h, receive.c, server.c and snapshot.c:
  *  - It takes the index of an AppendEntries message's first new entry for that of a membership
  *    change anywhere in it, and forgets that an older change was committed when a newer one comes in
  *    the same step. So a change is always first in its message, preceded, where an older one is
@@ -17,12 +14,6 @@
  *  - It looks at `candidate_state` when a vote result comes, whatever the state is.
  *  - It refuses a pre-vote of a former term without its own. So the candidate never learned that there is a later
  *    one, and where it alone has the newest entries nobody could be elected any more.
- *  - A candidate that has passed the pre-vote, or was told to take over, raises the term in every further round. In the
- *    second case it also keeps asking the voters to ignore their leader. So each further round begins with a pre-vote.
- *  - A standby never votes. Then a leader of one that dies between storing the promotion of its first
- *    standby and sending it could not be elected again, by anyone, ever: it needs that vote. Raft
- *    lets everybody vote (section 4.2.2 of the dissertation: whose vote counts is the candidate's
- *    matter), so for that step the standby is lent the role.
  *  - Of a snapshot it wants to send, and to receive, the data as one message, and while one is being
  *    installed it must not be given another. So RAFT_INSTALL_SNAPSHOT never gets there: the follower is
  *    told that it needs the state, its owner fetches that, and the core is started again from what is
@@ -96,8 +87,7 @@ static void stage_barrier(struct rlog_server *s, uint64_t index)
 		stage(s, index, &rec, 1);
 		rlog_buf_unref(rec.buf);
 	}
-	raft_free(s->raft.barrier.batch);
-	s->raft.barrier.batch = NULL;
+	override_free_barrier(&s->raft);
 }
 
 /* Appends the barrier with which every new leadership begins: all earlier entries are committed when it is. */
@@ -166,9 +156,8 @@ static void follow_commit_index(struct rlog_server *s)
 
 void rlog_server_commit(struct rlog_server *s, uint64_t index)
 {
-	assert(s->raft.state != RAFT_LEADER && index <= rlog_log_last(s->log));
-	assert(index > s->raft.commit_index);
-	s->raft.commit_index = index;
+	assert(index <= rlog_log_last(s->log));
+	override_commit_index(&s->raft, index);
 	follow_commit_index(s);
 }
 
@@ -207,11 +196,11 @@ static void set_follower_timer(struct rlog_server *s)
 	const unsigned tenth_ms = r->election_timeout / 10;
 
 	if (follows_patiently(s))
-		r->follower_state.randomized_election_timeout = 18 * tenth_ms;
+		override_timer_length(r, 18 * tenth_ms);
 	else if (s->members.is_tiebreaker && r->state == RAFT_FOLLOWER &&
 		 r->election_timeout > RLOG_ELECTION_TIMEOUT_MS &&
 		 r->follower_state.randomized_election_timeout > 17 * tenth_ms)
-		r->follower_state.randomized_election_timeout = 17 * tenth_ms;
+		override_timer_length(r, 17 * tenth_ms);
 }
 
 int rlog_server_step(struct rlog_server *s, struct raft_event *event,
@@ -367,11 +356,10 @@ static int step_timeout(struct rlog_server *s)
 	if (r->state != RAFT_LEADER || s->now < r->election_timeout ||
 	    (s->now - start_ms >= leader_patience_ms(s) && !is_majority_held_up(s)))
 		return rlog_server_step(s, &event, NULL, NULL, NULL);
-	r->election_timer_start = s->now - r->election_timeout + 1;
+	override_timer_start(r, s->now - r->election_timeout + 1);
 	rv = rlog_server_step(s, &event, NULL, NULL, NULL);
 	if (r->state == RAFT_LEADER)
-		r->election_timer_start =
-			rlog_server_majority_ms(s) >= start_ms ? s->now : start_ms;
+		override_timer_start(r, rlog_server_majority_ms(s) >= start_ms ? s->now : start_ms);
 	return rv;
 }
 
@@ -381,14 +369,11 @@ void rlog_server_timeout(struct rlog_server *s)
 	int rv;
 
 	if (r->state == RAFT_FOLLOWER && rlog_server_sole_voter(s)) {
-		r->current_term++;
-		r->voted_for = r->id;
+		override_next_term(r);
 		save_meta(s);
 	}
-	if (r->state == RAFT_CANDIDATE && s->now >= raft_timeout(r)) {
-		r->candidate_state.in_pre_vote = true;
-		r->candidate_state.disrupt_leader = false;
-	}
+	if (r->state == RAFT_CANDIDATE && s->now >= raft_timeout(r))
+		override_back_to_pre_vote(r);
 	if (rlog_server_failed(s))
 		return;
 	rv = step_timeout(s);
@@ -405,14 +390,8 @@ uint64_t rlog_server_overdue_leader(const struct rlog_server *s)
 
 void rlog_server_stand(struct rlog_server *s)
 {
-	struct raft *r = &s->raft;
-
-	assert(r->state != RAFT_LEADER);
-	/* libraft sets the timer again in this very step. */
-	r->election_timer_start = s->now;
-	if (r->state == RAFT_FOLLOWER)
-		r->follower_state.randomized_election_timeout = 0;
-	else
-		r->candidate_state.randomized_election_timeout = 0;
+	assert(s->raft.state != RAFT_LEADER);
+	override_timer_start(&s->raft, s->now);
+	override_timer_length(&s->raft, 0); /* libraft draws it again in this very step */
 	rlog_server_timeout(s);
 }
