@@ -11,7 +11,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -34,44 +33,43 @@ void fsd_mountinfo_unescape(char *field)
 	*to = '\0';
 }
 
-static bool copy_field(char *to, size_t size, char *field)
+bool fsd_mountinfo_split(char *line, struct fsd_mount_line *out)
 {
-	if (!field)
+	char **const fields[] = {&out->id,    &out->parent,  &out->device, &out->root,
+				 &out->point, &out->options, &out->fstype, &out->source};
+	char *dash = strstr(line, " - ");
+
+	if (!dash)
 		return false;
-	fsd_mountinfo_unescape(field);
-	if (strlen(field) >= size)
-		return false;
-	strcpy(to, field);
+	*dash = '\0';
+	out->is_shared = strstr(line, " shared:");
+	out->receives = out->is_shared || strstr(line, " master:");
+	for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++) {
+		if (fields[i] == &out->fstype)
+			line = dash + strlen(" - ");
+		if (!line)
+			return false;
+		*fields[i] = strsep(&line, " \n");
+		fsd_mountinfo_unescape(*fields[i]);
+	}
 	return true;
 }
 
 bool fsd_mountinfo_parse(char *line, struct fsd_mountinfo *out)
 {
-	char *save = NULL, *field, *mountpoint;
-	unsigned major;
+	struct fsd_mount_line m;
 
-	line[strcspn(line, "\n")] = '\0';
-	field = strtok_r(line, " ", &save);
-	if (!field)
+	if (!fsd_mountinfo_split(line, &m))
 		return false;
-	out->id = atoi(field);
-	field = strtok_r(NULL, " ", &save);
-	out->parent = field ? atoi(field) : 0;
-	field = strtok_r(NULL, " ", &save);
-	if (!field || sscanf(field, "%u:%u", &major, &out->device) != 2)
-		return false;
-	if (major)
-		out->device = 0;    /* a disk's */
-	strtok_r(NULL, " ", &save); /* root */
-	mountpoint = strtok_r(NULL, " ", &save);
-	field = strtok_r(NULL, " ", &save);
-	out->read_only = field && !strncmp(field, "ro", 2);
-	out->is_idmapped = field && strstr(field, ",idmapped");
-	while (field && strcmp(field, "-"))
-		field = strtok_r(NULL, " ", &save);
-	return copy_field(out->mountpoint, sizeof(out->mountpoint), mountpoint) &&
-	       copy_field(out->fstype, sizeof(out->fstype), strtok_r(NULL, " ", &save)) &&
-	       copy_field(out->source, sizeof(out->source), strtok_r(NULL, " ", &save));
+	out->id = atoi(m.id);
+	out->parent = atoi(m.parent);
+	out->device = strncmp(m.device, "0:", 2) ? 0 : (unsigned)atoi(m.device + 2);
+	out->read_only = !strncmp(m.options, "ro", 2);
+	out->is_idmapped = strstr(m.options, ",idmapped");
+	out->is_whole = !strcmp(m.root, "/");
+	return memccpy(out->mountpoint, m.point, '\0', sizeof(out->mountpoint)) &&
+	       memccpy(out->fstype, m.fstype, '\0', sizeof(out->fstype)) &&
+	       memccpy(out->source, m.source, '\0', sizeof(out->source));
 }
 
 static bool is_made_from(const char *template, const char *path)
@@ -110,14 +108,6 @@ static bool leads_through(const char *path, const char *part)
 	return false;
 }
 
-/* Does this line show the top of its file system, unlike the bind of a subdirectory? */
-static bool shows_top(const char *line)
-{
-	const char *root = strchr(line, '/');
-
-	return root && root[1] == ' ';
-}
-
 static bool matches(const struct fsd_mountinfo *m, const struct query *q)
 {
 	if (q->data && (strcmp(m->fstype, FSD_FSTYPE) != 0 || strcmp(m->source, q->data) != 0 ||
@@ -125,11 +115,11 @@ static bool matches(const struct fsd_mountinfo *m, const struct query *q)
 		return false;
 	return (!q->mountpoint || !strcmp(m->mountpoint, q->mountpoint)) &&
 	       (!q->through || leads_through(m->mountpoint, q->through)) &&
-	       (!q->parent || m->parent == *q->parent) &&
+	       (!q->parent || m->parent == *q->parent) && (!q->is_whole || m->is_whole) &&
 	       (!q->id || m->id == *q->id) && (!q->device || m->device == *q->device);
 }
 
-/* Returns how many mounts match, and the last one in `out`; -ENOENT: none; -errno. With `fd` -1 it opens the table. */
+/* Returns how many mounts match, and the last one in `out`, if given; -ENOENT: none; -errno. With `fd` -1 it opens the table. */
 static int search(int fd, const struct query *q, struct fsd_mountinfo *out)
 {
 	const int table = fd < 0 ? fsd_mountinfo_open() : fd;
@@ -144,10 +134,9 @@ static int search(int fd, const struct query *q, struct fsd_mountinfo *out)
 	count = len < 0 ? (int)len : 0;
 	rest = text;
 	while ((line = strsep(&rest, "\n"))) {
-		if (q->is_whole && !shows_top(line))
-			continue;
 		if (fsd_mountinfo_parse(line, &m) && matches(&m, q)) {
-			*out = m;
+			if (out)
+				*out = m;
 			count++;
 			if (q->visit && !strcmp(m.fstype, FSD_FSTYPE) && !is_aside(m.mountpoint))
 				q->visit(q->arg, &m);
@@ -174,16 +163,12 @@ int fsd_mountinfo_at(const char *mountpoint, struct fsd_mountinfo *out)
 
 bool fsd_mountinfo_has_child(int id)
 {
-	struct fsd_mountinfo m;
-
-	return !find(-1, &(struct query){.parent = &id}, &m);
+	return !find(-1, &(struct query){.parent = &id}, NULL);
 }
 
 bool fsd_mountinfo_has_device(unsigned minor)
 {
-	struct fsd_mountinfo m;
-
-	return !find(-1, &(struct query){.device = &minor}, &m);
+	return !find(-1, &(struct query){.device = &minor}, NULL);
 }
 
 bool fsd_mountinfo_has_other_source(unsigned minor, const char *data)
@@ -195,15 +180,12 @@ bool fsd_mountinfo_has_other_source(unsigned minor, const char *data)
 
 bool fsd_mountinfo_may_be_below(const char *directory)
 {
-	struct fsd_mountinfo m;
-
-	return find(-1, &(struct query){.through = directory}, &m) != -ENOENT;
+	return find(-1, &(struct query){.through = directory}, NULL) != -ENOENT;
 }
 
 unsigned fsd_mountinfo_count(const char *mountpoint)
 {
-	struct fsd_mountinfo m;
-	const int count = search(-1, &(struct query){.mountpoint = mountpoint}, &m);
+	const int count = search(-1, &(struct query){.mountpoint = mountpoint}, NULL);
 
 	return count < 0 ? 0 : (unsigned)count;
 }
@@ -232,7 +214,5 @@ int fsd_mountinfo_by_id(int fd, int id, unsigned device, struct fsd_mountinfo *o
 
 int fsd_mountinfo_each(void (*visit)(void *arg, const struct fsd_mountinfo *mount), void *arg)
 {
-	struct fsd_mountinfo last;
-
-	return find(-1, &(struct query){.visit = visit, .arg = arg}, &last);
+	return find(-1, &(struct query){.visit = visit, .arg = arg}, NULL);
 }

@@ -12,6 +12,7 @@ struct fsd_mountinfo {
 	unsigned device; /* the minor number of one without a disk, whose major is 0; else 0 */
 	bool read_only; /* this mount, whatever its file system is */
 	bool is_idmapped;
+	bool is_whole; /* it shows the top of its file system, unlike the bind of a subdirectory */
 	char mountpoint[PATH_MAX];
 	char fstype[64];
 	char source[PATH_MAX]; /* of ours: the data directory */
@@ -59,6 +60,16 @@ int fsd_mountinfo_by_id(int fd, int id, unsigned device, struct fsd_mountinfo *o
 
 /* Undo the \ooo escapes of a field, in place. */
 void fsd_mountinfo_unescape(char *field);
+
+/* The fields of a line, which point into it. */
+struct fsd_mount_line {
+	char *id, *parent, *device, *root, *point, *options, *fstype, *source;
+	bool is_shared; /* it passes new mounts on */
+	bool receives;	/* it gets the new mounts of another */
+};
+
+/* Splits and unescapes a line in place; false when it is no line of mountinfo. */
+bool fsd_mountinfo_split(char *line, struct fsd_mount_line *out);
 
 /* One line into `out`; false when it is no line of mountinfo. */
 bool fsd_mountinfo_parse(char *line, struct fsd_mountinfo *out);

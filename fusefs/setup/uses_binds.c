@@ -1,12 +1,5 @@
-/* The binds of uses.h. A line of /proc/PID/mountinfo names the file system and the path in it that a mount shows:
- *
- *   36 35 98:0 /srv/app /data rw,noatime master:1 - ext4 /dev/sda rw
- *   |  |  |    |        |     |          |
- *   id |  device  root  point options    how mounts propagate
- *      parent
- *
- * Those two are the same in every namespace, so they are compared with the directory's.
- */
+/* The binds of uses.h. A line of /proc/PID/mountinfo names the file system and the path in it that a mount shows.
+ * Those two are the same in every namespace, so they are compared with the directory's. */
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -18,46 +11,20 @@
 #include "setup/uses.h"
 #include "whole.h"
 
-struct mount {
-	char *id, *parent, *device, *root, *point;
-	bool is_writable;
-	bool is_shared; /* it passes new mounts on */
-	bool receives;	/* it gets the new mounts of another */
-};
-
 struct table {
 	char *text;
-	struct mount *all;
+	struct fsd_mount_line *all;
 	size_t count;
 };
 
 struct search {
 	struct table own;
-	const struct mount *home; /* of `own`; it has the directory */
-	const char *place;	  /* the directory's path in its file system */
+	const struct fsd_mount_line *home; /* of `own`; it has the directory */
+	const char *place;		   /* the directory's path in its file system */
 	bool stays;
 	fsd_use_visitor *visit;
 	void *arg;
 };
-
-static bool parse(char *line, struct mount *m)
-{
-	char **const fields[] = {&m->id, &m->parent, &m->device, &m->root, &m->point};
-	char *end;
-
-	for (size_t i = 0; i < sizeof(fields) / sizeof(fields[0]); i++)
-		*fields[i] = strsep(&line, " ");
-	end = line ? strstr(line, " - ") : NULL;
-	if (!end)
-		return false;
-	*end = '\0';
-	fsd_mountinfo_unescape(m->root);
-	fsd_mountinfo_unescape(m->point);
-	m->is_writable = !strncmp(line, "rw", 2);
-	m->is_shared = strstr(line, " shared:");
-	m->receives = m->is_shared || strstr(line, " master:");
-	return true;
-}
 
 /* Reads a mountinfo file. The table of a process that has ended is empty. */
 static struct table read_table(int dir_fd, const char *path)
@@ -74,7 +41,7 @@ static struct table read_table(int dir_fd, const char *path)
 	if (!table.all)
 		abort(); /* as fsd_setup_text() */
 	for (char *rest = table.text; rest;)
-		table.count += parse(strsep(&rest, "\n"), &table.all[table.count]);
+		table.count += fsd_mountinfo_split(strsep(&rest, "\n"), &table.all[table.count]);
 	return table;
 }
 
@@ -85,7 +52,7 @@ static void free_table(struct table *table)
 }
 
 /* Where `path`, which lies in the mount, is in the file system. */
-static const char *place_of(const struct mount *m, const char *path)
+static const char *place_of(const struct fsd_mount_line *m, const char *path)
 {
 	const char *rest = path + (m->point[1] ? strlen(m->point) : 0);
 
@@ -93,12 +60,12 @@ static const char *place_of(const struct mount *m, const char *path)
 }
 
 /* The mount that has `path`: of those with the longest mount point, the topmost. */
-static const struct mount *mount_of(const struct table *table, const char *path)
+static const struct fsd_mount_line *mount_of(const struct table *table, const char *path)
 {
-	const struct mount *found = NULL;
+	const struct fsd_mount_line *found = NULL;
 
 	for (size_t i = 0; i < table->count; i++) {
-		const struct mount *m = &table->all[i];
+		const struct fsd_mount_line *m = &table->all[i];
 
 		if (fsd_path_within(path, m->point) &&
 		    (!found || strlen(m->point) >= strlen(found->point)))
@@ -108,9 +75,11 @@ static const struct mount *mount_of(const struct table *table, const char *path)
 }
 
 /* Is the bind itself mounted in the directory, as by ReadWritePaths=? Then it leaves the path together with the directory. */
-static bool moves_along(const struct search *s, const struct table *table, const struct mount *m)
+static bool moves_along(const struct search *s, const struct table *table,
+			const struct fsd_mount_line *m)
 {
-	for (const struct mount *above = table->all; above < table->all + table->count; above++)
+	for (const struct fsd_mount_line *above = table->all; above < table->all + table->count;
+	     above++)
 		if (!strcmp(above->id, m->parent))
 			return !strcmp(above->device, m->device) &&
 			       fsd_path_within(m->point, above->point) &&
@@ -119,21 +88,21 @@ static bool moves_along(const struct search *s, const struct table *table, const
 }
 
 /* Is it the copy that a service's sandbox has of one of our mounts? That goes when ours does. */
-static bool is_copy(const struct search *s, const struct mount *m)
+static bool is_copy(const struct search *s, const struct fsd_mount_line *m)
 {
-	const struct mount *own = mount_of(&s->own, m->point);
+	const struct fsd_mount_line *own = mount_of(&s->own, m->point);
 
 	return m->receives && own && !strcmp(own->point, m->point) &&
 	       !strcmp(own->device, m->device) && !strcmp(own->root, m->root);
 }
 
-static void judge(const struct search *s, const struct table *table, const struct mount *m,
+static void judge(const struct search *s, const struct table *table, const struct fsd_mount_line *m,
 		  pid_t pid)
 {
 	const bool is_above = fsd_path_within(s->place, m->root);
 	const bool gets_mount = is_above && s->home->is_shared && m->receives;
-	struct fsd_use use = {m->is_writable ? FSD_USE_BIND : FSD_USE_READ_ONLY_BIND, pid,
-			      m->point};
+	const bool is_writable = !strncmp(m->options, "rw", 2);
+	struct fsd_use use = {is_writable ? FSD_USE_BIND : FSD_USE_READ_ONLY_BIND, pid, m->point};
 
 	if (m == s->home || strcmp(m->device, s->home->device) != 0 || (pid && is_copy(s, m)))
 		return;

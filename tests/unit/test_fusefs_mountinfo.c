@@ -42,6 +42,20 @@ static void parse_of_a_line_finds_the_fields(void **state)
 	assert_string_equal(m.fstype, "tmpfs");
 }
 
+static void split_of_a_bind_without_a_source_finds_the_fields(void **state)
+{
+	char line[] = "48 27 8:1 /a\\040shared:1 /b\\040-\\040c ro master:1 - tmpfs  rw";
+	struct fsd_mount_line m;
+
+	assert_true(fsd_mountinfo_split(line, &m));
+	assert_string_equal(m.device, "8:1");
+	assert_string_equal(m.root, "/a shared:1");
+	assert_string_equal(m.point, "/b - c");
+	assert_string_equal(m.options, "ro");
+	assert_string_equal(m.source, "");
+	assert_true(m.receives && !m.is_shared);
+}
+
 static void parse_of_a_short_line_is_refused(void **state)
 {
 	static const char *const bad[] = {"", "47", "47 27 0:40 / /mnt rw",
@@ -86,6 +100,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(unescape_of_octal_gives_the_character),
 		cmocka_unit_test(parse_of_a_line_finds_the_fields),
+		cmocka_unit_test(split_of_a_bind_without_a_source_finds_the_fields),
 		cmocka_unit_test(parse_of_a_short_line_is_refused),
 		cmocka_unit_test(lookup_of_what_is_mounted_finds_it),
 	};
