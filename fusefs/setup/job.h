@@ -15,11 +15,23 @@
 #include "node/identity.h"
 #include "setup/invitation.h"
 #include "setup/say.h"
-#include "setup/setup.h"
 #include "supervise/workload.h"
 
 #define FSD_SETUP_ETC "/etc/dqlitefs"
 #define FSD_SETUP_SPOOL "/var/spool/dqlitefs" /* holds the archives that are only uploaded */
+
+struct fsd_setup_request {
+	const char *directory;	    /* as typed; may be NULL with an invitation or an application */
+	const char *const *volumes; /* the values of --volume; or NULL */
+	const char *const *further; /* the other directories as typed; or NULL */
+	const char *invitation;	    /* a path, "-", or NULL */
+	const char *const *dropped; /* the values of --drop; or NULL */
+	struct fsd_plan given;	    /* the options; "" removes one that an earlier run gave */
+	bool is_dry_run, undoes, is_forced, keeps_options;
+	bool restarts;	 /* an undo starts the application again on the files from before setup */
+	bool is_verbose; /* print every step */
+	bool is_json;	 /* print one JSON object on stdout, and nothing else */
+};
 
 enum fsd_stage {
 	FSD_STAGE_PLANNED,   /* the application and its directory are untouched */

@@ -10,21 +10,7 @@
 #ifndef FUSEFS_SETUP_SETUP_H
 #define FUSEFS_SETUP_SETUP_H
 
-#include <stdbool.h>
-#include "setup/plan.h"
-
-struct fsd_setup_request {
-	const char *directory;	    /* as typed; may be NULL with an invitation or an application */
-	const char *const *volumes; /* the values of --volume; or NULL */
-	const char *const *further; /* the other directories as typed; or NULL */
-	const char *invitation;	    /* a path, "-", or NULL */
-	const char *const *dropped; /* the values of --drop; or NULL */
-	struct fsd_plan given;	    /* the options; "" removes one that an earlier run gave */
-	bool is_dry_run, undoes, is_forced, keeps_options;
-	bool restarts;	 /* an undo starts the application again on the files from before setup */
-	bool is_verbose; /* print every step */
-	bool is_json;	 /* print one JSON object on stdout, and nothing else */
-};
+#include "setup/job.h"
 
 /* Prints the plan and the result on stdout, and the cause of a failure on stderr. Completes `request`. Returns the exit code. */
 int fsd_setup(struct fsd_setup_request *request);

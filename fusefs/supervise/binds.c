@@ -14,32 +14,6 @@
 #include "supervise/engine.h"
 #include "supervise/step.h"
 
-struct bind {
-	char service[NAME_MAX + 1]; /* empty: every container */
-	char source[PATH_MAX], target[PATH_MAX];
-};
-
-static bool parse(const char *text, struct bind *out)
-{
-	const size_t service_len = text[0] == '/' ? 0 : strcspn(text, ":");
-	const char *source = text + service_len + (text[service_len] == ':');
-	const char *colon = strstr(source, ":/");
-
-	if (source[0] != '/' || !colon || service_len > NAME_MAX || strlen(source) >= PATH_MAX)
-		return false;
-	snprintf(out->service, sizeof(out->service), "%.*s", (int)service_len, text);
-	snprintf(out->source, sizeof(out->source), "%.*s", (int)(colon - source), source);
-	snprintf(out->target, sizeof(out->target), "%s", colon + 1);
-	return true;
-}
-
-bool fsd_bind_is_valid(const char *text)
-{
-	struct bind bind;
-
-	return !strcmp(text, "none") || parse(text, &bind);
-}
-
 /* Finds a replicated directory that is `path`, or lies in it. */
 static bool find_below(const struct fsd_workload *w, const char *path, char out[PATH_MAX])
 {
@@ -90,7 +64,7 @@ static bool source_at(const struct fsd_workload *w, const json_t *container, con
 /* Does this element of "Mounts" lead to the mount point? Then it fills `out`. A read-only bind of / is a monitoring agent's,
  * and does not count. */
 static bool leads(const struct fsd_workload *w, const json_t *container, const json_t *mount,
-		  struct bind *out)
+		  struct fsd_bind *out)
 {
 	char path[PATH_MAX], directory[PATH_MAX];
 	bool is_parent;
@@ -109,7 +83,7 @@ static bool leads(const struct fsd_workload *w, const json_t *container, const j
 static bool has_source(const struct fsd_workload *w, const json_t *container, const char *source)
 {
 	const json_t *mounts = json_object_get(container, "Mounts");
-	struct bind bind;
+	struct fsd_bind bind;
 
 	FSD_EACH(mount, mounts)
 		if (leads(w, container, mount, &bind) && (!source || !strcmp(bind.source, source)))
@@ -136,7 +110,7 @@ static const char *service_of(const struct fsd_workload *w, const json_t *contai
 json_t *fsd_binds_of(const struct fsd_workload *w, const json_t *containers)
 {
 	AUTO_STRV const char **binds = NULL;
-	struct bind bind;
+	struct fsd_bind bind;
 	char text[sizeof(bind)];
 
 	FSD_EACH(c, containers) {
@@ -198,7 +172,7 @@ static int check_any(struct fsd_workload *w, const json_t *containers, const cha
 			     others ? ", but " : "", fsd_strv_line(others, line), remedy);
 }
 
-static int check_one(struct fsd_workload *w, const json_t *container, const struct bind *bind,
+static int check_one(struct fsd_workload *w, const json_t *container, const struct fsd_bind *bind,
 		     const char *remedy)
 {
 	char wanted[PATH_MAX], found[PATH_MAX];
@@ -221,12 +195,12 @@ static int check_one(struct fsd_workload *w, const json_t *container, const stru
 int fsd_binds_check(struct fsd_workload *w, const json_t *containers, const char *remedy)
 {
 	const json_t *wanted = json_object_get(w->traits, FSD_TRAIT_BIND);
-	struct bind bind;
+	struct fsd_bind bind;
 
 	if (fsd_array_has(wanted, "none"))
 		return 0;
 	FSD_EACH_TEXT(value, wanted) {
-		if (!parse(value, &bind))
+		if (!fsd_bind_parse(value, &bind))
 			continue;
 		FSD_EACH(c, containers) {
 			if ((!bind.service[0] || !strcmp(bind.service, service_of(w, c))) &&

@@ -15,9 +15,6 @@
 #define FSD_BINDS_OTHER_DIRECTORY \
 	"give setup the host's directory that has its data, which is DIR in -v DIR:/data"
 
-/* Is `text` a value for FSD_TRAIT_BIND? "none" turns the check off. */
-bool fsd_bind_is_valid(const char *text);
-
 /* The binds that lead to the mount point, as a new array of such values. */
 json_t *fsd_binds_of(const struct fsd_workload *w, const json_t *containers);
 

@@ -10,7 +10,7 @@
 #include "node/json.h"
 #include "node/paths.h"
 #include "scope.h"
-#include "supervise/engine.h"
+#include "supervise/kind.h"
 #include "supervise/proof.h"
 #include "supervise/step.h"
 

@@ -1,8 +1,9 @@
 /* See traits.h. */
 #include "supervise/traits.h"
 
+#include <stdio.h>
 #include <string.h>
-#include "supervise/binds.h"
+#include "node/strv.h"
 
 #define COUNT_DIGITS_MAX 4
 
@@ -25,6 +26,25 @@ static bool is_service(const char *value)
 	       (!equals || (digits && digits <= COUNT_DIGITS_MAX && !equals[1 + digits]));
 }
 
+bool fsd_bind_parse(const char *text, struct fsd_bind *out)
+{
+	const size_t service_len = text[0] == '/' ? 0 : strcspn(text, ":");
+	const char *source = text + service_len + (text[service_len] == ':');
+	const char *colon = strstr(source, ":/");
+
+	if (source[0] != '/' || !colon || service_len > NAME_MAX || strlen(source) >= PATH_MAX)
+		return false;
+	snprintf(out->service, sizeof(out->service), "%.*s", (int)service_len, text);
+	snprintf(out->source, sizeof(out->source), "%.*s", (int)(colon - source), source);
+	snprintf(out->target, sizeof(out->target), "%s", colon + 1);
+	return true;
+}
+
+static bool is_bind(const char *value)
+{
+	return !strcmp(value, "none") || fsd_bind_parse(value, &(struct fsd_bind){0});
+}
+
 static const struct rule {
 	const char *name;
 	bool (*is_valid)(const char *value);
@@ -36,8 +56,7 @@ static const struct rule {
 	{FSD_TRAIT_ENV_FILE, is_path, "give an absolute path"},
 	{FSD_TRAIT_PROFILE, is_name, "give a name"},
 	{FSD_TRAIT_SERVICE, is_service, "give NAME or NAME=COUNT"},
-	{FSD_TRAIT_BIND, fsd_bind_is_valid,
-	 "give [SERVICE:]SOURCE:TARGET with absolute paths, or none"},
+	{FSD_TRAIT_BIND, is_bind, "give [SERVICE:]SOURCE:TARGET with absolute paths, or none"},
 	{NULL, NULL, "this release does not know it, so install that of the other machines"},
 };
 

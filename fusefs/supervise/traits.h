@@ -6,6 +6,8 @@
 #define FUSEFS_SUPERVISE_TRAITS_H
 
 #include <jansson.h>
+#include <limits.h>
+#include <stdbool.h>
 
 #define FSD_TRAIT_NAME "project-name"
 #define FSD_TRAIT_DIRECTORY "project-dir"
@@ -14,6 +16,14 @@
 #define FSD_TRAIT_PROFILE "project-profile"
 #define FSD_TRAIT_SERVICE "project-service" /* NAME, or NAME=COUNT */
 #define FSD_TRAIT_BIND "bind"		    /* binds.h */
+
+struct fsd_bind {
+	char service[NAME_MAX + 1]; /* empty: every container */
+	char source[PATH_MAX], target[PATH_MAX];
+};
+
+/* Parses a value of FSD_TRAIT_BIND. False also for "none", which turns the check off. */
+bool fsd_bind_parse(const char *text, struct fsd_bind *out);
 
 /* The last value, borrowed; NULL if there is none. */
 const char *fsd_trait(const json_t *traits, const char *name);
