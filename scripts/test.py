@@ -12,14 +12,14 @@ from pathlib import Path
 from runner import builds, coverage, quick
 from runner.catalog import SOAK_SHARES, SUBJECTS, SWITCHES, Catalog
 from runner.ledger import Ledger, Unreadable
-from runner.run import Run
+from runner.run import DELAY_VARIABLES, Run
 from runner.scratch import Scratch
 from runner.soak import KEPT, SEED_VARIABLES, Soak
 from runner.suite import OUT, TOP, Suite, processor_seconds
 
-NOT_IN_ALL = ("lint", "address", "threads")
+NOT_IN_ALL = ("lint", "address", "threads", "alone", "delays")
 MOUNTING = ("cluster", "torture", "sweep", "tools", "compat", "places", "address", "threads")
-KINDS = ("unit", "source", "lint", "sim", "fuzz", *MOUNTING)
+KINDS = ("unit", "source", "lint", "sim", "fuzz", "alone", "delays", *MOUNTING)
 COUNTED = ("unit", "sim", "cluster", "torture", "sweep", "tools", "compat")  # by --coverage
 INCOMPLETE = 3  # the exit status of a soak that found nothing, but did not run all that it had to
 
@@ -66,6 +66,8 @@ def parse_options() -> argparse.Namespace:
         parser.error("--plan changes nothing, and --restart discards a soak: give only one")
     if options.all and any(getattr(options, word) for word in (*KINDS, "k")):
         parser.error("--all takes no subject, kind or -k: each of those runs all its tests without it")
+    if (options.alone or options.delays) and (options.k or options.rest or options.subjects):
+        parser.error("--alone and --delays run the quick tier's list: give no subject, -k or --rest")
     options.quick = not any(getattr(options, word) for word in (*KINDS, "k", "coverage", "all", "rest", "soak"))
     return options
 
@@ -82,7 +84,7 @@ def chosen_kinds(options: argparse.Namespace) -> list[str]:
 
 def soak_of(suites: list[Suite], options: argparse.Namespace) -> Soak:
     """Keeps no results of a part of a suite, of another program or of a given seed."""
-    is_kept = not options.k and not any(map(os.getenv, ("DQLITEFS", *SEED_VARIABLES)))
+    is_kept = not options.k and not any(map(os.getenv, ("DQLITEFS", *SEED_VARIABLES, *DELAY_VARIABLES)))
     ledger = Ledger((options.results or KEPT / "ledger.json") if is_kept else None)
     minutes = options.minutes or sum(SOAK_SHARES.values())
     switches = [os.getenv(variable, "") for variable in (*SWITCHES.values(), "DQLITEFS_LOCKS")]
@@ -117,7 +119,7 @@ def prepare(options: argparse.Namespace) -> Run:
         shutil.rmtree(OUT, ignore_errors=True)
     OUT.mkdir(parents=True, exist_ok=True)
     kinds = chosen_kinds(options)
-    mounting = [kind for kind in kinds if kind in (*MOUNTING, "fuzz", "quick")]
+    mounting = [kind for kind in kinds if kind in (*MOUNTING, "fuzz", "quick", "alone", "delays")]
     hindrance = why_nothing_mounts() if mounting else ""
     options.can_mount = not hindrance
     suites = Catalog(options).suites([kind for kind in kinds if not hindrance or kind not in MOUNTING])

@@ -3,6 +3,7 @@
 import argparse
 import math
 import os
+import random
 from pathlib import Path
 from typing import Iterator, NamedTuple, Sequence
 
@@ -13,13 +14,13 @@ from .suite import OUT, TOP, Suite
 PYTHON = ["/usr/bin/python3", "-B"]
 PYTEST = [*PYTHON, "scripts/runner/pytest_main.py", "-v", "-rs", "-p", "no:cacheprovider", "--color=no"]
 
-SEED = "SEED"  # in a command of the soak: stands for the suite's first seed
+SEED = "SEED"  # in a command or a variable of the soak: stands for the suite's first seed
 SOAK_LIMIT = 600  # seconds for a suite of the soak. Size one for half of that.
 CORE = 3  # the -j places of one core. In the soak, a suite that never waits occupies as many.
 
 # The minutes of each kind in a soak. Builds, and another budget, change all of them in proportion.
-SOAK_SHARES = dict(sim=25, unit=4, fuzz=4, torture=4, tools=3, sweep=7, compat=5)
-SOAK_SHARES |= dict(cluster=27, address=33, threads=5, places=33)
+SOAK_SHARES = dict(alone=4, delays=4, sim=23, unit=4, fuzz=4, torture=4, tools=3, sweep=7, compat=5)
+SOAK_SHARES |= dict(cluster=25, address=29, threads=5, places=33)
 # How many times its usual guess a pytest suite takes in the soak. The ledger has the real time after its first run.
 SOAK_SLOWER = dict(cluster=6, address=3, threads=4, places=6)
 
@@ -177,12 +178,12 @@ class Catalog:
     """Has one method for each kind of suite."""
 
     def __init__(self, options: argparse.Namespace) -> None:
-        """Raises quick.StaleEntry."""
+        """Raises quick.StaleEntry, as suites() does."""
         self.options = options
         self.soak: bool = options.soak
         self.limit = SOAK_LIMIT if self.soak else 900
         self.core = CORE if self.soak else 1
-        self.listed = quick.read(SIMULATORS) if options.quick or options.rest else quick.QuickList([], [], {})
+        self.listed = quick.read(SIMULATORS) if options.rest else quick.QuickList([], [], {})
         self.env = {"DQLITEFS_SOAK": "1"} if self.soak else {}
         self.steps: dict[str, Suite] = {}
         self.instrumented = builds.COVERAGE if options.coverage else builds.SANITIZED
@@ -216,8 +217,7 @@ class Catalog:
     def pytest(self, name: str, sources: list[Path], *words: str) -> Suite:
         command = [*PYTEST, f"--junitxml={OUT / name}.xml", *(source.relative_to(TOP) for source in sources), *words]
         command += ["-k", self.options.k] if self.options.k else []
-        choice = "--only" if self.options.quick else "--without"
-        command += [f"{choice}={test}" for source in sources for test in self.listed.tests.get(source, [])]
+        command += [f"--without={test}" for source in sources for test in self.listed.tests.get(source, [])]
         env = self.env | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
         return Suite(name, command, count_pytest, self.limit, env=env)
 
@@ -245,18 +245,37 @@ class Catalog:
         env = self.env | SANITIZERS | {"CMOCKA_MESSAGE_OUTPUT": "TAP"}
         return Suite(name, [program], count_tap, self.limit, guess, [build], env, self.core)
 
-    def quick(self) -> Iterator[Suite]:
+    def quick_tests(self, unit_folder: str, cluster_folder: str) -> Iterator[Suite]:
         """Its unit tests link the libraries that scripts/setup has built, so they need no second compiler."""
+        listed = quick.read(SIMULATORS)
         jobs = os.environ.get("JOBS", str(len(os.sched_getaffinity(0))))
-        ninja = ["ninja", "-C", "build", "-j", jobs, "-k", "0", *(f"tests/unit/{name}" for name in self.listed.units)]
-        for name in self.listed.units:
-            yield self.unit_test(f"unit/{name}", builds.RELEASE, self.step("build/unit", ninja, 100))
-        for name, simulator in SIMULATORS.items():
-            if f"simulator/{name}" in self.listed.simulators:
-                yield from self.first_simulations(name, simulator)
+        ninja = ["ninja", "-C", "build", "-j", jobs, "-k", "0", *(f"tests/unit/{name}" for name in listed.units)]
+        for name in listed.units:
+            yield self.unit_test(f"{unit_folder}/{name}", builds.RELEASE, self.step("build/unit", ninja, 100))
         for subject in SUBJECTS if self.options.can_mount else ():
-            if sources := [source for source in self.listed.tests if source.parent.name == subject]:
-                yield self.pytest(f"quick/{subject}", sources)
+            if sources := [source for source in listed.tests if source.parent.name == subject]:
+                only = [f"--only={test}" for source in sources for test in listed.tests[source]]
+                yield self.pytest(f"{cluster_folder}/{subject}", sources, *only)
+
+    def quick(self) -> Iterator[Suite]:
+        yield from self.quick_tests("unit", "quick")
+        for name in (line.removeprefix("simulator/") for line in quick.read(SIMULATORS).simulators):
+            yield from self.first_simulations(name, SIMULATORS[name])
+
+    def alone(self) -> Iterator[Suite]:
+        """Load hides the races in which a test loses against a thread that has a core of its own."""
+        for suite in self.quick_tests("alone", "alone"):
+            suite.env["DQLITEFS_SOAK"], suite.slots = "0", self.options.j
+            yield suite
+
+    def delays(self) -> Iterator[Suite]:
+        """With tests/rig/delays.c. The harness of the cluster tests preloads it into the nodes."""
+        seed = os.getenv("DQLITEFS_DELAYS") or (SEED if self.soak else str(random.randrange(10**9)))
+        for suite in self.quick_tests("delays", "delays"):
+            suite.env |= {"DQLITEFS_SOAK": "0", "DQLITEFS_DELAYS": seed}
+            if suite.count is count_tap:
+                suite.env["LD_PRELOAD"] = str(builds.RELEASE / "tests/delays.so")
+            yield suite
 
     def unit(self) -> Iterator[Suite]:
         for source in sorted(TOP.glob("tests/unit/test_*.c")):
@@ -448,6 +467,8 @@ class Catalog:
             name = suite.name.removeprefix("places/")
             if name == "test_kernels" and not self.soak:
                 continue
+            if self.soak:
+                suite.env["DQLITEFS_LATE_START"] = os.getenv("DQLITEFS_LATE_START", SEED)
             if name in PLACES_ON_TWO_CORES:
                 suite.slots = 2 * self.core
             if name in PLACES_BUILD and self.soak and not self.options.k:  # with -k, the test builds it if it runs

@@ -19,6 +19,7 @@ from .suite import TOP, Suite
 
 TIMES = TOP / "build" / "test.seconds"
 SHOWN = 200  # lines of the output of a suite that failed
+DELAY_VARIABLES = ("DQLITEFS_DELAYS", "DQLITEFS_LATE_START")  # seeds that the suites do not print
 
 
 def read_times() -> dict[str, float]:
@@ -60,7 +61,8 @@ class Run:
         )
         lines = text_of(suite.log).splitlines()
         if result.failed:
-            self.broken.append((suite.name, [problem] * bool(problem) + result.reasons))
+            seeds = [f"it ran with {name}={suite.env[name]}" for name in DELAY_VARIABLES if name in suite.env]
+            self.broken.append((suite.name, seeds + [problem] * bool(problem) + result.reasons))
             lines = [line for line in lines if not re.search(r"::.* PASSED\b", line)][-SHOWN:]
         else:
             lines = [line for line in lines if re.search("# ?SKIP|^SKIPPED", line)]

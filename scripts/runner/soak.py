@@ -5,7 +5,8 @@ so a kind without further suites leaves its time to the others. A share limits n
 failed suites come first, and then those that were unseen for longest.
 
 A pytest suite runs in turns, and the ledger has each of its tests that ended. So a file may be of any length, and only
-a single test has to fit into the watchdog's time.
+a single test has to fit into the watchdog's time. A long file lets the rest of its kind go first, and the next soak
+continues it.
 """
 
 import os
@@ -23,6 +24,8 @@ from .suite import GRACE, INTERRUPTED, TOP, Suite
 
 KEPT = TOP / "build" / "soak"
 TURN = 120  # seconds after which pytest begins no further test
+LONG = 300  # seconds in one soak, after which a file waits for the rest of its kind
+HALF_OF_PLACES = 120 * 60  # seconds of a soak, after which half of the files of `places` should have ended
 RESERVE = GRACE + 15  # seconds at the end of the budget, in which the suites that it cuts clean up
 SEED_VARIABLES = ("DQLITEFS_SEED", "WREP_TEST_SEED")
 SEEDED = ("sim", "torture", "tools")  # the kinds whose findings each belong to one seed
@@ -86,11 +89,26 @@ class Soak(Run):
     def is_covered(self, kind: str) -> bool:
         return any(attempt.has_ended and attempt.passed + attempt.failed for attempt in self.kinds[kind])
 
-    def rank(self, kind: str) -> tuple[bool, float]:
-        """The lowest one is next: the kinds that would otherwise be missing, and then by the used part of the share."""
+    def is_urgent(self, kind: str, used: float) -> bool:
+        """Whether the kind goes before its turn, when it has used these seconds of the machine."""
+        share = self.budget * SOAK_SHARES[kind] / sum(SOAK_SHARES[each] for each in self.kinds)
+        if kind == "places":  # they are what users run, so they may take a second share to keep their pace
+            due = len(self.kinds[kind]) / 2 * min(1, (time.monotonic() - self.origin) / HALF_OF_PLACES)
+            return sum(attempt.has_ended for attempt in self.kinds[kind]) < due and used < 2 * share
+        return kind == "alone" and used < share  # in a row, because emptying the machine takes minutes
+
+    def rank(self, kind: str) -> tuple[bool, bool, bool, float]:
+        """The lowest one is next. Kinds that would otherwise be missing go early, and the last criterion is the used
+        part of the share."""
         running = [self.cost(suite, min(self.estimate(suite), TURN)) for suite in self.running if suite.kind == kind]
         used = sum(running) + sum(attempt.cost for attempt in self.kinds[kind])
-        return bool(running) or self.is_covered(kind), used / SOAK_SHARES[kind]
+        can_wait, has_run = not self.is_urgent(kind, used), bool(running) or self.is_covered(kind)
+        return can_wait or kind != "alone", has_run, can_wait, used / SOAK_SHARES[kind]
+
+    def lateness(self, suite: Suite) -> float:
+        """Orders the suites of a kind. The repeat of an earlier failure keeps its place, because it has to end."""
+        attempt = self.attempts[suite]
+        return 0 if self.entry(suite).has_failed and not attempt.failed else attempt.seconds // LONG
 
     def arrange(self) -> None:
         steps = [suite for suite in self.waiting if suite.is_step]
@@ -100,7 +118,7 @@ class Soak(Run):
     def head(self, kind: str, waiting: list[Suite], seconds: float) -> Optional[Suite]:
         """The kind's next suite. None runs after its build has failed, which leaves an old program."""
         suites = (suite for suite in waiting if suite.kind == kind and self.unbuilt.isdisjoint(suite.needs))
-        return next((suite for suite in suites if self.fits(suite, seconds)), None)
+        return min((suite for suite in suites if self.fits(suite, seconds)), key=self.lateness, default=None)
 
     def next(self) -> Optional[Suite]:
         """A suite, or a step that it needs. Several busy suites on one core would miss their time limits."""
@@ -119,6 +137,7 @@ class Soak(Run):
             entry = self.entry(suite)
             entry.seed = entry.seed or self.ledger.take_seeds(suite.seeds)
             words = [entry.seed if word == SEED else word for word in self.commands[suite]]
+            suite.env = {name: str(entry.seed) if value == SEED else value for name, value in suite.env.items()}
             if suite.env.get("DQLITEFS_SOAK") == "1":
                 suite.env = suite.env | {name: os.getenv(name) or str(entry.seed) for name in SEED_VARIABLES}
             if suite.count is count_pytest:
@@ -196,9 +215,12 @@ class Soak(Run):
         while heads := [suite for kind in used if (suite := self.head(kind, self.waiting, seconds))]:
             suite = min(heads, key=lambda suite: used[suite.kind] / SOAK_SHARES[suite.kind])
             self.waiting.remove(suite)
-            used[suite.kind] += self.cost(suite, self.estimate(suite))
-            seconds -= self.cost(suite, self.estimate(suite))
-            lines += [f"plan {suite.name:<50} about {self.estimate(suite):.0f} s"]
+            is_long = suite.count is count_pytest and self.entry(suite).seconds > LONG + TURN
+            is_part = is_long and not self.entry(suite).has_failed and self.head(suite.kind, self.waiting, seconds)
+            length = LONG + TURN if is_part else self.estimate(suite)
+            used[suite.kind] += self.cost(suite, length)
+            seconds -= self.cost(suite, length)
+            lines += [f"plan {suite.name:<50} about {length:.0f} s{', for a part' if is_part else ''}"]
         return [*lines, *self.left_for_later(self.waiting)]
 
     def left_for_later(self, left: list[Suite]) -> list[str]:

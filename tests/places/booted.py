@@ -16,6 +16,10 @@ from harness import PROGRAM, Hang, run, until
 
 PATIENCE = 120
 
+# The first line of an application's script. By the seed, it begins its work up to 1.5 s after its unit is active.
+LATE_SECONDS = int(os.environ.get("DQLITEFS_LATE_START", 0)) % 4 / 2
+LATE_START = f"sleep {LATE_SECONDS}\n" if LATE_SECONDS else ""
+
 # The new mount namespace gives nspawn a /run of its own, and the cgroup2 tree alone, also on a hybrid system.
 LAUNCH = """set -e
 echo $$ >"$GROUP/cgroup.procs"

@@ -6,7 +6,7 @@ import json
 import os
 import shlex
 
-from booted import PATIENCE, install
+from booted import LATE_START, PATIENCE, install
 from harness import run, until
 from lan import booted_machines
 from systems import Borrowed
@@ -15,7 +15,8 @@ NUMBERS = itertools.count(1)
 USER = 1000
 UNTRIED = "The standbys pass their checks"  # what setup says before any tour
 TOURED = "The application has run on each standby."
-SCRIPT = """{ echo ".timeout 60000"; echo "INSERT INTO starts VALUES('$(cat /etc/hostname)');"; sleep infinity; } |
+SCRIPT = LATE_START + """\
+{ echo ".timeout 60000"; echo "INSERT INTO starts VALUES('$(cat /etc/hostname)');"; sleep infinity; } |
     sqlite3 -bail "$(cat "$0.directory")/app.db"
 """
 UNIT = "[Service]\nUser={user}\nExecStart=/bin/sh /srv/{name}.sh\n[Install]\nWantedBy=multi-user.target\n"

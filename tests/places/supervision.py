@@ -6,7 +6,7 @@ The application appends its random ID to /srv/beats/log five times a second, so 
 import itertools
 import json
 
-from booted import PATIENCE
+from booted import LATE_START, PATIENCE
 from harness import until
 
 MOUNT, PEER = "/var/lib/app", "/srv/peer"
@@ -14,7 +14,7 @@ NODE, RUN = "dqlitefs@var-lib-app", "dqlitefs-run@var-lib-app"
 ADDRESSES = {MOUNT: "127.0.0.1:7001", PEER: "127.0.0.1:7002", "/srv/third": "127.0.0.1:7003"}
 
 # $1 is its directory. It holds a database open, and writes to the mount as it stops. /srv/beats/linger delays that.
-APPLICATION = """read -r id </proc/sys/kernel/random/uuid
+APPLICATION = LATE_START + """read -r id </proc/sys/kernel/random/uuid
 stopped=$1/stopped
 [ -e "$1/app.db" ] || { echo "$id" >>/srv/beats/bare; exit 1; }
 exec 3<>"$1/app.db"

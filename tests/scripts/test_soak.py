@@ -27,7 +27,7 @@ print("the daemon gave up", file=open("seen", "a"))
 
 def soak(tree, *options):
     """(exit status, what has run, output). Without a kind, it runs the subject `files`."""
-    kinds = [] if {"--sim", "--sweep"} & set(options) else ["files"]
+    kinds = [] if {"--sim", "--sweep", "--places", "--delays"} & set(options) else ["files"]
     status, lines = run(tree, "--soak", *kinds, "-j1", *options)
     return status, seen(tree), "\n".join(lines)
 
@@ -141,6 +141,55 @@ def test_long_file_runs_in_turns_and_a_later_turn_hides_no_failure(tree):
     assert (status, ran) == (1, ["a1", "a2", "a3", "a4"]) and "with skipped tests: cluster/test_a" in output
     (log,) = tree.glob("build/soak/*.log")
     assert "test_a2 FAILED" in log.read_text()
+
+
+def write_place(tree, name, tests, minutes):
+    """A file of tests/places, each of whose tests takes that long."""
+    wait = f"os.truncate('minutes', os.path.getsize('minutes') + {minutes})"
+    text = "".join(f"def test_{n}(): print('{name}{n}', file=open('seen', 'a')); {wait}\n" for n in range(tests))
+    write(tree, f"tests/places/test_{name}.py", f"import os\n{text}")
+
+
+def test_long_files_let_the_others_go_first_and_the_next_soak_continues_them(tree):
+    shorten_turns(tree)
+    write_place(tree, "chart", 9, 7)
+    write_place(tree, "random_steps", 9, 7)
+    write_place(tree, "setup", 1, 7)
+    assert soak(tree, "--places", "--minutes=21")[1] == ["chart0", "random_steps0", "setup0"]
+    assert soak(tree, "--places", "--minutes=21")[1] == ["chart1", "random_steps1", "setup0"]
+
+
+def test_half_of_places_end_though_their_share_is_too_small(tree):
+    shorten_turns(tree)
+    with open(tree / "scripts/runner/catalog.py", "a") as source:
+        source.write("SOAK_SHARES = dict(places=33, sweep=117)\n")
+    write(tree, "scripts/sweep", "#!/bin/sh\ntruncate -s +5 minutes\necho '1 passed, 0 failed'\n")
+    write_place(tree, "chart", 9, 7)
+    write_place(tree, "random_steps", 9, 7)
+    for number in range(10):
+        write_place(tree, f"setup{number}", 1, 7)
+    status, _, output = soak(tree, "--places", "--sweep")
+    assert status == 0 and len([name for name in suites("ok", output) if name.startswith("places/")]) >= 6
+
+
+def test_suites_that_run_alone_come_in_a_row_with_nothing_beside_them(tree):
+    is_alone = "assert len(os.listdir(os.getenv('TMPDIR') + '/..')) == 1 and os.getenv('DQLITEFS_SOAK') == '0'"
+    for subject in ("files", "locks"):
+        write(tree, f"tests/cluster/{subject}/test_a.py", f"import os\ndef test_a(): {is_alone}\n")
+    write(tree, "tests/quick.list", "tests/cluster/files/test_a.py::test_a\ntests/cluster/locks/test_a.py::test_a\n")
+    status, _, output = soak(tree, "--sweep", "--alone", "-j9", "--suite=alone/*", "--suite=sweep-1")
+    assert (status, suites("ok", output)) == (0, ["alone/files", "alone/locks", "sweep-1"])
+
+
+@pytest.mark.parametrize("kind, variable", [("--delays", "DQLITEFS_DELAYS"), ("--places", "DQLITEFS_LATE_START")])
+def test_failure_with_delays_names_its_seed_and_keeps_it(tree, kind, variable):
+    text = f"import os\ndef test_a(): print(int(os.environ['{variable}']), file=open('seen', 'a')); assert 0\n"
+    write(tree, "tests/cluster/files/test_a.py", text)
+    write(tree, "tests/places/test_a.py", text)
+    write(tree, "tests/quick.list", "tests/cluster/files/test_a.py::test_a\n")
+    status, (seed,), output = soak(tree, kind)
+    assert status == 1 and f"it ran with {variable}={seed}\n" in output
+    assert soak(tree, kind)[1] == [seed]
 
 
 def test_test_of_over_ten_minutes_fails_by_its_name_and_the_others_run(tree):

@@ -33,6 +33,8 @@ TOP = Path(__file__).resolve().parents[3]
 PROGRAM = os.environ.get("DQLITEFS", str(TOP / "build" / "dqlitefs"))
 # Set by scripts/test --address. The sanitizer's own memory then counts as PROGRAM's.
 SANITIZED = os.environ.get("DQLITEFS_SANITIZED") == "1"
+# The words before a node that pause its threads, for scripts/test --delays.
+DELAYED = ["env", f"LD_PRELOAD={TOP}/build/tests/delays.so"] if os.environ.get("DQLITEFS_DELAYS") else []
 LOSSYFS = os.environ.get("LOSSYFS", str(TOP / "build" / "tests" / "lossy" / "lossyfs"))
 WORKERS = Path(__file__).resolve().parents[1] / "workers"
 SQLITE3 = shutil.which("sqlite3") or "sqlite3"
@@ -619,7 +621,7 @@ class Node:
         assert self.process is None or self.process.poll() is not None, f"{self} runs already"
         self.paused = False
         # It must not outlive a test run that was killed.
-        command = ["setpriv", "--pdeathsig=KILL", *self.prefix, *self.command(join)]
+        command = ["setpriv", "--pdeathsig=KILL", *DELAYED, *self.prefix, *self.command(join)]
         with open(self.stderr_path, "ab") as err:
             self.process = subprocess.Popen(
                 command,
