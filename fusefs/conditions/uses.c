@@ -146,12 +146,29 @@ static void add_unmatched(char names[NAMES_SIZE], const json_t *configuration, c
 	}
 }
 
-/* Has the member the leader's options and version? Otherwise its files may differ anyway, and another condition reports that. */
+/* The topic with the member's configuration, or "". Its name depends on the units that were observed. */
+static const char *topic_of(const json_t *status, const json_t *member)
+{
+	const char *topic;
+	json_t *uses;
+
+	json_object_foreach(json_object_get(fsd_at(status, "facts"), fsd_text_at(member, "node")),
+			    topic, uses)
+	{
+		if (fsd_at(uses, "configuration"))
+			return topic;
+	}
+	return "";
+}
+
+/* Has the member the leader's units, options and version? Otherwise its files may differ anyway, and another condition
+ * reports that. */
 static bool is_comparable(const struct fsd_inquiry *q, const json_t *member)
 {
 	const json_t *leader = fsd_at(q->status, "leader");
 
-	return fsd_says_at(fsd_member_facts(q->status, member, "options"), "digest",
+	return !strcmp(topic_of(q->status, member), topic_of(q->status, leader)) &&
+	       fsd_says_at(fsd_member_facts(q->status, member, "options"), "digest",
 			   fsd_text_at(fsd_member_facts(q->status, leader, "options"), "digest")) &&
 	       !fsd_versions_differ(fsd_member_facts(q->status, member, "application"),
 				    fsd_member_facts(q->status, leader, "application"));

@@ -2,6 +2,7 @@
  * when the leader's instance is "portless". */
 #include "supervise/uses.h"
 
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -21,7 +22,7 @@
 #define BOOT_ID_BYTES 64
 #define TAKEN_MAX 3
 #define PORTS_BYTES 800
-#define ABSENT_BYTES 400
+#define ABSENT_BYTES 380
 #define DIGESTS_BYTES 1700
 #define UNMATCHED_BYTES 600
 #define FURTHER_FILES "further files in /etc"
@@ -29,7 +30,7 @@
 #define PORTLESS_MS 60000
 
 _Static_assert(TAKEN_MAX * 120 + PORTS_BYTES + ABSENT_BYTES + DIGESTS_BYTES + UNMATCHED_BYTES +
-			       140 <=
+			       160 <=
 		       FSD_FACT_BYTES,
 	       "all parts fit into one topic");
 
@@ -224,6 +225,21 @@ static void add_absent(const struct fsd_mentions *mentions, json_t *uses)
 
 /* ---- the fact ----------------------------------------------------------------------------------- */
 
+/* Removes the topics of each `run` that has ended here. One with other units has another topic, which would hide the new one. */
+static void withdraw_ended(struct fsd_query *query, const json_t *status, const json_t *uses)
+{
+	json_t *facts = json_object_get(fsd_at(status, "facts"), fsd_text_at(status, "node")),
+	       *fact;
+	const char *topic;
+
+	json_object_foreach(facts, topic, fact)
+	{
+		if (json_equal(fsd_at(fact, "network"), fsd_at(uses, "network")) &&
+		    kill((pid_t)fsd_number_at(fact, "run"), 0) && errno == ESRCH)
+			fsd_facts_report(query, topic, NULL, FSD_USES_VALID_MS);
+	}
+}
+
 static void report(const struct fsd_observation *o, struct fsd_query *query, json_t *uses)
 {
 	const struct fsd_run_options *run = o->options;
@@ -255,6 +271,7 @@ bool fsd_uses_observe(const struct fsd_observation *o)
 	status = fsd_query_ask(&query, json_pack("{s:s, s:b, s:b}", "command", "status", "brief", 1,
 						 "partial", 1));
 	json_object_set_new(uses, "network", network_json());
+	json_object_set_new(uses, "run", json_integer(getppid()));
 	if (o->is_proved) {
 		add_absent(w->mentions, uses);
 		compare_files(w, status, numbers, uses);
@@ -266,8 +283,10 @@ bool fsd_uses_observe(const struct fsd_observation *o)
 	if (o->runs && fsd_flag_at(status, "tour.under_way")) /* it has the room of "taken" */
 		json_object_set_new(uses, "depends_on",
 				    fsd_listeners_used_on_members(w, o->command, status));
-	if (fsd_at(status, "members"))
+	if (fsd_at(status, "members")) {
+		withdraw_ended(&query, status, uses);
 		report(o, &query, uses);
+	}
 	fsd_query_close(&query);
 	return fsd_at(uses, "taken") || (!o->runs && json_object_size(fsd_at(uses, "absent")));
 }

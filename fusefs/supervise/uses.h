@@ -7,6 +7,7 @@
  *   ports           where the instance listens, while it runs: [PROTOCOL, ADDRESS, NUMBER], and perhaps "shared" or "published"
  *   depends_on      during a tour, the services of other members to which the instance is connected: ["HOST:PORT"]
  *   network         equal on nodes that share one machine's ports
+ *   run             the process ID of the `run` that observes
  *   taken           on a standby, the leader's ports that another program has: [{"protocol": "tcp", "port": 80, "holder": "haproxy"}]
  *   absent          the paths that the unit names and this machine lacks: {PATH: true}
  *   configuration   configuration.h: {"key": TEXT, "digests": those of all files, "unmatched": {PATH: DIGESTS}}
