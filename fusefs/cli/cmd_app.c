@@ -1,4 +1,4 @@
-/* dqlitefs app stop|start|exec|forget MOUNTPOINT: the application of the whole cluster, from any node. */
+/* dqlitefs app stop|start|exec|sync|forget MOUNTPOINT: the application of the whole cluster, from any node. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -12,6 +12,7 @@
 #include "client/layout.h"
 #include "client/maintenance.h"
 #include "scope.h"
+#include "setup/sync.h"
 
 static int stop(const char *mountpoint)
 {
@@ -143,11 +144,29 @@ static int words_after_dashes(int argc, char *const *argv)
 	return 0;
 }
 
+/* Returns false if `sync` has no such option. */
+static bool take_sync_option(int option, struct fsd_sync_options *sync)
+{
+	if (option == FSD_OPT_FROM)
+		sync->from = optarg;
+	else if (option == FSD_OPT_DRY_RUN)
+		sync->is_dry_run = true;
+	else if (option == FSD_OPT_FORCE)
+		sync->is_forced = true;
+	else if (option == FSD_OPT_STDIO)
+		sync->is_stdio = true;
+	else
+		return false;
+	return true;
+}
+
 int fsd_cmd_app(int argc, char **argv)
 {
 	const int words = words_after_dashes(argc, argv);
 	uint64_t timeout_ms = FSD_ARRIVAL_TIMEOUT_MS;
 	bool is_forced = false, has_options = false;
+	struct fsd_sync_options sync = {0};
+	bool fits_sync = true;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
@@ -155,9 +174,14 @@ int fsd_cmd_app(int argc, char **argv)
 			return FSD_EXIT_USAGE;
 		is_forced |= c == FSD_OPT_FORCE;
 		has_options = true;
+		fits_sync &= take_sync_option(c, &sync);
 	}
 	argc -= optind;
 	argv += optind;
+	if (argc == 2 && fits_sync && !strcmp(argv[0], "sync"))
+		return fsd_sync(argv[1], &sync) ? 0 : FSD_EXIT_FAILED;
+	if (sync.from || sync.is_dry_run || sync.is_stdio)
+		return fsd_subcommand_misused("app", argv[0]);
 	if (argc == 2 && !strcmp(argv[0], "start"))
 		return start(argv[1], is_forced, timeout_ms, fsd_arrival_explain);
 	if (words && argc == 2 + words && !is_forced && !strcmp(argv[0], "exec"))

@@ -580,7 +580,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary =
 		 "a configuration file of the application differs between a standby and the leader",
 	 .remedy =
-		 "copy the right file to the other machines; if it must differ, run 'dqlitefs setup {dir} --leave FILE'"},
+		 "run 'dqlitefs app sync {dir}' on the machine with the right files; if a file must differ, run 'dqlitefs setup {dir} --leave FILE'"},
 	{.name = "state-undecided",
 	 .find = fsd_find_state_undecided,
 	 .scope = FSD_OF_CLUSTER,

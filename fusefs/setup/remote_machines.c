@@ -701,6 +701,15 @@ bool fsd_remote_machines_undo(struct fsd_job *job)
 	return true;
 }
 
+bool fsd_remote_machines_lend(const char *address, struct fsd_ssh *out)
+{
+	const struct other *o = find(address);
+
+	if (o)
+		*out = o->remote.ssh;
+	return o && out->is_open;
+}
+
 void fsd_remote_machines_close(void)
 {
 	while (others) {

@@ -10,6 +10,7 @@
 #define FUSEFS_SETUP_REMOTE_MACHINES_H
 
 #include "setup/job.h"
+#include "setup/ssh.h"
 
 /* Before this machine's checks: logs in to the named machines. A new cluster needs all of them, and listens on the address that
  * leads to them. */
@@ -33,6 +34,9 @@ fsd_step_fn fsd_remote_machines_roll_back, fsd_remote_machines_revert;
 
 /* The other members as a value for --machine. NULL if there are none, or the node does not answer. */
 const char *fsd_remote_machines_names(const struct fsd_job *job);
+
+/* Copies the open connection to the member at `address`, which the caller must not close. False if there is none. */
+bool fsd_remote_machines_lend(const char *address, struct fsd_ssh *out);
 
 /* Ends the connections. */
 void fsd_remote_machines_close(void);

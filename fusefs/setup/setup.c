@@ -25,6 +25,7 @@
 #include "setup/revision.h"
 #include "setup/rollback.h"
 #include "setup/steps.h"
+#include "setup/sync.h"
 #include "setup/tour.h"
 #include "setup/undo.h"
 #include "setup/undo_scope.h"
@@ -109,6 +110,7 @@ static bool is_accepted(const struct fsd_job *job)
 static int build(struct fsd_job *job)
 {
 	const int code = may_build(job) ? fsd_choices_merge(job) : FSD_EXIT_FAILED;
+	const bool is_first = fsd_job_is_first(job);
 
 	if (code && job->request->invitation && job->record.of[FSD_PLAN_ID] &&
 	    !fsd_plan_says(&job->record, FSD_PLAN_ID, job->invitation.plan.of[FSD_PLAN_ID]))
@@ -143,6 +145,8 @@ static int build(struct fsd_job *job)
 		fsd_rollback(job);
 		return FSD_EXIT_FAILED;
 	}
+	if (is_first && job->has_told_all)
+		fsd_sync_offer(job);
 	fsd_setup_tour_make(job);
 	if (!job->request->is_dry_run)
 		fsd_report_result(job);

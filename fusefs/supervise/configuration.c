@@ -23,15 +23,12 @@
 	"/etc/resolv.conf /etc/localtime /etc/timezone /etc/passwd /etc/group /etc/shadow /etc/os-release"
 /* No program reads these: copies of editors and of dpkg, and what counts only through a link in a folder *-enabled. */
 #define UNREAD "*~ .*.sw? #*# *.bak *.orig *.old *.save *.dpkg-* *.ucf-* *-available .git"
-#define INSTALLATION_S 3600 /* from unpacking a package to its last generated file */
-#define FILES_MAX 4096
 
 /* ---- what the packages have --------------------------------------------------------------------- */
 
 struct packaged {
 	const char **shipped; /* the packages' paths in /etc */
 	const char **folders; /* those in /etc that are named like a package */
-	uint64_t installed;   /* when the latest package was installed, in seconds since 1970 */
 };
 
 /* Is /etc/`folder` named like the package? The first word is enough, as for roundcube-core or php8.2-fpm. */
@@ -44,16 +41,10 @@ static bool is_named_like(const char *folder, const char *package)
 
 static int add_package(struct fsd_workload *w, const char *package, struct packaged *found)
 {
-	AUTO_FREE char *time = NULL, *list = NULL;
+	AUTO_FREE char *list = NULL;
 
-	if (fsd_step_ask(w,
-			 FSD_CALL("dpkg-query", "--show", "--showformat=${db-fsys:Last-Modified} ",
-				  package),
-			 &time) ||
-	    fsd_step_ask(w, FSD_CALL("dpkg-query", "--listfiles", package), &list))
+	if (fsd_step_ask(w, FSD_CALL("dpkg-query", "--listfiles", package), &list))
 		return -EIO;
-	if (strtoull(time, NULL, 10) > found->installed)
-		found->installed = strtoull(time, NULL, 10);
 	fsd_strv_addf(&found->folders, "/etc/%s", package);
 	FSD_EACH_PART(path, list, "\n") {
 		if (strncmp(path, "/etc/", strlen("/etc/")) != 0)
@@ -87,9 +78,8 @@ static json_t *find_packages(struct fsd_workload *w, const char *file, const cha
 	FSD_EACH_STRING(package, packages)
 		rv = rv ? rv : add_package(w, package, &found);
 	object = rv ? NULL
-		    : json_pack("{s:o, s:o, s:o}", "shipped", fsd_strv_json(found.shipped),
-				"folders", fsd_strv_json(found.folders), "installed",
-				fsd_number_json(found.installed));
+		    : json_pack("{s:o, s:o}", "shipped", fsd_strv_json(found.shipped), "folders",
+				fsd_strv_json(found.folders));
 	fsd_strv_clear(&found.shipped);
 	fsd_strv_clear(&found.folders);
 	return object;
@@ -120,11 +110,33 @@ struct search {
 	const char **files;	   /* sorted */
 };
 
-static bool counts(const struct search *s, const char *path)
+/* The paths that stay each machine's own, as a new list. */
+static const char **exempt_paths(const char *mountpoint)
+{
+	json_auto_t *record = fsd_units_record(mountpoint);
+	const char **exempt = fsd_strv_split(OF_THE_MACHINE, " ");
+
+	FSD_EACH_PART(path, fsd_text_at(record, "leave"), "\n")
+		fsd_strv_add(&exempt, path);
+	return exempt;
+}
+
+static bool may_count(const char *mountpoint, const char *const *exempt, const char *path)
 {
 	return !strncmp(path, "/etc/", strlen("/etc/")) && path[strlen("/etc/")] &&
-	       !fsd_proof_is_within_any(path, s->exempt) &&
-	       !fsd_layout_covers(s->w->mountpoint, path);
+	       !fsd_proof_is_within_any(path, exempt) && !fsd_layout_covers(mountpoint, path);
+}
+
+static bool counts(const struct search *s, const char *path)
+{
+	return may_count(s->w->mountpoint, s->exempt, path);
+}
+
+bool fsd_configuration_allows(const char *mountpoint, const char *path)
+{
+	AUTO_STRV const char **exempt = exempt_paths(mountpoint);
+
+	return may_count(mountpoint, exempt, path);
 }
 
 static bool is_unread(const char *name)
@@ -143,7 +155,8 @@ static void add_tree(struct search *s, const char *path)
 
 	if (!tree)
 		return;
-	for (FTSENT *entry; fsd_strv_length(s->files) < FILES_MAX && (entry = fts_read(tree));) {
+	for (FTSENT *entry;
+	     fsd_strv_length(s->files) < FSD_CONFIGURATION_FILES_MAX && (entry = fts_read(tree));) {
 		if (!counts(s, entry->fts_path) || (entry->fts_level && is_unread(entry->fts_name)))
 			fts_set(tree, entry, FTS_SKIP);
 		else if (entry->fts_info == FTS_F || entry->fts_info == FTS_SL)
@@ -181,26 +194,16 @@ static void find_files(struct search *s)
 		add_namesake(s, member->service, ".@");
 }
 
-/* ---- their digests ------------------------------------------------------------------------------ */
-
-/* Has a package's script written the file at `path`, which leads to `real`? dpkg does not record that, but the time tells. */
-static bool is_generated(const struct fsd_mentions *mentions, const char *path, const char *real)
+const char **fsd_configuration_files(const struct fsd_workload *w)
 {
-	const char *name = path + strlen("/etc/");
-	char top[PATH_MAX];
-	struct stat about;
+	AUTO_STRV const char **exempt = exempt_paths(w->mountpoint);
+	struct search s = {.w = w, .exempt = exempt};
 
-	snprintf(top, sizeof(top), "/etc/%.*s", (int)strcspn(name, "/"), name);
-	FSD_EACH(package, mentions->packages)
-		if (!fsd_array_has(fsd_at(package, "shipped"), real) &&
-		    (fsd_array_has(fsd_at(package, "shipped"), top) ||
-		     fsd_array_has(fsd_at(package, "folders"), top)) &&
-		    !stat(real, &about) &&
-		    (uint64_t)about.st_mtime <=
-			    fsd_number_at(package, "installed") + INSTALLATION_S)
-			return true;
-	return false;
+	find_files(&s);
+	return s.files;
 }
+
+/* ---- their digests ------------------------------------------------------------------------------ */
 
 /* The digests of the configuration file `path`, as a new string; NULL if there is none. Adds the file's numbers to
  * `numbers`. A link counts as the file that it leads to, unless that is outside of /etc or exempt. */
@@ -217,22 +220,19 @@ static json_t *digests_of(const struct search *s, const struct fsd_digester *d, 
 	if (len < 0)
 		return NULL;
 	fsd_proof_note_numbers(text, numbers);
-	return fsd_digests_of(d, path, text, (size_t)len, is_generated(s->w->mentions, path, real));
+	return fsd_digests_of(d, path, text, (size_t)len);
 }
 
 json_t *fsd_configuration_read(struct fsd_workload *w, json_t *numbers)
 {
 	json_auto_t *record = fsd_units_record(w->mountpoint);
-	AUTO_STRV const char **left = fsd_strv_split(fsd_text_at(record, "leave"), "\n");
-	AUTO_STRV const char **exempt = fsd_strv_split(OF_THE_MACHINE, " ");
-	struct search s = {.w = w};
+	AUTO_STRV const char **exempt = exempt_paths(w->mountpoint);
+	struct search s = {.w = w, .exempt = exempt};
 	struct fsd_digester digester;
 	json_t *files, *key;
 
 	if (!record || !fsd_digester_open(&digester, w->mountpoint, fsd_text_at(record, "address")))
 		return NULL;
-	fsd_strv_extend(&exempt, left);
-	s.exempt = exempt;
 	find_files(&s);
 	files = json_object();
 	FSD_EACH_OWNED(path, s.files) {
@@ -241,7 +241,7 @@ json_t *fsd_configuration_read(struct fsd_workload *w, json_t *numbers)
 		json_object_set_new(files, json_string_value(name),
 				    digests_of(&s, &digester, path, numbers));
 	}
-	key = fsd_digests_of(&digester, "", "", 0, false);
+	key = fsd_digests_of(&digester, "", "", 0);
 	fsd_digester_close(&digester);
 	return json_pack("{s:o, s:o}", "key", key, "files", files);
 }

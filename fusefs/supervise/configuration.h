@@ -1,11 +1,10 @@
 /* The application's configuration files under /etc, as digests that tell nothing without the cluster's secret.
  *
  * The files are those that its packages ship, those that its unit or its containers name, and all in its own folder, such as
- * /etc/NAME. The record of setup can leave any of them. A file has up to three digests, and equals another machine's if any does:
+ * /etc/NAME. The record of setup can leave any of them. A file has up to two digests, and equals another machine's if any does:
  *
  *   1. of its path and content
  *   2. the same without this machine's host name and addresses
- *   3. also without secrets and comments, if a package has generated the file, and nobody has changed it since
  *
  * [main thread]
  */
@@ -13,6 +12,14 @@
 #define FUSEFS_SUPERVISE_CONFIGURATION_H
 
 #include "supervise/proof.h"
+
+#define FSD_CONFIGURATION_FILES_MAX 4096 /* the search of folders ends there */
+
+/* The paths of the files that the workload's `mentions` lead to, as a new sorted list. */
+const char **fsd_configuration_files(const struct fsd_workload *w);
+
+/* Is the resolved `path` under /etc, and neither the machine's own, nor left by the record, nor replicated? */
+bool fsd_configuration_allows(const char *mountpoint, const char *path);
 
 /* After a proof that has passed and filled the workload's `mentions`: a new object {"key": TEXT, "files": {PATH: DIGESTS}}, in the
  * order of the paths. "key" differs with the secret. NULL: there is no setup, whose record and secret this needs.

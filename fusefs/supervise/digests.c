@@ -18,14 +18,11 @@
 #include "node/paths.h"
 #include "node/text.h"
 #include "scope.h"
-#include "supervise/proof.h"
 #include "supervise/step.h"
 
 #define PURPOSE "dqlitefs configuration"
 #define FILE_MAX_BYTES (1 << 20)
-#define RANDOM_WORD_LEN 16
-#define BASE64 "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789+"
-#define DIGESTS_MAX 3
+#define DIGESTS_MAX 2
 
 static void add_addresses(const char ***names, const char *floating)
 {
@@ -44,9 +41,22 @@ static void add_addresses(const char ***names, const char *floating)
 	freeifaddrs(all);
 }
 
+const char **fsd_digests_own_names(const char *floating)
+{
+	char host[HOST_NAME_MAX + 1] = "";
+	const char **names = NULL;
+
+	gethostname(host, sizeof(host) - 1);
+	fsd_strv_add(&names, host);
+	*strchrnul(host, '.') = '\0';
+	fsd_strv_add(&names, host);
+	add_addresses(&names, floating);
+	return names;
+}
+
 bool fsd_digester_open(struct fsd_digester *d, const char *mountpoint, const char *floating)
 {
-	char path[PATH_MAX], host[HOST_NAME_MAX + 1] = "";
+	char path[PATH_MAX];
 
 	*d = (struct fsd_digester){0};
 	snprintf(path, sizeof(path), FSD_UNITS_ETC "/setup/%s.secret",
@@ -62,11 +72,7 @@ bool fsd_digester_open(struct fsd_digester *d, const char *mountpoint, const cha
 		free(d->secrets);
 		return false;
 	}
-	gethostname(host, sizeof(host) - 1);
-	fsd_strv_add(&d->own_names, host);
-	*strchrnul(host, '.') = '\0';
-	fsd_strv_add(&d->own_names, host);
-	add_addresses(&d->own_names, floating);
+	d->own_names = fsd_digests_own_names(floating);
 	return true;
 }
 
@@ -128,49 +134,20 @@ static void cut_name(char *text, const char *name)
 	*to = '\0';
 }
 
-static bool has_random_word(const char *line)
+void fsd_digests_cut_names(char *text, const char *const *names)
 {
-	for (size_t len; *(line += strcspn(line, BASE64)); line += len) {
-		len = strspn(line, BASE64);
-		if (len >= RANDOM_WORD_LEN && strcspn(line, "0123456789") < len)
-			return true;
-	}
-	return false;
+	FSD_EACH_STRING(name, names)
+		cut_name(text, name);
 }
 
-/* Cuts out the lines that a package's script may write differently on each machine. A comment may have the date. */
-static void cut_secrets(char *text)
-{
-	char *to = text;
-	size_t len;
-
-	for (char *rest = text, *line; (line = strsep(&rest, "\n"));) {
-		line = fsd_text_trim(line);
-		len = strlen(line);
-		if (!strchr("#;", line[0]) && strncmp(line, "//", 2) != 0 &&
-		    !fsd_proof_names_a_secret(line) && !has_random_word(line))
-			to = (char *)memmove(to, line, len) + len;
-	}
-	*to = '\0';
-}
-
-json_t *fsd_digests_of(const struct fsd_digester *d, const char *path, const char *text, size_t len,
-		       bool is_generated)
+json_t *fsd_digests_of(const struct fsd_digester *d, const char *path, const char *text, size_t len)
 {
 	char digests[DIGESTS_MAX * FSD_USES_DIGEST_LEN + 1] = "";
 	char *rest = strlen(text) == len ? strdup(text) : NULL;
 
 	add_digest(d, path, text, len, digests);
 	if (rest) {
-		FSD_EACH_STRING(name, d->own_names)
-			cut_name(rest, name);
-		add_digest(d, path, rest, strlen(rest), digests);
-	}
-	if (is_generated &&
-	    (!rest || strstr(rest, "-----BEGIN ") || fsd_proof_names_a_secret(basename(path)))) {
-		add_digest(d, path, "", 0, digests);
-	} else if (is_generated) {
-		cut_secrets(rest);
+		fsd_digests_cut_names(rest, d->own_names);
 		add_digest(d, path, rest, strlen(rest), digests);
 	}
 	free(rest);

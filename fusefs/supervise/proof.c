@@ -32,7 +32,7 @@ void fsd_fingerprint_add_version(struct fsd_fingerprint *f, const char *format, 
 		fsd_fingerprint_add(f, "version", text);
 }
 
-bool fsd_proof_names_a_secret(const char *text)
+static bool names_a_secret(const char *text)
 {
 	return strcasestr(text, "pass") || strcasestr(text, "secret") ||
 	       strcasestr(text, "token") || strcasestr(text, "key");
@@ -48,7 +48,7 @@ static uint16_t hash_words(const char *part, const char *const *words, const cha
 			word += strlen(host);
 		if (inet_pton(AF_INET, word, &unused) != 1)
 			hash = XXH64(word, strlen(word), hash);
-		if (fsd_proof_names_a_secret(word))
+		if (names_a_secret(word))
 			break;
 	}
 	return (uint16_t)hash;

@@ -33,9 +33,6 @@ void fsd_proof_mention(struct fsd_workload *w, const char *path);
 /* Makes each number in `text` that could be a high port a key of `numbers`. */
 void fsd_proof_note_numbers(const char *text, json_t *numbers);
 
-/* Is the text, such as the name of a setting, about a password or the like? */
-bool fsd_proof_names_a_secret(const char *text);
-
 void fsd_fingerprint_add_version(struct fsd_fingerprint *f, const char *format, ...)
 	__attribute__((format(printf, 2, 3)));
 

@@ -149,6 +149,37 @@ def test_configuration_differs(cluster):
     assert len({facts["options"]["digest"] for facts in cluster.leader.status()["facts"].values()}) == 1
 
 
+def test_key_that_a_package_has_generated_differs(cluster):
+    name = cluster.name
+    control = f"Package: {name}\nVersion: 1\nArchitecture: all\nMaintainer: none\nDescription: none\n"
+    cluster.set_up()
+    cluster.everywhere(f"""mkdir -p /srv/package/DEBIAN /srv/package/etc/{name}; cd /srv/package
+        echo '{control}' >DEBIAN/control; cp --parents /etc/systemd/system/{name}.service .
+        dpkg-deb -Znone --build . ../package.deb; dpkg --force-bad-path --install ../package.deb
+        head -c 32 /dev/urandom | base64 >/etc/{name}/signing.key""")
+    cluster.expect("configuration-differs", f"(/etc/{name}/signing.key)", of_all=True)
+
+
+def test_added_unit_replaces_the_earlier_observation(cluster):
+    proxy = App(cluster.first)
+    for machine in cluster.machines:
+        App(machine, like=proxy)
+    cluster.everywhere(f"echo sleep 9999 >/srv/{proxy.name}.sh; mkdir /etc/{proxy.name}; touch /etc/{proxy.name}/main")
+    cluster.set_up()
+    cluster.expect()
+    before = set(cluster.leader.status()["facts"][node := cluster.leader.status()["node"]])
+    cluster.leader.must(f"--service {proxy.name}")
+
+    def topics_with_a_new_one():
+        topics = {topic for topic in cluster.leader.status()["facts"][node] if topic.startswith("uses-")}
+        return topics - before and topics
+
+    assert len(wait("both units are observed", topics_with_a_new_one)) == 1
+    for standby in cluster.standbys:
+        assert standby.join(cluster.leader).code == 0
+    cluster.expect()
+
+
 def test_reverted_unit_is_held_again(cluster):
     cluster.set_up()
     supervisor = cluster.standbys[0].unit("dqlitefs-run")

@@ -1,4 +1,4 @@
-"""Debian's packages have the same configuration on two machines, despite the secrets that each has generated."""
+"""Debian's packages have the same configuration on two machines, once `app sync` has copied the generated secrets."""
 
 import json
 
@@ -7,6 +7,7 @@ from lan import booted_machines
 from packaged import Packages
 from proofs import renew_proofs, uses
 from small_app import wait
+from sshd import allow_ssh
 from systems import Stock
 
 pytestmark = pytest.mark.soak
@@ -30,6 +31,7 @@ def machines(module_directory):
             packages.install(machine)
             machine.install()
             machine.sh(f"systemctl stop {' '.join(unit for _, unit, _ in APPLICATIONS.values())}")
+        allow_ssh(machines)
         yield machines
 
 
@@ -52,6 +54,7 @@ def test_only_an_edit_raises_a_condition(machines, package):
         return [c["message"] for c in now["conditions"] if c["name"].startswith(("standby-", "configuration-"))]
 
     try:
+        print(first.sh(f"dqlitefs app sync {directory}"))
         assert wait("both have compared", lambda: [differences()]) == [[]]
         first.sh(f"echo 'limit = 1' >>{file}")
         assert [message.split("(")[-1] for message in differences()] == [f"{file})"]

@@ -1,0 +1,361 @@
+/* See sync.h. This is the side that compares the servers' files, and decides. */
+#include "setup/sync.h"
+
+#include <string.h>
+#include <strings.h>
+#include "client/client.h"
+#include "client/members.h"
+#include "conditions/inquiry.h"
+#include "node/child.h"
+#include "scope.h"
+#include "setup/application.h"
+#include "setup/interrupt.h"
+#include "setup/places.h"
+#include "setup/remote_machines.h"
+#include "setup/servers.h"
+#include "setup/sync_file.h"
+#include "supervise/digests.h"
+
+struct sync {
+	const struct fsd_job *job;
+	const struct fsd_sync_options *options;
+	struct fsd_server *servers, *source;
+	json_t *list;	     /* the source's answer to "list" */
+	json_t *changes;     /* by node ID: the files to write there, if any */
+	const char **missed; /* the names of the servers that have failed */
+	bool has_skipped;
+};
+
+/* Sends the request, and consumes it. Returns the answer, or NULL after printing the server's errors. */
+static json_t *ask(const struct sync *s, struct fsd_server *server, json_t *request)
+{
+	const char *mountpoint = s->job->mountpoint;
+	AUTO_FREE char *input = json_dumps(request, JSON_COMPACT);
+	FSD_AUTO_CHILD struct fsd_child child = {.argv = FSD_STRV("dqlitefs", "app", "sync",
+								  mountpoint, "--stdio"),
+						 .program = "/proc/self/exe",
+						 .input = input,
+						 .timeout_ms = FSD_CHILD_NO_TIMEOUT};
+	const char *arguments = fsd_setup_text("app sync %s --stdio", fsd_setup_word(mountpoint));
+	struct fsd_ssh *ssh = &server->ssh;
+	json_t *answer;
+
+	json_decref(request);
+	if (!input)
+		abort();
+	if (server->is_here) {
+		answer = fsd_child_run(&child) ? NULL : json_loads(child.output, 0, NULL);
+		ssh->errors = fsd_setup_text("%s", child.errors[0] ? child.errors : child.failure);
+	} else {
+		answer = fsd_ssh_run(ssh, arguments, input) ? fsd_ssh_json(ssh) : NULL;
+	}
+	if (answer)
+		return answer;
+	if (ssh->code == FSD_EXIT_USAGE)
+		ssh->errors = "its dqlitefs has no 'app sync': install the same release there";
+	else if (!ssh->errors[0])
+		ssh->errors = "its 'app sync' has ended without an answer";
+	fsd_server_show_errors(server);
+	return NULL;
+}
+
+static json_t *reach_and_list(const struct sync *s, struct fsd_server *server)
+{
+	return server->ssh.is_open || fsd_server_reach(server, s->job->mountpoint)
+		       ? ask(s, server, json_pack("{s:b}", "list", 1))
+		       : NULL;
+}
+
+/* ---- the plan ----------------------------------------------------------------------------------- */
+
+/* One machine's copy of a file, and its answer to "list". */
+struct copy {
+	json_t *file, *list;
+};
+
+/* The text of a file or link without the words `names`, which the caller frees; "" for a binary or absent file. */
+static char *text_without(const json_t *file, const char *const *names)
+{
+	size_t len = 0;
+	AUTO_FREE char *bytes = fsd_sync_file_content(file, &len);
+	char *text = strdup(bytes && strlen(bytes) == len ? bytes : fsd_text_at(file, "link"));
+
+	if (!text)
+		abort();
+	fsd_digests_cut_names(text, names);
+	return text;
+}
+
+static bool mentions(const json_t *file, const char *name)
+{
+	AUTO_FREE char *whole = text_without(file, NULL),
+		       *rest = text_without(file, FSD_STRV(name));
+
+	return strlen(whole) != strlen(rest);
+}
+
+/* A name that only the machine of `a` has, and only its copy mentions; or NULL. */
+static const char *own_name(struct copy a, struct copy b)
+{
+	FSD_EACH_TEXT(name, fsd_at(a.list, "names"))
+		if (!fsd_array_has(fsd_at(b.list, "names"), name) && mentions(a.file, name) &&
+		    !mentions(b.file, name))
+			return fsd_setup_text("%s", name);
+	return NULL;
+}
+
+static bool differ_only_in_names(struct copy a, struct copy b)
+{
+	AUTO_STRV const char **of_a = fsd_strv_of_json(fsd_at(a.list, "names"));
+	AUTO_STRV const char **of_b = fsd_strv_of_json(fsd_at(b.list, "names"));
+	AUTO_FREE char *left = text_without(a.file, of_a), *right = text_without(b.file, of_b);
+
+	return left[0] && !strcmp(left, right);
+}
+
+/* The word for what happens to the copy `to`, or NULL if it is right. Sets `*why` if it stays although it may differ. */
+static const char *decide(const struct sync *s, struct copy from, struct copy to, const char **why)
+{
+	const bool is_same = json_equal(fsd_at(from.file, "content"), fsd_at(to.file, "content")) ||
+			     json_equal(fsd_at(from.file, "link"), fsd_at(to.file, "link"));
+	const char *name;
+
+	if (json_equal(from.file, to.file)) {
+		if (is_same || json_is_null(to.file))
+			return NULL;
+		*why = fsd_setup_text("not compared: %s", fsd_text_at(to.file, "obstacle"));
+		return "leave";
+	}
+	if (!is_same && differ_only_in_names(from, to)) {
+		*why = "each copy names its own machine";
+		return "leave";
+	}
+	name = own_name(from, to);
+	name = name ? name : own_name(to, from);
+	if (fsd_at(from.file, "obstacle"))
+		*why = fsd_setup_text("on %s, %s", s->source->name,
+				      fsd_text_at(from.file, "obstacle"));
+	else if (fsd_at(to.file, "obstacle"))
+		*why = fsd_text_at(to.file, "obstacle");
+	else if (name && !s->options->is_forced)
+		*why = fsd_setup_text("it names the machine %s; 'app sync --force' ignores that",
+				      name);
+	if (*why)
+		return "skip";
+	if (json_is_null(from.file))
+		return "remove";
+	return json_is_null(to.file) ? "add" : is_same ? "adjust" : "replace";
+}
+
+static void show(const char *verb, const char *path, const char *why)
+{
+	char *line = why ? fsd_setup_text("%s (%s)", path, why) : fsd_setup_text("%s", path);
+	char shown[FSD_SHOWN_SIZE];
+
+	fsd_unescape(line);
+	fsd_setup_say("  %-8s%s", verb, fsd_shown(line, shown));
+}
+
+/* Lists what differs on `server`, and notes its changes. False after an error message. */
+static bool compare(struct sync *s, struct fsd_server *server)
+{
+	json_auto_t *list = reach_and_list(s, server), *changes = json_object();
+	json_auto_t *paths = json_copy(fsd_at(s->list, "paths")), *wanted = NULL, *found = NULL;
+	unsigned lines = 0;
+	const char *path;
+	json_t *file;
+
+	json_array_extend(paths, fsd_at(list, "paths"));
+	wanted = list ? ask(s, s->source, json_pack("{s:O?}", "read", paths)) : NULL;
+	found = wanted ? ask(s, server, json_pack("{s:O?}", "read", paths)) : NULL;
+	json_object_foreach(wanted, path, file)
+	{
+		const struct copy to = {json_object_get(found, path), list};
+		const char *verb, *why = NULL;
+
+		/* Only the source decides which of its files leave it. */
+		if (!to.file ||
+		    (fsd_at(file, "content") && !fsd_array_has(fsd_at(s->list, "paths"), path)))
+			continue;
+		verb = decide(s, (struct copy){file, s->list}, to, &why);
+		if (!verb)
+			continue;
+		if (!lines++)
+			fsd_setup_say("From %s to %s:", s->source->name, server->name);
+		show(verb, path, why);
+		s->has_skipped |= !strcmp(verb, "skip");
+		if (!why)
+			json_object_set(changes, path, file);
+	}
+	if (json_object_size(changes))
+		json_object_set(s->changes, server->node, changes);
+	return found;
+}
+
+/* Compares all servers with the source. False after an error message if the source fails. */
+static bool plan(struct sync *s)
+{
+	char shown[FSD_SHOWN_SIZE];
+
+	s->changes = json_object();
+	s->list = reach_and_list(s, s->source);
+	if (!s->list || fsd_at(s->list, "incomplete"))
+		return fsd_setup_fail("cannot list the files of %s, so nothing was copied: %s",
+				      s->source->name,
+				      s->list ? fsd_client_text(s->list, "incomplete", shown)
+					      : "remove the cause above");
+	for (struct fsd_server *server = s->servers; server; server = server->next)
+		if (server != s->source && !compare(s, server))
+			fsd_strv_add(&s->missed, server->name);
+	return true;
+}
+
+/* ---- the copy ----------------------------------------------------------------------------------- */
+
+static void copy_files(struct sync *s)
+{
+	char shown[FSD_SHOWN_SIZE];
+
+	for (struct fsd_server *server = s->servers; server; server = server->next) {
+		json_t *files = json_object_get(s->changes, server->node);
+		json_auto_t *done =
+			files ? ask(s, server, json_pack("{s:O}", "write", files)) : NULL;
+
+		if (fsd_at(done, "kept"))
+			fsd_setup_say("Copied to %s. Its previous files are in %s", server->name,
+				      fsd_client_text(done, "kept", shown));
+		else if (done)
+			fsd_setup_say("Copied to %s.", server->name);
+		else if (files)
+			fsd_strv_add(&s->missed, server->name);
+	}
+	/* The members compare their files again, so that `configuration-differs` ends now. */
+	json_decref(fsd_client_ask(fsd_job_data(s->job), json_pack("{s:s}", "command", "prove")));
+}
+
+/* Prints what is left to do. Returns whether that is nothing. */
+static bool is_complete(const struct sync *s)
+{
+	if (s->has_skipped)
+		fsd_setup_fail(
+			"the skipped files may still differ: edit them on each machine, or exempt them with '%s --leave FILE'",
+			fsd_job_command(s->job, "setup"));
+	if (s->missed)
+		fsd_setup_fail(
+			"%s may lack the files: remove the cause above, and run '%s --from %s'",
+			fsd_setup_join(s->missed, ", "), fsd_job_command(s->job, "app sync"),
+			fsd_setup_word(s->source->address));
+	return !s->has_skipped && !s->missed;
+}
+
+static bool is_agreed(const char *question)
+{
+	const char *answer = fsd_setup_ask(question);
+
+	return !fsd_interrupt_is_pending() &&
+	       (!strcasecmp(answer, "y") || !strcasecmp(answer, "yes"));
+}
+
+static void release(struct sync *s)
+{
+	json_decref(s->list);
+	json_decref(s->changes);
+	fsd_strv_clear(&s->missed);
+}
+
+/* ---- the commands ------------------------------------------------------------------------------- */
+
+static bool choose_source(struct sync *s, const json_t *status)
+{
+	char error[FSD_ERRMSG_SIZE];
+	const json_t *member =
+		s->options->from ? fsd_members_find(status, s->options->from, error) : status;
+
+	if (!member) {
+		fsd_complain("--from: %s", error);
+		return false;
+	}
+	s->source = s->servers = fsd_servers_list(s->job->mountpoint, status);
+	while (s->source && !fsd_says_at(member, "node", s->source->node))
+		s->source = s->source->next;
+	if (!s->source)
+		fsd_complain("%s is no server of the cluster: name one with --from",
+			     FSD_MEMBER_LABEL(status, member));
+	return s->source;
+}
+
+static bool synchronize(struct sync *s)
+{
+	json_auto_t *status = fsd_job_status(s->job);
+	bool changes_leader;
+
+	if (!status)
+		return fsd_setup_fail(
+			"this machine's node does not answer, so nothing was copied: see '%s'",
+			fsd_job_command(s->job, "status"));
+	if (!choose_source(s, status) || !plan(s))
+		return false;
+	if (!json_object_size(s->changes) && !s->missed && !s->has_skipped)
+		fsd_setup_say("No server needs a file from %s.", s->source->name);
+	if (s->options->is_dry_run) {
+		fsd_setup_say("This was a dry run: nothing was changed.");
+		return is_complete(s);
+	}
+	/* On a new standby, a pasted remedy would replace the real keys. */
+	changes_leader = json_object_get(s->changes, fsd_text_at(status, "leader.node"));
+	if (changes_leader && !s->options->from && isatty(STDIN_FILENO) &&
+	    !is_agreed("This machine is a standby. Replace the leader's files with its own? [y/N]"))
+		return fsd_setup_fail("nothing was copied: name the right machine with --from");
+	copy_files(s);
+	if (changes_leader)
+		fsd_setup_say("To use the new files, reload or restart the application on %s.",
+			      FSD_MEMBER_SHOWN(status, fsd_at(status, "leader")));
+	return is_complete(s);
+}
+
+bool fsd_sync(const char *directory, const struct fsd_sync_options *options)
+{
+	static struct fsd_setup_request request;
+	static struct fsd_job job = {.request = &request};
+	struct sync s = {.job = &job, .options = options};
+	bool is_done;
+
+	if (geteuid())
+		return fsd_setup_fail("app sync needs root: run it with sudo");
+	request.directory = directory;
+	if (!fsd_job_open(&job, fsd_places_mountpoint(&request)))
+		return false;
+	job.plan = job.record;
+	if (fsd_setup_application_key(&job.plan) == FSD_PLAN_KEYS)
+		return fsd_setup_fail(
+			"setup has set up no application on %s, so its files are unknown: check the directory, or copy them by hand",
+			job.mountpoint);
+	if (options->is_stdio)
+		return fsd_job_is_tiebreaker(&job)
+			       ? fsd_setup_fail("a tiebreaker has no application")
+			       : fsd_sync_answer(&job);
+	is_done = synchronize(&s);
+	fsd_servers_close(s.servers);
+	release(&s);
+	return is_done;
+}
+
+void fsd_sync_offer(struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+	struct sync s = {.job = job, .options = &(struct fsd_sync_options){0}};
+
+	if (!isatty(STDIN_FILENO) || job->request->is_dry_run || job->request->is_json ||
+	    !job->application.kind || fsd_interrupt_is_pending() || !status ||
+	    !choose_source(&s, status))
+		return;
+	for (struct fsd_server *server = s.servers; server; server = server->next)
+		if (!server->is_here && !fsd_remote_machines_lend(server->address, &server->ssh))
+			return;
+	if (s.servers->next && plan(&s) && json_object_size(s.changes) &&
+	    is_agreed(
+		    "A failover needs the same configuration and keys everywhere. Copy them? [y/N]"))
+		copy_files(&s);
+	is_complete(&s);
+	release(&s);
+}

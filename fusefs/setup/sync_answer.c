@@ -1,0 +1,146 @@
+/* One server's side of sync.h. */
+#include <fcntl.h>
+#include <string.h>
+#include <sys/file.h>
+#include <time.h>
+#include "client/client.h"
+#include "scope.h"
+#include "setup/application.h"
+#include "setup/files.h"
+#include "setup/sync.h"
+#include "setup/sync_file.h"
+#include "supervise/configuration.h"
+#include "supervise/digests.h"
+#include "supervise/kind.h"
+
+#define KEPT "/var/backups/dqlitefs/"
+#define LOCK "/run/dqlitefs-sync.lock"
+
+static json_t *list_files(struct fsd_job *job)
+{
+	struct fsd_workload *w = &job->application;
+	json_auto_t *packages = json_array(), *paths = json_array();
+	struct fsd_mentions mentions = {.packages = packages};
+	AUTO_STRV const char **files = NULL, **traced = NULL;
+	AUTO_STRV const char **names = fsd_digests_own_names(job->plan.of[FSD_PLAN_ADDRESS]);
+	const char *incomplete = NULL;
+
+	if (!fsd_setup_application_find(job))
+		return NULL;
+	w->mentions = &mentions;
+	if (w->kind->prove(w, &(struct fsd_fingerprint){0}))
+		incomplete = fsd_setup_text("%s", w->public_error);
+	files = fsd_configuration_files(w);
+	if (fsd_strv_length(files) >= FSD_CONFIGURATION_FILES_MAX)
+		incomplete = "there are too many: exempt a folder with 'dqlitefs setup --leave'";
+	w->mentions = NULL;
+	fsd_strv_clear(&mentions.paths);
+	fsd_strv_clear(&mentions.absent);
+	fsd_workload_close(w);
+	FSD_EACH_STRING(path, files)
+		fsd_sync_file_trace(path, &traced);
+	FSD_EACH_STRING(path, traced)
+		json_array_append_new(paths, fsd_bytes_json(path));
+	return json_pack("{s:O, s:o, s:o*}", "paths", paths, "names", fsd_strv_json(names),
+			 "incomplete", incomplete ? fsd_bytes_json(incomplete) : NULL);
+}
+
+/* The path that a request spells as `name`. NULL if this machine exempts it. */
+static const char *allowed_path(const struct fsd_job *job, const char *name)
+{
+	char *path = fsd_setup_text("%s/", name);
+
+	if (fsd_unescape(path) || strstr(path, "//") || strstr(path, "/./") || strstr(path, "/../"))
+		return NULL;
+	path[strlen(path) - 1] = '\0';
+	return fsd_configuration_allows(job->mountpoint, path) ? path : NULL;
+}
+
+static json_t *read_files(const struct fsd_job *job, const json_t *names)
+{
+	json_t *files = json_object();
+
+	FSD_EACH_TEXT(name, names) {
+		const char *path = allowed_path(job, name);
+
+		if (path)
+			json_object_set_new(files, name, fsd_sync_file_read(path));
+	}
+	return files;
+}
+
+/* Creates a folder for previous files, which only root can enter. NULL after an error message. */
+static const char *make_kept(void)
+{
+	AUTO_CLOSE const int fd = fsd_setup_make_parents(KEPT) ? fsd_setup_parent_open(KEPT) : -1;
+	char path[PATH_MAX];
+
+	strftime(path, sizeof(path), KEPT "%Y%m%dT%H%M%SZ.XXXXXX", gmtime(&(time_t){time(NULL)}));
+	if (fd >= 0 && mkdtemp(path) && !fsync(fd))
+		return fsd_setup_text("%s", path);
+	if (fd >= 0)
+		fsd_complain("cannot write in " KEPT ": %s", strerror(errno));
+	return NULL;
+}
+
+/* Copies the file `name` into the folder `*kept`, which the first one creates. False after an error message. */
+static bool keep(const struct fsd_job *job, const char *name, const char **kept)
+{
+	const char *path = allowed_path(job, name);
+	json_auto_t *file = path ? fsd_sync_file_read(path) : NULL;
+
+	if (!path || fsd_at(file, "obstacle")) {
+		fsd_complain("cannot replace %s: %s", name,
+			     path ? fsd_text_at(file, "obstacle") : "this machine exempts it");
+		return false;
+	}
+	if (json_is_null(file))
+		return true;
+	*kept = *kept ? *kept : make_kept();
+	return *kept && fsd_sync_file_write(*kept, path, file);
+}
+
+static json_t *write_files(const struct fsd_job *job, json_t *files)
+{
+	AUTO_CLOSE const int lock = open(LOCK, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+	const char *name, *kept = NULL;
+	bool are_written = true;
+	json_t *file;
+
+	if (lock < 0 || flock(lock, LOCK_EX)) {
+		fsd_complain("cannot lock " LOCK ": %s", strerror(errno));
+		return NULL;
+	}
+	json_object_foreach(files, name, file)
+	{
+		if (!keep(job, name, &kept))
+			return NULL;
+	}
+	json_object_foreach(files, name, file)
+	{
+		const char *path = allowed_path(job, name);
+
+		are_written &= path && fsd_sync_file_write("/", path, file);
+	}
+	if (!are_written && kept)
+		fsd_complain("the previous files are in %s", kept);
+	return are_written ? json_pack("{s:s*}", "kept", kept) : NULL;
+}
+
+bool fsd_sync_answer(struct fsd_job *job)
+{
+	json_auto_t *request = isatty(STDIN_FILENO) ? NULL : json_loadf(stdin, 0, NULL);
+	json_auto_t *answer = NULL;
+
+	if (fsd_at(request, "list"))
+		answer = list_files(job);
+	else if (fsd_at(request, "read"))
+		answer = read_files(job, fsd_at(request, "read"));
+	else if (fsd_at(request, "write"))
+		answer = write_files(job, fsd_at(request, "write"));
+	else
+		fsd_complain(
+			"--stdio got no whole request: only 'app sync' itself uses this option");
+	/* Lines of ASCII pass ssh.h unchanged. */
+	return answer && !json_dumpf(answer, stdout, JSON_ENSURE_ASCII) && !fflush(stdout);
+}

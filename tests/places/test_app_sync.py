@@ -1,0 +1,177 @@
+"""`dqlitefs app sync` between booted machines, through OpenSSH."""
+
+import itertools
+import json
+import re
+
+import pytest
+from proofs import renew_proofs
+from small_app import App, killed_at, machines_for_setup, refused, stop_all, wait, was_killed
+from sshd import allow_ssh
+from typist import typed
+
+AS_APP = "setpriv --reuid=app --regid=app --clear-groups"
+
+
+class Site:
+    """An application with a folder in /etc, in which each machine has generated its own key."""
+
+    def __init__(self, machines):
+        self.machines = machines
+        self.first, self.second = machines[:2]
+        self.app = App(self.first).start_with_data()
+        self.folder = f"/etc/{self.app.name}"
+        self.options = f"--service {self.app.name} --machine {','.join(map(str, machines[1:]))}"
+        for machine in machines[1:]:
+            App(machine, like=self.app)
+        for machine in machines:
+            machine.sh(f"mkdir {self.folder}; head -c 32 /dev/urandom >{self.folder}/key")
+
+    def edit(self, script, *machines):
+        for machine in machines or self.machines:
+            machine.sh(f"cd {self.folder}\n{script}")
+
+    def sync(self, options="", prefix=""):
+        return self.first.run(f"{prefix} dqlitefs app sync {self.app.directory} {options}")
+
+    def listed(self, options="", code=0):
+        """Runs the command, and returns its word for each file."""
+        result = self.sync(options)
+        assert result.code == code and "swordfish" not in result.out + result.err, result
+        return {name: word for word, name in re.findall(rf"^  (\w+) +{self.folder}/(\S+)", result.out, re.M)}
+
+    def tree(self, machine):
+        return machine.sh(f"find {self.folder} -printf '%p %u %g %m %l\n' -type f -exec md5sum {{}} ';' | sort")
+
+    def is_equal(self):
+        return len({self.tree(machine) for machine in self.machines}) == 1
+
+    def alarms(self):
+        return [c for c in self.app.status()["conditions"] if c["name"] == "configuration-differs"]
+
+
+@pytest.fixture(scope="module")
+def machines(module_directory):
+    with machines_for_setup(module_directory) as machines:
+        allow_ssh(machines)
+        for number, machine in enumerate(machines, 2000):
+            machine.sh(f"echo web:x:{number}:{number}::/:/bin/sh >>/etc/passwd; echo web:x:{number}: >>/etc/group")
+        yield machines
+
+
+@pytest.mark.parametrize("answer", ["y", pytest.param("", marks=pytest.mark.soak)])
+def test_first_setup_offers_to_copy(machines, answer):
+    site = Site(machines)
+    before = site.tree(site.first)
+    said = typed(site.first, f"{site.app.directory} --no-drill {site.options}", ("Copy them?", f"{answer}\n"))
+    assert f"replace {site.folder}/key" in said and said.endswith("exit 0"), said
+    assert site.is_equal() == bool(answer) and site.tree(site.first) == before
+    stop_all(machines)
+
+
+@pytest.fixture(scope="module")
+def running(machines):
+    site = Site(machines)
+    site.app.must(f"{site.options} --leave {site.folder}/own")
+    return site
+
+
+@pytest.fixture
+def site(running):
+    running.edit("find . -mindepth 1 -delete; chown root:root .; rm -rf /var/backups/dqlitefs")
+    return running
+
+
+def test_edits_arrive_and_end_the_alarm(site):
+    site.edit("mkdir sites-available sites-enabled; echo old | tee main gone same >sites-available/default")
+    site.edit("ln -s ../sites-available/default sites-enabled")
+    site.edit(
+        """echo swordfish >main; rm gone sites-enabled/default; chmod 600 same; touch 'émp\\ty'
+        echo new >sites-available/new; ln -s ../sites-available/new sites-enabled
+        mkdir -m 750 keys; head -c 100001 /dev/urandom >keys/key; chmod 440 keys/key; chown -R web:web keys""",
+        site.first,
+    )
+    alarms = wait("the alarm", lambda: renew_proofs(site.first, site.app.directory) or site.alarms())
+    assert f"dqlitefs app sync {site.app.directory}" in alarms[0]["remedy"]
+    expected = {"main": "replace", "gone": "remove", "sites-enabled/default": "remove", "same": "adjust"}
+    expected |= dict.fromkeys(["émp\\\\ty", "sites-available/new", "sites-enabled/new", "keys/key"], "add")
+    before = site.tree(site.second)
+    assert site.listed("--dry-run") == expected and site.tree(site.second) == before
+    assert site.listed() == expected and site.is_equal()
+    kept = site.second.sh(f"cd /var/backups/dqlitefs/*; stat -c %a .; cd .{site.folder}; cat main gone")
+    assert kept.split() == ["700", "old", "old"]
+    wait("the alarm has ended", lambda: not site.alarms())
+    assert not site.listed()
+
+
+def test_another_machine_is_the_source(site):
+    site.edit("echo right >main", site.second)
+    result = site.sync("--from m2")
+    assert result.code == 0 and "restart the application" in result.out, result
+    assert site.is_equal() and "main" in site.tree(site.first)
+
+
+def test_files_of_one_machine_stay(site):
+    site.edit("cat /etc/hostname >node; echo m1 m2 m3 >peers; echo any >listen")
+    site.edit("echo 10.0.0.1 >listen; echo more >>peers; touch own", site.first)
+    assert site.listed(code=1) == {"node": "leave", "listen": "skip", "peers": "replace"}
+    assert site.listed("--force") == {"node": "leave", "listen": "replace"}
+    assert site.second.sh(f"cat {site.folder}/node") == "m2" and "own" not in site.tree(site.second)
+
+
+def test_links_of_the_applications_user_are_not_followed(site):
+    site.edit("chown app .; mkdir -p /etc/private; cat /proc/sys/kernel/random/uuid >/etc/private/file")
+    site.edit(f"{AS_APP} sh -c 'ln -s /etc/private/file read; mkdir sub; touch sub/file write plain'", site.first)
+    site.edit("ln -s ../private/file movable", site.first)
+    links = "ln -s /etc/private sub; ln -s /etc/private/file write; ln -s /etc/private/file .dqlitefs-sync~"
+    site.edit(f"{AS_APP} sh -c '{links}'", *site.machines[1:])
+    private = "stat -c '%U %a' /etc/private /etc/private/*; cat /etc/private/*"
+    before = site.second.sh(private)
+    skipped = dict.fromkeys(["read", "write", "sub", "sub/file"], "skip")
+    assert site.listed("--force", code=1) == skipped | {"plain": "add", "movable": "add"}
+    assert site.second.sh(private) == before
+
+
+def test_renamed_folder_of_root_is_not_given_away(site):
+    site.edit("chown app .; mkdir -m 700 private; touch private/key~")
+    site.edit(f"{AS_APP} sh -c 'mv private away; mkdir private; touch private/file'", site.first)
+    refused(site.sync(), "its folder private has the owner and mode root:root:700")
+    assert site.second.sh(f"stat -c '%U %a' {site.folder}/private") == "root 700"
+
+
+def test_repeat_finishes_after_a_failure(site):
+    site.edit("echo late:x:3000: >>/etc/group; touch main; chgrp late main", site.first)
+    site.second.sh("systemctl stop test-sshd")
+    result = site.sync()
+    site.second.sh("systemctl start test-sshd")
+    refused(result, "(m2): cannot log in")
+    refused(site.sync(), "the group late: create it")
+    site.edit("echo late:x:3001: >>/etc/group", *site.machines[1:])
+    assert site.listed() == {"main": "add"} and site.is_equal()
+
+
+@pytest.mark.parametrize("call", ["pwrite64", "fchown", "fsync"])
+def test_kill_leaves_the_file_whole(site, call):
+    path, command = f"{site.folder}/main", f"dqlitefs app sync {site.app.directory} --stdio"
+    site.edit("echo new >main; chown web main", site.first)
+    request = json.dumps({"write": json.loads(site.first.sh(command, json.dumps({"read": [path]})))})
+    for number in itertools.count(1):
+        site.edit("rm -rf main /var/backups/dqlitefs; echo old >main", site.second)
+        result = site.second.run(f"{killed_at(call, number)} {command}", request)
+        state = site.second.sh(f"cat {path}; stat -c %U {path}; cat /var/backups/dqlitefs/*{path} || true").split()
+        assert state[:2] == ["old", "root"] or state == ["new", "web", "old"]
+        if not was_killed(result):
+            break
+    assert number > 2 and site.tree(site.second) == site.tree(site.first)
+
+
+def test_bad_input_is_refused(site):
+    refused(site.sync("--from 10.0.0.9"), "no member 10.0.0.9")
+    refused(site.sync("--timeout 1"), "usage", 2)
+    refused(site.sync(prefix=AS_APP), "needs root")
+    refused(site.first.run("dqlitefs app sync /srv"), "no application on /srv")
+    refused(site.first.run(f"dqlitefs app start {site.app.directory} --dry-run"), "usage", 2)
+    command = f"dqlitefs app sync {site.app.directory} --stdio"
+    refused(site.first.run(command, '{"write": {'), "no whole request")
+    for path in ("/srv/file", "/etc/../srv/file", "/etc//ssh/file", f"{site.folder}/own"):
+        refused(site.first.run(command, json.dumps({"write": {path: None}})), "exempts it")
