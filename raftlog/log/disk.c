@@ -4,17 +4,22 @@
  * a write's latency the device's. RWF_DSYNC rather than fdatasync: one request, with FUA where the
  * device has it, and no journal commit when the blocks are already allocated and written. A file
  * system without O_DIRECT (older tmpfs) is served through the page cache; the durability is the
- * same, since it comes from RWF_DSYNC. */
+ * same, since it comes from RWF_DSYNC.
+ *
+ * btrfs gets a plain write and fdatasync instead. It can sync a direct write with RWF_DSYNC twice, and each
+ * sync writes 68 KiB of metadata. Turning copy-on-write off saves none of that. */
 #include "log/disk.h"
 
 #include <assert.h>
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -35,6 +40,13 @@ struct real_disk {
 static int dir_fd(struct rlog_disk *d)
 {
 	return ((struct real_disk *)d)->dir_fd;
+}
+
+static bool is_btrfs(int fd)
+{
+	struct statfs about;
+
+	return fstatfs(fd, &about) == 0 && (uint32_t)about.f_type == BTRFS_SUPER_MAGIC;
 }
 
 /* Creates the directory again after its removal, unless its parent is gone too. Returns 0 or -errno. */
@@ -109,13 +121,13 @@ static int64_t real_pwritev(struct rlog_disk *d, int handle, const struct iovec 
 			    uint64_t off)
 {
 	struct iovec left[IOV_COUNT_MAX], *next = left;
+	const int flags = d->avoids_dsync ? 0 : RWF_DSYNC;
 	int64_t done = 0;
 
-	(void)d;
 	assert(iov_count > 0 && iov_count <= IOV_COUNT_MAX);
 	memcpy(left, iov, (size_t)iov_count * sizeof(*iov));
 	while (iov_count > 0) {
-		ssize_t put = pwritev2(handle, next, iov_count, (off_t)off + done, RWF_DSYNC);
+		ssize_t put = pwritev2(handle, next, iov_count, (off_t)off + done, flags);
 
 		if (put < 0 && errno == EINTR)
 			continue;
@@ -132,17 +144,18 @@ static int64_t real_pwritev(struct rlog_disk *d, int handle, const struct iovec 
 			next->iov_len -= (size_t)put;
 		}
 	}
-	return done;
+	return d->avoids_dsync && fdatasync(handle) < 0 ? -errno : done;
 }
 
 /* Writes zeros in small pieces, because a commit that comes meanwhile waits for the piece in progress. The pieces grow on a
- * disk that is slow however small they are; otherwise the next segment would be late. */
+ * disk that is slow however small they are; otherwise the next segment would be late. On btrfs they begin large,
+ * because a sync costs more than a small piece. */
 static int real_write_zeros(struct rlog_disk *d, int handle, uint64_t bytes)
 {
 	static _Alignas(RLOG_BLOCK) uint8_t zeros[32u << 10];
 	struct iovec iov[IOV_COUNT_MAX];
 	uint64_t done = 0;
-	int most = 1;
+	int most = d->avoids_dsync ? IOV_COUNT_MAX : 1;
 
 	while (done < bytes) {
 		const uint64_t begin_ns = rlog_clock_ns();
@@ -230,10 +243,10 @@ uint64_t rlog_free_bytes(int fd)
 	if (fstatvfs(fd, &about) < 0 || about.f_blocks == 0)
 		return UINT64_MAX;
 	/* The superuser's reserve counts, because the daemon is root. What ext4 keeps for itself does not, although ext4
-	 * reports that as free. */
+	 * reports that as free. btrfs has no such reserve: the rest of its free blocks can only hold metadata. */
 	keeps = about.f_blocks / 50 < EXT4_KEEPS ? about.f_blocks / 50 : EXT4_KEEPS;
 	blocks = about.f_bfree > keeps ? about.f_bfree - keeps : 0;
-	return (blocks > about.f_bavail ? blocks : about.f_bavail) * about.f_frsize;
+	return (blocks > about.f_bavail && !is_btrfs(fd) ? blocks : about.f_bavail) * about.f_frsize;
 }
 
 static uint64_t real_space(struct rlog_disk *d)
@@ -299,6 +312,7 @@ int rlog_disk_open(struct rlog_disk **out, const char *path)
 		.sync_dir = real_sync_dir,
 		.space = real_space,
 		.list = real_list,
+		.avoids_dsync = is_btrfs(r->dir_fd),
 	};
 	*out = &r->base;
 	return 0;

@@ -15,7 +15,7 @@ struct rlog_disk {
 	int (*close)(struct rlog_disk *d, int handle);
 	int64_t (*size)(struct rlog_disk *d, int handle);
 	/* Buffers, offsets and lengths are multiples of RLOG_BLOCK. Short counts only at end of file
-	 * (pread); pwritev is all or -errno, and durable when it returns (RWF_DSYNC). */
+	 * (pread); pwritev is all or -errno, and durable when it returns. */
 	int64_t (*pread)(struct rlog_disk *d, int handle, void *buf, size_t len, uint64_t off);
 	int64_t (*pwritev)(struct rlog_disk *d, int handle, const struct iovec *iov, int iov_count,
 			   uint64_t off);
@@ -34,6 +34,8 @@ struct rlog_disk {
 	uint64_t (*space)(struct rlog_disk *d);
 	/* Calls `each` for every name; the order is not defined. */
 	int (*list)(struct rlog_disk *d, void (*each)(void *arg, const char *name), void *arg);
+	/* A write with RWF_DSYNC costs twice as much as `pwritev`, so io_uring should make none. */
+	bool avoids_dsync;
 };
 
 #define RLOG_BLOCK 4096

@@ -8,7 +8,7 @@
  * idle it is the slower way by 10 to 60 us, since one more thread has to be woken.
  *
  * So the thread is there for when the ring was slow, for a while. If the ring is slow again the next time, that is longer.
- * Without io_uring the thread performs every write.
+ * Without io_uring, and on btrfs, the thread performs every write.
  */
 #include "loop/writer.h"
 
@@ -179,7 +179,8 @@ void rlog_writer_begin(struct rlog_writer *w, const struct rlog_log_write *write
 	assert(w->begun_ns == 0); /* the log is written in order, one write at a time */
 	w->write = *write;
 	w->begun_ns = rlog_clock_ns();
-	if (rlog_ring_backend(w->ring) != RLOG_BACKEND_IO_URING || w->begun_ns < w->rests_until_ns) {
+	if (rlog_ring_backend(w->ring) != RLOG_BACKEND_IO_URING || w->disk->avoids_dsync ||
+	    w->begun_ns < w->rests_until_ns) {
 		rlog_helper_ask(w->thread, &w->job);
 		return;
 	}

@@ -15,8 +15,10 @@ def kib_per_commit(stage: Stage, name: str, kind: str, program: str) -> float:
     disk, commits = Disk(node, DISK_MIB, kind=kind), stage.scaled(200, 4000)
     succeed(program, "wait", node.start().mnt)
     stage.job("insert", node.path("app.db"), commits // 4)
+    disk.sync()
     before = disk.written_bytes()
     stage.job("insert", node.path("app.db"), commits)
+    disk.sync()
     written = disk.written_bytes() - before
     node.stop()
     return written / commits / 1024

@@ -1,6 +1,8 @@
-"""A full disk on which even an overwrite needs space: btrfs, and XFS after a reflink copy."""
+"""A disk on which even an overwrite needs space: btrfs, and XFS after a reflink copy."""
 
+import itertools
 import os
+import statistics
 
 import pytest
 
@@ -42,6 +44,38 @@ def make_room(disk):
 
 def turn_seen(node, db):
     return sql(node, db, "SELECT DISTINCT n FROM t", busy_ms=5000)
+
+
+def test_free_space_of_btrfs_omits_what_only_metadata_can_use(workspace):
+    node = Node(workspace, "n1")
+    disk = Disk(node, SIZES_MIB["btrfs"], kind="btrfs")
+    node.start()
+    until("status agrees with df", lambda: node.status()["disk"]["free_bytes"] == disk.free())
+
+
+def test_commit_on_btrfs_syncs_once(workspace, db):
+    node = Node(workspace, "n1")
+    disk = Disk(node, 1024, kind="btrfs")
+    node.start().wait_settled()
+
+    def median_bytes(action):
+        written = []
+        for _ in range(41):
+            action()
+            written.append(disk.written_bytes())
+        return statistics.median(after - before for before, after in itertools.pairwise(written))
+
+    with Connection(node, db, busy_ms=5000) as connection, open(disk.point / "plain", "wb", 0) as plain:
+        connection.execute("PRAGMA journal_mode=WAL")
+        connection.execute("CREATE TABLE t(x)")
+
+        def costs_one_sync():
+            disk.sync()  # empties the tree that each sync of a file rewrites
+            commit = median_bytes(lambda: connection.execute("INSERT INTO t VALUES(1)"))
+            disk.sync()
+            return commit < 1.5 * median_bytes(lambda: (plain.write(bytes(4096)), os.fdatasync(plain)))
+
+        until("a commit writes about as much as one fdatasync", costs_one_sync)  # a new segment adds to it
 
 
 @pytest.mark.soak(unless=["btrfs-wal"])

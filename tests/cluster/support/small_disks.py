@@ -46,10 +46,13 @@ class Disk:
         about = os.statvfs(self.point)
         return about.f_bavail * about.f_bsize
 
+    def sync(self):
+        assert run(["sync", "--file-system", self.point], timeout=60).code == 0
+
     def written_bytes(self):
-        """Syncs the file system, and returns what its device has written so far."""
-        assert run(["sync", "--file-system", self.point]).code == 0
-        device = run(["findmnt", "--noheadings", "--output=SOURCE", self.point]).out.strip()
+        """What the loop device has written so far."""
+        with open("/proc/self/mounts") as mounts:
+            device = next(line.split()[0] for line in mounts if line.split()[1] == str(self.point))
         with open(f"/sys/block/{os.path.basename(device)}/stat") as counters:
             return 512 * int(counters.read().split()[6])
 
