@@ -219,6 +219,13 @@ static bool is_asked_for_again(struct fsd_inode *inode)
 	return !inode->kept.name || inode->kept.name->state == KEPT;
 }
 
+void fsd_name_cache_renamed(struct fsd_inode *inode)
+{
+	LOCK_SCOPE(fsd_names.lock);
+
+	inode->kept.lookups = 0;
+}
+
 /* The path of the name, to be freed. NULL: out of memory, or the directory is gone. */
 static char *path_of(struct fsd *fs, fuse_ino_t parent, const char *name)
 {
@@ -681,8 +688,12 @@ void fsd_name_cache_doubt_ends(struct fsd_inode *inode)
 bool fsd_name_cache_attributes(const struct fsd_look *look)
 {
 	LOCK_SCOPE(fsd_names.lock);
+	struct dir *dir = watched_dir(look);
 
-	return watched_dir(look);
+	/* Most listings suit, so the kernel may try to keep the very first one. */
+	if (dir && dir->generation == 1 && dir->listing == LISTING_UNKNOWN)
+		dir->listing = LISTING_SUITS;
+	return dir;
 }
 
 /* ---- listings ----------------------------------------------------------------------------------- */
@@ -711,6 +722,17 @@ void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation)
 		dir->handles--;
 	else
 		dir->old_handles--;
+}
+
+/* A walk would leave a small directory before its watch begins, and the kernel would keep none of its names. So the watch begins
+ * early, if no other node can write and would have to recall it. */
+void fsd_name_cache_expects(struct fsd *fs, uint64_t dir_id)
+{
+	if (!fsd_names.fs || !fsd_clone_expires_names(fs->clone) || fs->follow_writer ||
+	    !wrep_leads(fs->wrep))
+		return;
+	if (wrep_watch_look(fs->wrep, dir_id, fs->name_cache_ms) == WREP_UNWATCHED)
+		wrep_watch_look(fs->wrep, dir_id, fs->name_cache_ms); /* a watch takes two looks */
 }
 
 void fsd_name_cache_listed(const struct fsd_look *look, uint32_t generation, bool suits)

@@ -54,6 +54,9 @@ bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look 
 			  const char *name, struct fsd_inode *inode);
 bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const char *name);
 
+/* Notes that a program here has renamed the inode. The lookups of a rename are no reason to keep a name. */
+void fsd_name_cache_renamed(struct fsd_inode *inode);
+
 /* May the kernel still find the inode by a name that another node has changed to this one? */
 bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t parent,
 				   const char *name);
@@ -125,6 +128,8 @@ bool fsd_name_cache_attributes(const struct fsd_look *look);
  * it does not use the cache. */
 uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi);
 void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation);
+/* Notes that a listing shows the directory, so a program may enter it soon. No lock of walrepl may be held. */
+void fsd_name_cache_expects(struct fsd *fs, uint64_t dir_id);
 /* Notes that a handle is about to get names. `suits`: they are all, and only the kernel's requests or recalls change them. */
 void fsd_name_cache_listed(const struct fsd_look *look, uint32_t generation, bool suits);
 /* May a handle be told that there are no more names, which completes the kernel's cache? False: drop that cache first. */

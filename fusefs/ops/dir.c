@@ -28,6 +28,7 @@
 struct name {
 	char *text;
 	mode_t type; /* see wrep_list_fn */
+	uint64_t dir_id; /* of a directory that the reader has got; else 0 */
 };
 
 /* The names that one reader of the directory sees, as of its first read. */
@@ -59,7 +60,7 @@ static int listing_add(void *arg, const char *name, mode_t type)
 		listing->names = names;
 		listing->room = room;
 	}
-	listing->names[listing->count] = (struct name){strdup(name), type};
+	listing->names[listing->count] = (struct name){.text = strdup(name), .type = type};
 	if (!listing->names[listing->count].text)
 		return -ENOMEM;
 	listing->count++;
@@ -205,7 +206,7 @@ void fsd_op_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 	fuse_reply_err(req, 0);
 }
 
-static fuse_ino_t number_of_dir(struct fsd *fs, const char *path)
+static fuse_ino_t number_of_dir(struct fsd *fs, const char *path, uint64_t *dir_id)
 {
 	struct wrep_dir *dir;
 	fuse_ino_t number;
@@ -215,15 +216,17 @@ static fuse_ino_t number_of_dir(struct fsd *fs, const char *path)
 	if (wrep_dir_lookup(fs->wrep, path, &dir))
 		return 0;
 	number = fsd_inode_number_of_dir(fs, dir);
+	*dir_id = wrep_dir_id(dir);
 	wrep_dir_unref(dir);
 	return number;
 }
 
-/* Number and type of what is called `name` in the directory `path`; false: it is there no more. Clears `*is_watchable` unless
+/* Number and type of `entry` in the directory `path`; false: it is there no more. Clears `*is_watchable` unless
  * a watch covers it. */
-static bool look_at(struct fsd *fs, const char *path, const char *name, struct stat *st,
+static bool look_at(struct fsd *fs, const char *path, struct name *entry, struct stat *st,
 		    bool *is_watchable)
 {
+	const char *name = entry->text;
 	char full[FSD_PATH_SIZE];
 	struct wrep_file *file;
 	const char *slash;
@@ -238,7 +241,7 @@ static bool look_at(struct fsd *fs, const char *path, const char *name, struct s
 		strcpy(full, path);
 	}
 	st->st_mode = S_IFDIR;
-	st->st_ino = number_of_dir(fs, full);
+	st->st_ino = number_of_dir(fs, full, &entry->dir_id);
 	if (st->st_ino)
 		return true;
 	if (wrep_lookup(fs->wrep, full, &file))
@@ -331,7 +334,7 @@ static void read_names(fuse_req_t req, struct fsd_handle *handle, size_t size, o
 		const char *name = listing->names[i].text;
 		size_t need;
 
-		if (!look_at(fs, path_of(handle), name, &st, &suits)) {
+		if (!look_at(fs, path_of(handle), &listing->names[i], &st, &suits)) {
 			if (!fills || !listing->names[i].type)
 				continue; /* removed meanwhile */
 			/* Another node may just have renamed it, and the listing lacks the new name. */
@@ -347,6 +350,9 @@ static void read_names(fuse_req_t req, struct fsd_handle *handle, size_t size, o
 	}
 	is_partial = hides_names(fs);
 	wrep_paths_let_go(fs->wrep);
+	for (size_t got = position_of(listing, (uint64_t)off); got < i; got++)
+		if (listing->names[got].dir_id)
+			fsd_name_cache_expects(fs, listing->names[got].dir_id);
 	if (is_partial && fills)
 		listing_clear(handle->listing);
 	if (!is_partial && used && (!off || listing->generation))

@@ -433,6 +433,7 @@ void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name)
 	if (look_up(fs, parent, name, &inode))
 		return;
 	fsd_callers_visit(alias_forget, inode->id);
+	fsd_name_cache_renamed(inode);
 	note_name(inode, parent, name, false);
 	if (inode->kept_as) /* the kernel moves its entry */
 		fsd_alias_keeps(inode, parent, name);

@@ -17,7 +17,7 @@ import pytest
 
 from freshness import fresh_nodes, reads
 from harness import Cluster, Connection, Node, Workspace, run, until
-from name_cache import requests, wait_cached
+from name_cache import requests, requests_once, wait_cached
 from posix_checker import check_cluster
 from preloads import preloaded
 
@@ -77,6 +77,39 @@ def test_unchanged_things_come_from_the_kernel(cluster, db):
         wait_cached(logo.with_suffix(".gz").exists)
         wait_cached(lambda: read(logo), 1)
         wait_cached(lambda: os.listdir(logo.parent), 1)
+
+
+def test_second_walk_on_the_only_writer_asks_for_no_name_and_no_listing(workspace):
+    cluster = Cluster(workspace, 2, options=["--mode=single", "--name-cache=0"]).start()
+    first, second = fresh_nodes(cluster)
+    first.path("later").mkdir()
+    for number in range(12):
+        first.path(f"albums/{number}").mkdir(parents=True)
+        for name in "abcd":
+            first.path(f"albums/{number}/{name}").write_text("picture")
+    cluster.have_lead(second)  # whose kernel knows none of this
+    until("it writes", lambda: run(["touch", second.path("written")]).code == 0)
+    fresh_nodes(cluster)
+    wait_cached(second.path("albums/missing").exists)
+    albums = list(second.path("albums").iterdir())
+    wait_cached(second.path("later/missing").exists)  # watches begin in order
+
+    def walk():
+        return sorted(requests_once(lambda: [file.stat() for file in album.iterdir()]) for album in albums)
+
+    walk()
+    assert walk()[len(albums) // 2] <= 2  # the directory's attributes, and its open
+
+
+def test_replacing_a_file_again_and_again_repeats_no_rename(places):
+    draft, settings = places[0] / "draft", places[0] / "settings"
+    wait_cached((places[0] / "missing").exists)
+
+    def replace():
+        draft.write_text("content")
+        return requests_once(lambda: draft.rename(settings))
+
+    until("each rename takes two lookups and itself", lambda: all(replace() <= 3 for _ in range(6)))
 
 
 def test_first_open_and_last_close_leave_the_main_loop_asleep(places, eager):

@@ -7,15 +7,15 @@ from harness import until
 TIMES = 20
 
 
+def requests_once(action):
+    before = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
+    action()
+    return resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw - before
+
+
 def requests(action):
     """The fewest of several tries: the kernel asks for a directory's attributes now and then."""
-
-    def once():
-        before = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
-        action()
-        return resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw - before
-
-    return sorted(once() for _ in range(TIMES))[TIMES // 4]
+    return sorted(requests_once(action) for _ in range(TIMES))[TIMES // 4]
 
 
 def wait_cached(action, most=0):
