@@ -497,6 +497,18 @@ int wrep_gather(const struct wrep_entry *e, struct wrep_spool *spool, struct wre
 	return 0;
 }
 
+/* How many of `count` pages follow each other from the first on, both in the file and in memory. */
+static uint32_t run_length(const uint32_t *pgnos, const void **images, uint32_t count,
+			   size_t page_size)
+{
+	uint32_t run = 1;
+
+	while (run < count && pgnos[run] == pgnos[0] + run &&
+	       images[run] == (const uint8_t *)images[0] + run * page_size)
+		run++;
+	return run;
+}
+
 static int write_images(int fd, const struct wrep_conn_txn *txn)
 {
 	const void *images[WREP_CONN_FETCH_MAX];
@@ -508,9 +520,11 @@ static int write_images(int fd, const struct wrep_conn_txn *txn)
 		if (count > WREP_CONN_FETCH_MAX)
 			count = WREP_CONN_FETCH_MAX;
 		rc = wrep_conn_txn_fetch(txn, first, count, pgnos, images);
-		for (uint32_t i = 0; i < count && !rc; i++)
-			rc = rlog_write_all(fd, images[i], txn->page_size,
+		for (uint32_t i = 0, run; i < count && !rc; i += run) {
+			run = run_length(pgnos + i, images + i, count - i, txn->page_size);
+			rc = rlog_write_all(fd, images[i], (size_t)run * txn->page_size,
 					    (uint64_t)(pgnos[i] - 1) * txn->page_size);
+		}
 	}
 	return rc;
 }

@@ -48,6 +48,16 @@ int wrep_moved_place(struct wrep *w, uint64_t id, const char *name, uint64_t ind
 	return rc;
 }
 
+void wrep_moved_clear_place(struct wrep *w, uint64_t id, const char *name)
+{
+	char moved[WREP_MOVED_SIZE];
+	struct stat st;
+
+	wrep_moved_name(moved, id);
+	if (fstatat(w->config.state_fd, moved, &st, AT_SYMLINK_NOFOLLOW) == 0)
+		unlinkat(w->config.data_fd, name, 0); /* or the rename replaces it */
+}
+
 static int put_aside(struct wrep *w, const char *path)
 {
 	char aside[sizeof(IN_THE_WAY) + 10];

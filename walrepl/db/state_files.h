@@ -11,6 +11,9 @@ struct wrep;
 void wrep_moved_name(char name[WREP_MOVED_SIZE], uint64_t id);
 /* Where a database's file lies while it has no name: to where it belongs, as of entry `index`. 0 or -errno. */
 int wrep_moved_place(struct wrep *w, uint64_t id, const char *name, uint64_t index);
+/* Removes the file `name` if moved-ID is there to take its place. ext4 writes a file out at once when its rename
+ * replaces another, which is needless beside the Raft log. The caller keeps the removed file open for its readers. */
+void wrep_moved_clear_place(struct wrep *w, uint64_t id, const char *name);
 int wrep_moved_tidy(struct wrep *w); /* remove what is left of them */
 /* Entry `index` makes something at `path`, where the log has no name so far, and the data directory has what cannot be
  * replaced: mostly a directory. If the entry comes again after a restart, a later one made that, which comes again, too:

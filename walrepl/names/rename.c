@@ -565,6 +565,8 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 		if (r->work.op)
 			wrep_orphans_doubt(w, to, db->id);
 		wrep_dirs_remake(w, to);
+		if (r->kept && !wrep_current_manifest_may_name(w, r->replaced->id))
+			wrep_moved_clear_place(w, db->id, to);
 		rc = wrep_moved_place(w, db->id, to, r->work.index);
 		wrep_dir_touch(w, to);
 	}

@@ -12,6 +12,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#define PAGE_BYTES 4096
 #define SLICE_BYTES (2 << 20) /* WREP_SLICE_BYTES */
 
 static _Atomic bool is_full;
@@ -39,6 +40,8 @@ ssize_t pwrite64(int fd, const void *buf, size_t n, off64_t offset)
 		}
 		/* The first slice of a large file, which is its end, still fits. */
 		is_full = offset < SLICE_BYTES || (offset + n) % SLICE_BYTES == 0;
+		if (offset == 0 && n > PAGE_BYTES) /* a small file comes in one write */
+			n = PAGE_BYTES;
 	}
 	return syscall(SYS_pwrite64, fd, buf, n, offset);
 }
