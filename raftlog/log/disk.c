@@ -246,7 +246,8 @@ uint64_t rlog_free_bytes(int fd)
 	 * reports that as free. btrfs has no such reserve: the rest of its free blocks can only hold metadata. */
 	keeps = about.f_blocks / 50 < EXT4_KEEPS ? about.f_blocks / 50 : EXT4_KEEPS;
 	blocks = about.f_bfree > keeps ? about.f_bfree - keeps : 0;
-	return (blocks > about.f_bavail && !is_btrfs(fd) ? blocks : about.f_bavail) * about.f_frsize;
+	return (blocks > about.f_bavail && !is_btrfs(fd) ? blocks : about.f_bavail) *
+	       about.f_frsize;
 }
 
 static uint64_t real_space(struct rlog_disk *d)

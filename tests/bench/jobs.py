@@ -313,7 +313,7 @@ def insert(database: str, count: str) -> None:
 
 
 def first_commit(*paths: str) -> None:
-    """After a line on stdin, tries to commit on each path. Prints the monotonic clock's seconds at the first success."""
+    """After a line on stdin, tries to commit on each path. Prints time.monotonic() at the first success."""
     moments: queue.Queue[float] = queue.Queue()
 
     def keep_trying(path: str) -> None:
