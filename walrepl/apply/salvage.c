@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include "apply/fence.h"
 #include "base/attr.h"
+#include "base/io.h"
 #include "base/report.h"
 #include "base/work.h"
 #include "bytes.h"
@@ -148,18 +149,19 @@ int wrep_salvage_keep(struct wrep_db *db)
 	if (!db->local.lost || db->life != WREP_LIVE || !f || !wrep_substitute_lacks_name(f->fd))
 		return 0;
 	rc = wrep_substitute_keep(db->w, db->id, f->fd);
-	if (rc != -EXDEV && rc != -ENOENT)
+	if (!rc || rc == -EEXIST || rc == -EIO || wrep_is_shortage(rc))
 		return rc == -EEXIST ? 0 : rc; /* the repair merges the two */
-	/* It is in memory for lack of inodes, or has had a name. Only a copy can be linked. */
-	fd = openat(db->w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+	/* It is in memory for lack of inodes, it has had a name, or the file system has no links. */
+	fd = wrep_substitute_create(db->w, db->id);
 	if (fd < 0)
 		return -errno;
 	rc = copy_file(f->fd, fd);
-	if (!rc)
-		rc = wrep_substitute_keep(db->w, db->id, fd);
+	if (!rc && fsync(db->w->config.state_fd) < 0)
+		rc = -EIO;
 	if (!rc)
 		return exchange(f, fd);
 	close(fd);
+	wrep_substitute_remove(db->w, db->id);
 	return rc;
 }
 

@@ -141,6 +141,14 @@ int wrep_substitute_open(struct wrep *w, uint64_t id, bool may_create)
 	return openat(w->config.data_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
 }
 
+int wrep_substitute_create(struct wrep *w, uint64_t id)
+{
+	char name[WREP_MOVED_SIZE];
+
+	return openat(w->config.state_fd, substitute_name(name, id),
+		      O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+}
+
 bool wrep_substitute_lacks_name(int fd)
 {
 	struct stat st;

@@ -31,6 +31,8 @@ void wrep_damage_mark_remove(struct wrep *w, uint64_t id);
 #define WREP_SUBSTITUTE_PREFIX "substitute-"
 /* Opens the kept substitute, or else a new one if `may_create`. A descriptor, or -1 with errno. */
 int wrep_substitute_open(struct wrep *w, uint64_t id, bool may_create);
+/* Creates an empty substitute-ID. A descriptor, or -1 with errno. */
+int wrep_substitute_create(struct wrep *w, uint64_t id);
 bool wrep_substitute_lacks_name(int fd);
 /* Gives a new substitute its name, durably. 0 or -errno, as linkat(). */
 int wrep_substitute_keep(struct wrep *w, uint64_t id, int fd);
