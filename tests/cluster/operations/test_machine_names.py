@@ -114,4 +114,4 @@ def test_page_shows_the_name_as_text(workspace):
     texts = "Array.from(document.querySelectorAll('#node, #members td.any, img'), each => each.textContent)"
     with opened(node.http) as tab:
         shown = tab.evaluate(f"takeStatus({json.dumps(status)}); {texts}")
-    assert shown == [f"{node.address} ({MARKUP})", f"{node.address} ({MARKUP}) (this node)"]
+    assert shown == [f"{MARKUP} ({node.address})", f"{MARKUP} ({node.address}) (this node)"]

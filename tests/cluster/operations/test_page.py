@@ -26,6 +26,16 @@ CURVES_START = """(() => {
     return [start, canvas.getContext("2d").measureText("1,000 ms").width];
 })()"""
 
+# The number of cards in each row, the number of lines of the word "synapse.service", and whether the page is too wide.
+LAYOUT = """(() => {
+    const tops = Array.from($("overview").children, card => card.offsetTop), word = new Range();
+    const name = document.querySelector("#overview b").firstChild, page = document.documentElement;
+    word.selectNodeContents(name);
+    word.setStart(name, name.data.indexOf("synapse"));
+    const rows = [...new Set(tops)].map(top => tops.filter(each => each === top).length);
+    return [rows, word.getClientRects().length, page.scrollWidth > page.clientWidth];
+})()"""
+
 
 @pytest.fixture
 def node(workspace):
@@ -85,6 +95,31 @@ def test_overview_answers_first_and_text_stays_text(node):
         assert shown_for(tab, status, "img, code") == [MARKUP]
         start, label_width = tab.evaluate(CURVES_START)
         assert label_width < start < 2 * label_width
+
+
+@needs_browser
+def test_page_fits_a_laptop_and_a_phone_and_overstates_no_condition(node):
+    until("it leads", lambda: node.status()["leads"])
+    status = node.status()
+    status["members"][0]["machine"] = "m1"
+    differs = {"name": "configuration-differs", "message": f"{node.address} (m1) differs", "blocks_failover": True}
+    status |= {
+        "facts": {status["node"]: {"application": {"name": "matrix-synapse.service"}}},
+        "application_state": "running",
+        "application": [{"node": status["node"], "address": node.address, "state": "running"}],
+        "conditions": [differs | {"node": status["node"]}],
+        "notices": [],
+    }
+    with opened(node.http) as tab:
+        for width, rows in ((390, [2, 2, 2]), (1100, [3, 3]), (1440, [3, 3])):
+            tab.call("Emulation.setDeviceMetricsOverride", width=width, height=800, deviceScaleFactor=1, mobile=True)
+            layout = tab.evaluate(f"takeStatus({json.dumps(status)}); {LAYOUT}")
+            tab.call("Emulation.clearDeviceMetricsOverride")
+            assert layout == [rows, 1, False], width
+        assert shown_for(tab, status, "#conditions :is(b, small)") == [
+            f"m1 ({node.address}) differs",
+            "configuration-differs · puts failover at risk",
+        ]
 
 
 @needs_browser
