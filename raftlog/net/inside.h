@@ -40,6 +40,7 @@ struct rlog_link {
 	uint64_t one_way_ms; /* as in struct rlog_member */
 	unsigned backoff_ms;
 	unsigned hang_ups;	     /* greetings in a row that it closed without an answer */
+	unsigned stalls;	     /* connections in a row that ended at a large packet */
 	struct rlog_allowance lines; /* about failures to reach it */
 	struct rlog_allowance answer_lines; /* about wrong answers */
 };

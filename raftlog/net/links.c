@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "net/machine.h"
 
 #define QUEUE_BYTES (8u << 20)
 /* With this much queued, even small messages are dropped: the peer asks and does not read. */
@@ -27,6 +28,8 @@
 #define LINKS_TO_OTHERS 4  /* to nodes that are no members, as far as this one knows */
 #define HANG_UPS_TO_LOG 6  /* in a row; a node that restarts causes fewer */
 #define HANG_UPS_TO_SHOW 3 /* in the status, which corrects itself */
+#define STALLS_TO_LOG 2	   /* in a row; a machine that loses power causes one */
+#define STALLS_PER_LINE 20
 #define BACKOFF_MIN_MS 50
 #define BACKOFF_MAX_MS 1000
 /* After the dial at once: the port of a process that ends may close a moment after its connections. */
@@ -272,8 +275,23 @@ static void count_hang_up(struct rlog_conn *c)
 		      (unsigned long long)link->id, place_of(link));
 }
 
+/* Counts a connection that closed while a large packet did not arrive, and logs if that repeats. A failed dial ends the row,
+ * because its small packets did not arrive either. */
+static void count_stall(struct rlog_conn *c)
+{
+	struct rlog_link *link = c->link;
+
+	link->stalls = rlog_machine_misses_large_packet(c->fd) ? link->stalls + 1 : 0;
+	if (link->stalls % STALLS_PER_LINE == STALLS_TO_LOG)
+		rlog_net_line(c->net, 'W',
+			      "connections to a member open, but stall at large packets: check the "
+			      "MTU of both machines and of the network node=%08llx address=%s",
+			      (unsigned long long)link->id, place_of(link));
+}
+
 static void link_closed(struct rlog_conn *c, int error)
 {
+	count_stall(c);
 	count_hang_up(c);
 	rlog_net_refuse_content(c->net, c->fd, c->link->id, error);
 	if (c->link->conn == c)

@@ -5,6 +5,8 @@
 #include <netinet/in.h>
 #include "net/inside.h"
 
+#define LARGE_PACKET_BYTES 1200 /* less than this fits the MTU of any usual tunnel */
+
 /* Reads the kernel's figures of the connection to node `id`. Returns false if there is none. */
 static bool read_info(const struct rlog_net *net, uint64_t id, struct tcp_info *info)
 {
@@ -31,4 +33,15 @@ uint32_t rlog_machine_packets(const struct rlog_net *net, uint64_t id, uint32_t 
 	read_info(net, id, &info);
 	*retransmitted = info.tcpi_total_retrans;
 	return info.tcpi_data_segs_out;
+}
+
+bool rlog_machine_misses_large_packet(int fd)
+{
+	struct tcp_info info = {0};
+	socklen_t len = sizeof info;
+
+	return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
+	       info.tcpi_retransmits > 0 &&
+	       info.tcpi_bytes_sent >=
+		       info.tcpi_bytes_retrans + info.tcpi_bytes_acked + LARGE_PACKET_BYTES;
 }
