@@ -11,6 +11,7 @@
 #include "node/parse.h"
 #include "node/paths.h"
 #include "setup/application.h"
+#include "setup/import_survey.h"
 #include "setup/members.h"
 #include "setup/mount_only.h"
 #include "setup/network.h"
@@ -96,7 +97,8 @@ static bool takes_several_values(const char *option)
 /* Is it a mount option that the replicated files need? Setup may have added those itself. */
 static bool is_needed_by_files(const char *option)
 {
-	return sets_mount_option(FSD_STRV("max-file", "max-transaction", "xattrs"), option);
+	return sets_mount_option(FSD_STRV("max-file", "max-transaction", "xattrs"), option) ||
+	       !strcmp(option, FSD_LOCAL_DPKG_FILES);
 }
 
 static const char *as_mount_options(const char *const *options)

@@ -53,6 +53,7 @@ struct survey {
 	double inodes;
 	uint64_t stored_bytes, hole_bytes, largest_stored_bytes;
 	bool has_xattrs, has_warned_of_xattrs;
+	bool is_in_etc; /* one of the directories */
 };
 
 static const char *shown(const struct survey *s, const char *path)
@@ -296,6 +297,8 @@ static bool conclude(const struct survey *s)
 		return false;
 	if (s->has_xattrs && !option_value(job, "xattrs"))
 		add_option(job, "xattrs");
+	if (s->is_in_etc)
+		add_option(job, FSD_LOCAL_DPKG_FILES);
 	if (job->application.kind)
 		job->downtime = downtime(s);
 	return true;
@@ -320,6 +323,7 @@ bool fsd_import_survey_check(struct fsd_job *job)
 					      temp, strerror(temp_error));
 		if (!survey_tree(&s, path))
 			return false;
+		s.is_in_etc |= !strncmp(path, "/etc/", strlen("/etc/"));
 		imports = true;
 	}
 	return !imports || conclude(&s);

@@ -5,6 +5,10 @@
 
 #include "setup/job.h"
 
+/* The mount option for a directory in /etc. At each upgrade, dpkg unpacks a package's configuration files under such names, even
+ * unchanged ones. That must also succeed on a standby. */
+#define FSD_LOCAL_DPKG_FILES "local=*.dpkg-new"
+
 /* Refuses what the import would leave out, or has no room for. Adds the mount options that the files need to the plan, unless the
  * operator has set them. Sets the job's `downtime`. */
 fsd_step_fn fsd_import_survey_check;

@@ -180,7 +180,8 @@ bool fsd_related_units_check(struct fsd_job *job)
 	struct search s = {.job = job, .listed = ""};
 
 	if (!job->application.kind ||
-	    fsd_setup_application_key(&job->request->given) == FSD_PLAN_KEYS)
+	    (fsd_setup_application_key(&job->request->given) == FSD_PLAN_KEYS &&
+	     !job->request->given.of[FSD_PLAN_DIRECTORIES]))
 		return true;
 	units = loaded_units(job);
 	s.units = units;

@@ -9,7 +9,8 @@
 
 #include "setup/job.h"
 
-/* Warns of them, with the command that takes them in, if the command line names the application. It never fails. */
+/* Warns of them, with the command that takes them in, if the command line names the application or adds a directory.
+ * It never fails. */
 fsd_step_fn fsd_related_units_check;
 
 #endif
