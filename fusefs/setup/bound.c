@@ -10,12 +10,14 @@
 #include "client/maintenance.h"
 #include "client/sources.h"
 #include "mount/beneath.h"
+#include "node/json.h"
 #include "node/paths.h"
 #include "scope.h"
 #include "setup/application.h"
 #include "setup/copy.h"
 #include "setup/directory.h"
 #include "setup/files.h"
+#include "setup/machine.h"
 #include "setup/places.h"
 #include "setup/removal.h"
 #include "setup/restored.h"
@@ -157,6 +159,21 @@ static bool is_in_roots_folder(const char *draft)
 			      folder);
 }
 
+/* Makes this node the leader again, if only a leader can write. A new mount option restarts the node, and another one is elected. */
+static bool regain_leadership(const struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+
+	if (job->stage != FSD_STAGE_MOVED || !fsd_job_is_single(job) ||
+	    fsd_flag_at(status, "leads"))
+		return true;
+	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+			       FSD_STRV("dqlitefs", "wait", job->mountpoint)) &&
+	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
+			       FSD_STRV("dqlitefs", "transfer", job->mountpoint, "--to",
+					fsd_text_at(status, "node")));
+}
+
 /* Imports a directory. A first setup always imports again: the original is current until its end, and may have been used. */
 static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 {
@@ -170,7 +187,7 @@ static bool import_directory(struct fsd_job *job, const struct fsd_binding *b)
 	job->has_imported = true;
 	if (job->stage == FSD_STAGE_MOVING && !fsd_removal_of_tree(b->source))
 		return false;
-	return make_folder_of(b) && fsd_removal_of_tree(draft) &&
+	return regain_leadership(job) && make_folder_of(b) && fsd_removal_of_tree(draft) &&
 	       fsd_setup_make_directory(draft, 0700) && is_in_roots_folder(draft) &&
 	       fill_draft(job, draft, files, restored) && fsd_setup_rename(draft, b->source);
 }
@@ -186,6 +203,8 @@ static bool take_out_of_mount(struct fsd_job *job, const struct fsd_binding *b)
 	    !fsd_setup_exists(folder) ||
 	    !fsd_job_announce(job, "move the files of %s out of the cluster", b->path))
 		return true;
+	if (!regain_leadership(job))
+		return false;
 	/* Only a copy that is known to exist allows the removal. A new one cannot replace an earlier one that has files. */
 	if (access(b->source, F_OK) &&
 	    !(make_folder_of(b) && fsd_bound_export_part(job, below, draft) &&
