@@ -22,6 +22,14 @@ default_ulimits = []
 """
 
 
+def unpack_missing(root, scratch, *packages):
+    """Unpacks the packages into `root`, with the dependencies that this machine lacks."""
+    (scratch / "partial").mkdir()
+    options = [f"-oDir::Cache::Archives={scratch}", "-oAPT::Sandbox::User=root", "-oDebug::NoLocking=1"]
+    output("apt-get", *options, "install", "-y", "-d", "--reinstall", "--no-install-recommends", *packages)
+    debian.unpack(scratch.glob("*.deb"), root)
+
+
 class Borrowed:
     """This machine's /usr, plus Fossil. It costs next to nothing to make, and has no container engine."""
 
@@ -30,10 +38,7 @@ class Borrowed:
 
     @staticmethod
     def unpack_fossil(root, scratch):
-        (scratch / "partial").mkdir()
-        options = [f"-oDir::Cache::Archives={scratch}", "-oAPT::Sandbox::User=root", "-oDebug::NoLocking=1"]
-        output("apt-get", *options, "install", "-y", "-d", "--reinstall", "--no-install-recommends", "fossil")
-        debian.unpack(scratch.glob("*.deb"), root)
+        unpack_missing(root, scratch, "fossil")
 
     def copy_to(self, root):
         make_root(root)
