@@ -28,11 +28,14 @@ static int read_list(const struct fsd_entry *e, struct list *out)
 	char path[FSD_NAME_PATH_SIZE];
 	const char *name = "system.posix_acl_access";
 	/* The kernel allocates and clears as much as the caller offers, so the size comes first. */
-	ssize_t len = lgetxattr(fsd_name_path(e->dir_fd, e->name, path), name, NULL, 0);
+	ssize_t len = e->read == fsd_entry_read_fd
+			      ? fgetxattr(e->fd, name, NULL, 0)
+			      : lgetxattr(fsd_name_path(e->dir_fd, e->name, path), name, NULL, 0);
 
 	*out = (struct list){.entries = value.entries};
 	if (len > 0)
-		len = lgetxattr(path, name, &value, sizeof(value));
+		len = lgetxattr(fsd_name_path(e->dir_fd, e->name, path), name, &value,
+				sizeof(value));
 	if (len < 0)
 		return errno == ENODATA || errno == EOPNOTSUPP ? 0 : -errno;
 	if ((size_t)len > sizeof(value.header))

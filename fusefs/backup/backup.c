@@ -1,6 +1,7 @@
 /* The daemon pauses the writers of all databases for some milliseconds (wrep_quiesce()). Meanwhile this command begins a read
  * transaction in each, which shows the state as of one Raft log entry while applications continue. The other files follow, and
  * each that existed then has to be unchanged (inventory.h), or only longer (growth.h). So a file that a row names is in the backup.
+ * The daemon hands over most directories and small files in bulk, and walks through the mount find the rest.
  *
  * All of that goes by names, so programs can disturb it: another node renames a database that is being read, a transaction
  * does not end, a file changes before the walk reads it. The backup then starts over by another way, which depends on no
@@ -25,6 +26,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "backup/access.h"
+#include "backup/bulk.h"
 #include "backup/destination.h"
 #include "backup/growth.h"
 #include "backup/hard_links.h"
@@ -72,6 +74,7 @@ struct backup_database {
 };
 
 struct backup {
+	const struct fsd_mountinfo *mount;
 	const char *mountpoint, *data;
 	char node[FSD_SHOWN_SIZE];
 	int root_fd;	    /* of the mount, or of the temporary copy */
@@ -88,7 +91,11 @@ struct backup {
 	json_t *directories; /* those that are written: a set of paths */
 	/* What was there at the start and is not written yet: paths and inode_key()s. The key of a directory has its time. */
 	json_t *owed;
-	json_t *inventory; /* the files of the moment that are not written yet */
+	json_t *inventory;	    /* the files of the moment that are not written yet */
+	json_t *listed_directories; /* an inventory too, from before the moment */
+	json_t *settled;	    /* the paths at and below which a walk has nothing to write */
+	json_t *unstamped;	    /* the listed paths that are not in the inventory yet */
+	time_t listed_s;	    /* when the listing began */
 	struct fsd_growth *growth;
 	struct fsd_growing
 		*growing; /* the file that is being written, if it has grown; else NULL */
@@ -842,10 +849,16 @@ static int put_rest(void *backup, struct fsd_entry *e)
 	return S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) ? put_file(b, e) : 0;
 }
 
+static bool is_settled(void *backup, const char *path)
+{
+	return json_object_get(((struct backup *)backup)->settled, path);
+}
+
 /* Walks the mount with `visit`; `is_brief` is as in walk.h. Returns 0, DISTURBED, or -errno after an error message. */
 static int walk(struct backup *b, fsd_visit_fn *visit, bool is_brief)
 {
-	const struct fsd_walk walk = {visit, .ctx = b, .root = b->mountpoint, .is_brief = is_brief};
+	const struct fsd_walk walk = {visit, .ctx = b, .root = b->mountpoint, .is_brief = is_brief,
+				      .skips = is_settled};
 	const int rv = fsd_walk(&walk, b->root_fd);
 
 	assert(rv != FSD_WALK_STOP || b->result < 0); /* a stopped walk is no complete backup */
@@ -882,9 +895,13 @@ static int finish_tar(struct backup *b, time_t taken)
 
 /* ---- the first way: through the mount ------------------------------------------------------------- */
 
-static int note_owed(void *backup, struct fsd_entry *e)
+static int load(struct backup *b, json_t *paths, bool is_brief, fsd_bulk_fn *each)
 {
-	struct backup *b = backup;
+	return fsd_bulk_read(&(struct fsd_bulk){b->mount, b->root_fd, is_brief, each, b}, paths);
+}
+
+static int note_owed(struct backup *b, const struct fsd_entry *e)
+{
 	char key[KEY_SIZE];
 
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode) || S_ISDIR(e->st.st_mode)) {
@@ -896,6 +913,8 @@ static int note_owed(void *backup, struct fsd_entry *e)
 		json_object_set_new_nocheck(b->owed, e->path, json_true());
 		json_object_set_new_nocheck(b->owed, inode_key(&e->st, key), mtime);
 	}
+	if (S_ISDIR(e->st.st_mode))
+		return fsd_inventory_add(b->listed_directories, e->path, &e->st);
 	if (wrep_is_transient_file(e->path) &&
 	    fsd_client_is_unreplicated(b->data, b->node, e->path))
 		return 0;
@@ -906,13 +925,46 @@ static int note_owed(void *backup, struct fsd_entry *e)
 	return 0;
 }
 
+/* Notes a directory, or the name of a file, which stamp_file() completes. */
+static int note_name(void *backup, struct fsd_entry *e)
+{
+	struct backup *b = backup;
+
+	if (S_ISDIR(e->st.st_mode))
+		return note_owed(b, e);
+	return json_object_set_new_nocheck(b->unstamped, e->path, json_true()) ? -ENOMEM : 0;
+}
+
+/* A file whose attributes cannot be read gets a stamp that matches nothing. */
+static int stamp_file(void *backup, const struct fsd_entry *loaded, const char *unused)
+{
+	struct backup *b = backup;
+	struct fsd_entry e = *loaded;
+
+	json_object_del(b->unstamped, e.path);
+	if (!e.st.st_mode && fstatat(b->root_fd, e.path, &e.st, AT_SYMLINK_NOFOLLOW)) {
+		if (errno == ENOENT || errno == ENOTDIR)
+			return 0;
+		e.st = (struct stat){.st_mode = S_IFREG};
+	}
+	if (S_ISDIR(e.st.st_mode) || !note_owed(b, &e))
+		return 0;
+	fsd_complain("out of memory");
+	return -ENOMEM;
+}
+
 /* Lists, before the backup's moment, the files that it has to contain. Returns as walk(). */
 static int list_files(struct backup *b)
 {
 	int rv;
 
 	b->growth = fsd_growth_new(b->root_fd, pace, b);
-	rv = walk(b, note_owed, false);
+	b->listed_s = time(NULL);
+	b->unstamped = json_object();
+	rv = walk(b, note_name, true);
+	if (!rv)
+		rv = load(b, b->unstamped, true, stamp_file);
+	json_decref(TAKE_POINTER(b->unstamped));
 	begin_pacing(b);
 	/* The second round is short, so that little is appended between it and the moment. */
 	for (int round = 0; round < 2 && !rv; round++)
@@ -976,6 +1028,65 @@ static int find_missed(void *backup, struct fsd_entry *e)
 	return stop_unless_ok(b, lose_file(b, e->path, "moved or replaced"));
 }
 
+/* Makes the walks reach `path`. Returns 0. */
+static int leave_to_walk(struct backup *b, const char *path)
+{
+	char above[PATH_MAX];
+
+	snprintf(above, sizeof(above), "%s/", path);
+	for (char *slash; (slash = strrchr(above, '/'));) {
+		*slash = '\0';
+		json_object_del(b->settled, above);
+	}
+	return 0;
+}
+
+/* May a member follow at `path`? Its directory comes first, and no name comes twice. */
+static bool has_place(const struct backup *b, const char *path)
+{
+	const char *slash = strrchr(path, '/');
+	char above[PATH_MAX];
+
+	snprintf(above, sizeof(above), "%.*s", slash ? (int)(slash - path) : 0, path);
+	return (!slash || json_object_get(b->directories, above)) &&
+	       !json_object_get(b->directories, path) && !find_database(b, path);
+}
+
+/* Writes a directory from the daemon. Unless it is as it was listed, a walk looks for new names in it. A change in the same
+ * tick of the clock would leave no trace. */
+static int put_loaded_directory(void *backup, const struct fsd_entry *e, const char *unused)
+{
+	struct backup *b = backup;
+
+	if (!S_ISDIR(e->st.st_mode) || !has_place(b, e->path))
+		return leave_to_walk(b, e->path);
+	if (e->st.st_ctime < b->listed_s &&
+	    fsd_inventory_matches(b->listed_directories, e->path, &e->st))
+		json_object_set_new_nocheck(b->settled, e->path, json_true());
+	else
+		leave_to_walk(b, e->path);
+	json_object_set_new_nocheck(b->directories, e->path, json_true());
+	return add(b, e, NULL);
+}
+
+/* Writes a file from the daemon, if it is as at the backup's moment, and needs none of the rules of put_file(). */
+static int put_loaded_file(void *backup, const struct fsd_entry *e, const char *content)
+{
+	struct backup *b = backup;
+	size_t length;
+	int rv;
+
+	if (!S_ISREG(e->st.st_mode) || !fsd_inventory_matches(b->inventory, e->path, &e->st) ||
+	    !has_place(b, e->path) || fsd_bytes_are_database(content, e->st.st_size) ||
+	    wrep_is_side_file(e->path, &length))
+		return leave_to_walk(b, e->path);
+	b->files++;
+	json_object_del(b->inventory, e->path);
+	json_object_set_new_nocheck(b->settled, e->path, json_true());
+	rv = add(b, e, NULL);
+	return rv ? rv : put(b, content, (size_t)e->st.st_size);
+}
+
 static int read_through_mount(struct backup *b, const json_t *listed, uint64_t applied)
 {
 	const bool is_all = !*b->wanted;
@@ -986,6 +1097,8 @@ static int read_through_mount(struct backup *b, const json_t *listed, uint64_t a
 	b->damaged = json_object();
 	b->owed = json_object();
 	b->inventory = json_object();
+	b->listed_directories = json_object();
+	b->settled = json_object();
 	rv = is_all ? list_files(b) : 0;
 	if (!rv)
 		rv = begin_reading(b, listed);
@@ -1000,9 +1113,13 @@ static int read_through_mount(struct backup *b, const json_t *listed, uint64_t a
 		bytes += wrep_view_size(b->databases[i].view);
 	rv = begin_tar(b, bytes);
 	if (!rv)
+		rv = load(b, b->listed_directories, true, put_loaded_directory);
+	if (!rv)
 		rv = walk(b, put_directory, true);
 	if (!rv)
 		rv = put_databases(b);
+	if (!rv)
+		rv = load(b, b->inventory, false, put_loaded_file);
 	if (!rv && is_all)
 		rv = walk(b, put_rest, false);
 	if (!rv && json_object_size(b->owed))
@@ -1112,6 +1229,8 @@ static void clear(struct backup *b)
 	json_decref(b->local);
 	json_decref(b->directories);
 	json_decref(TAKE_POINTER(b->damaged));
+	json_decref(TAKE_POINTER(b->listed_directories));
+	json_decref(TAKE_POINTER(b->settled));
 	json_decref(b->owed);
 	json_decref(b->inventory);
 	json_decref(b->firsts);
@@ -1320,6 +1439,7 @@ static int back_up(struct backup *b, const char *file, const struct fsd_mountinf
 int fsd_backup(const struct fsd_backup_request *request, struct fsd_backed_up *out)
 {
 	struct backup b = {.mountpoint = request->mountpoint,
+			   .mount = &request->mount,
 			   .data = request->mount.source,
 			   .is_via_copy = request->is_via_copy,
 			   .wanted = request->wanted,

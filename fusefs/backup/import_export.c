@@ -22,6 +22,7 @@
 #include "backup/importable.h"
 #include "backup/name_digest.h"
 #include "backup/output.h"
+#include "backup/point_in_time.h"
 #include "backup/room.h"
 #include "backup/sink.h"
 #include "backup/staging.h"
@@ -45,6 +46,7 @@
 #define SHOWN 10		      /* lines about local files, and about access control lists */
 #define BATCHED_HOLE_BYTES (64 << 10) /* a batch fills holes, so it takes only smaller ones */
 #define DRAFT ".dqlitefs-export"      /* the one copy of an export that is not complete yet */
+#define NO_METADATA "its owner, mode or time cannot be set: %s"
 #define WRITER_ADVICE "check whether a program is writing to it"
 
 struct copy {
@@ -59,8 +61,11 @@ struct copy {
 	/* Links `place` to the copy `first`. Returns as fsd_hard_link_store(); -ECANCELED if it has left the entry out. */
 	int (*hard_link)(struct copy *c, struct fsd_entry *e, const struct fsd_sink *first);
 	struct fsd_sink place;
-	json_t *firsts;		 /* hard_links.h */
-	struct fsd_batch *batch; /* of an import; the directories of its files are open */
+	json_t *firsts; /* hard_links.h */
+	struct fsd_batch
+		*batch; /* of an import; it is flushed before one of `to_fds` opens or closes */
+	char unmade
+		[PATH_MAX]; /* the last directory of a batch that was left out, with its content */
 	int from_fd;
 	int root_fd;		/* of an import: the top of the mount */
 	struct fsd_draft draft; /* of an import, once a file has needed it */
@@ -71,7 +76,8 @@ struct copy {
 	struct fsd_part part;
 
 	dev_t device, to_device;
-	int to_fds[PATH_MAX / 2 + 1]; /* the destination's open directories, by depth */
+	int to_fds[PATH_MAX / 2 +
+		   1]; /* the destination's directories, by depth; -1: left to the batch */
 	struct fsd_progress progress;
 
 	unsigned databases, files, present, left_out, local_files, lists;
@@ -173,8 +179,7 @@ static int is_side_file_of_database(const struct fsd_entry *e)
  * destination. */
 static bool is_stray_side_file(const struct copy *c, const struct fsd_entry *e)
 {
-	return S_ISREG(e->st.st_mode) &&
-	       fsd_importable_is_side_file(c->to_fds[e->depth], e->name) &&
+	return S_ISREG(e->st.st_mode) && fsd_importable_is_side_file(c->place.dir_fd, e->name) &&
 	       !is_side_file_of_database(e);
 }
 
@@ -228,15 +233,18 @@ static void leave(void *copy, const struct fsd_entry *e)
 	AUTO_CLOSE int fd = -1;
 	int rv;
 
+	if (c->to_fds[e->depth + 1] < 0) {
+		fsd_batch_add_time(c->batch, e->path, e->st.st_mtim);
+		return;
+	}
 	fsd_batch_flush(c->batch);
 	fd = TAKE_FD(c->to_fds[e->depth + 1]);
-	assert(fd >= 0); /* the walk enters exactly the directories that enter() has opened */
 	/* An export updates an earlier copy. An import gives no directory of the mount to another owner. */
 	rv = c->own_data
 		     ? fsd_sink_time(&(struct fsd_sink){.dir_fd = fd, .name = "."}, e->st.st_mtim)
 		     : fsd_sink_metadata(fd, &e->st);
 	if (rv)
-		leave_out(c, e->path, "its owner, mode or time cannot be set: %s", strerror(-rv));
+		leave_out(c, e->path, NO_METADATA, strerror(-rv));
 	sync_directory(c, fd, e->path);
 }
 
@@ -336,21 +344,40 @@ static int copy_name(struct copy *c, struct fsd_entry *e)
 	return fsd_hard_links_note(&c->firsts, e->path, &e->st);
 }
 
-static void set_place(struct copy *c, const struct fsd_entry *e)
+/* Sets c->place for the entry. Opens its directory unless that is `dir_fd`. Returns the descriptor, or a negative number if
+ * the entry is left out. */
+static int set_place(struct copy *c, const struct fsd_entry *e, int dir_fd)
 {
-	c->place = (struct fsd_sink){.dir_fd = c->to_fds[e->depth], .progress = &c->progress};
+	c->place = (struct fsd_sink){.dir_fd = dir_fd, .progress = &c->progress};
 	snprintf(c->place.name, sizeof(c->place.name), "%s", e->name);
+	if (fsd_leads_to(c->unmade, e->path))
+		return -1;
+	if (dir_fd < 0 && fsd_sink_find(&c->place, c->to_fds[0], e->path, false) < 0)
+		leave_out(c, e->path, "%s", fsd_sink_why_not(c->place.dir_fd, false));
+	return c->place.dir_fd;
+}
+
+/* Does the name exist? In doubt it does. */
+static bool may_exist(int dir_fd, const char *name)
+{
+	return !faccessat(dir_fd, name, F_OK, AT_SYMLINK_NOFOLLOW) ||
+	       (errno != ENOENT && errno != ENAMETOOLONG);
 }
 
 /* Adds the entry to the import's batch. False: it has to be copied alone. */
 static bool add_to_batch(struct copy *c, struct fsd_entry *e)
 {
+	const int to_fd = c->to_fds[e->depth];
 	struct stat narrowed = e->st;
 
-	return fsd_batch_takes(c->batch, e) &&
-	       (uint64_t)e->st.st_size - fsd_holes_stored_bytes(&e->st) < BATCHED_HOLE_BYTES &&
-	       !fsd_entry_open(e) && !fsd_acl_narrow(e, &narrowed) && !is_imported_database(c, e) &&
-	       !fsd_batch_add(c->batch, e);
+	if (!c->batch || fsd_entry_open(e) || !fsd_batch_takes(c->batch, e) ||
+	    fsd_acl_narrow(e, &narrowed))
+		return false;
+	if (S_ISDIR(e->st.st_mode))
+		return (to_fd < 0 || !may_exist(to_fd, e->name)) && !is_own_data(c, &e->st) &&
+		       !fsd_acl_is_inherited(e) && !fsd_batch_add(c->batch, e);
+	return (uint64_t)e->st.st_size - fsd_holes_stored_bytes(&e->st) < BATCHED_HOLE_BYTES &&
+	       !is_imported_database(c, e) && !fsd_batch_add(c->batch, e);
 }
 
 static int copy_entry(void *copy, struct fsd_entry *e)
@@ -358,13 +385,20 @@ static int copy_entry(void *copy, struct fsd_entry *e)
 	struct copy *c = copy;
 	const char *why;
 
-	if (is_skipped(c, e))
+	if (is_skipped(c, e) || fsd_leads_to(c->unmade, e->path))
 		return FSD_WALK_SKIP;
 	why = c->own_data ? fsd_importable_obstacle(e, c->device, !c->part.below[0]) : NULL;
 	if (why) {
 		leave_out(c, e->path, "%s", why);
 		return FSD_WALK_SKIP;
 	}
+	tell_if_unfit(c, e);
+	if (add_to_batch(c, e))
+		return 0;
+	fsd_batch_flush(c->batch); /* it may have the directory, or the database of a side file */
+	if (set_place(c, e, c->to_fds[e->depth]) < 0)
+		return FSD_WALK_SKIP;
+	c->to_fds[e->depth] = c->place.dir_fd;
 	if (is_stray_side_file(c, e)) {
 		leave_out(c, e->path,
 			  "its database is missing beside it, and it would damage the one in %s: "
@@ -372,12 +406,6 @@ static int copy_entry(void *copy, struct fsd_entry *e)
 			  c->to);
 		return 0;
 	}
-	tell_if_unfit(c, e);
-	if (add_to_batch(c, e))
-		return 0;
-	if (!S_ISDIR(e->st.st_mode)) /* a side file depends on the files before it */
-		fsd_batch_flush(c->batch);
-	set_place(c, e);
 	if (S_ISREG(e->st.st_mode) || S_ISLNK(e->st.st_mode))
 		return copy_name(c, e);
 	why = S_ISDIR(e->st.st_mode) ? enter(c, e) : "it is a device";
@@ -397,19 +425,39 @@ static void fail(void *copy, const char *path, int error)
 						  : strerror(error));
 }
 
+/* Copies an entry of a batch through the mount. */
+static void copy_unstored(struct copy *c, struct fsd_entry *e)
+{
+	const int open_fd = e->st.st_mode ? c->to_fds[e->depth] : -1;
+	const int dir_fd = set_place(c, e, open_fd);
+	AUTO_CLOSE const int own_fd = open_fd < 0 ? dir_fd : -1;
+	AUTO_CLOSE int made_fd = -1;
+	int rv;
+
+	if (dir_fd < 0)
+		return;
+	if (S_ISREG(e->st.st_mode)) {
+		if (copy_file(c, e) && !faccessat(e->dir_fd, e->name, F_OK, AT_SYMLINK_NOFOLLOW))
+			fail(c, e->path, ESTALE);
+	} else if (!S_ISDIR(e->st.st_mode)) {
+		rv = fsd_sink_time(&c->place, e->st.st_mtim);
+		if (rv)
+			leave_out(c, e->path, NO_METADATA, strerror(-rv));
+	} else if ((made_fd = fsd_sink_directory(&c->place, &e->st)) < 0) {
+		leave_out(c, e->path, "%s", strerror(-made_fd));
+		snprintf(c->unmade, sizeof(c->unmade), "%s", e->path);
+	}
+}
+
 static int finish_batched(void *copy, struct fsd_entry *e, bool is_stored)
 {
 	struct copy *c = copy;
 
 	e->name = basename(e->path);
-	if (!e->depth) /* the walk may have ended */
-		e->dir_fd = c->from_fd;
-	if (!is_stored) {
-		set_place(c, e);
-		if (copy_file(c, e) && !faccessat(e->dir_fd, e->name, F_OK, AT_SYMLINK_NOFOLLOW))
-			fail(c, e->path, ESTALE);
+	if (!is_stored)
+		copy_unstored(c, e);
+	if (!is_stored || !S_ISREG(e->st.st_mode))
 		return 0;
-	}
 	if (fsd_batch_matches(e, e->dir_fd, e->name) ||
 	    !fsd_name_leads_to(e->dir_fd, e->name, &e->st)) {
 		c->files++;
@@ -456,6 +504,7 @@ static int check_roots(struct copy *c, int from_fd, int to_fd)
 static int copy_all(struct copy *c, int from_fd, int to_fd)
 {
 	c->from_fd = from_fd;
+	memset(c->to_fds, -1, sizeof(c->to_fds));
 	c->to_fds[0] = to_fd;
 	fsd_progress_init(&c->progress, c->part.is_for_setup);
 	if (c->part.is_for_setup)
@@ -488,13 +537,6 @@ static int copy_all(struct copy *c, int from_fd, int to_fd)
 static void show_position(void *progress, uint64_t bytes)
 {
 	fsd_progress_show(progress, bytes);
-}
-
-/* Does the name exist? In doubt it does. */
-static bool may_exist(int dir_fd, const char *name)
-{
-	return !faccessat(dir_fd, name, F_OK, AT_SYMLINK_NOFOLLOW) ||
-	       (errno != ENOENT && errno != ENAMETOOLONG);
 }
 
 /* May the export replace an earlier copy of the entry? Not if a program uses that. False after an error message. */
@@ -1134,7 +1176,10 @@ static int import_all(struct copy *c, const struct fsd_mountinfo *mount, int fro
 	     (!has_room(c, from_fd) || fsd_access_begin(&access))))
 		return FSD_EXIT_FAILED;
 	fsd_drafts_remove(c->root_fd, is_left_draft, c->draft_key);
+	c->batch = fsd_batch_new(mount, c->root_fd, finish_batched, c);
+	fsd_batch_store_below(c->batch, c->part.below);
 	code = import_top(c, mount, from_fd, to_fd) ? FSD_EXIT_FAILED : copy_all(c, from_fd, to_fd);
+	fsd_batch_free(c->batch);
 	if (c->has_draft)
 		fsd_draft_end(&c->draft);
 	return fsd_access_end(&access, code ? FSD_ACCESS_FAILED : FSD_ACCESS_DONE) ? FSD_EXIT_FAILED
@@ -1155,13 +1200,10 @@ int fsd_import(const char *dir, const struct fsd_mountinfo *mount, struct fsd_pa
 			 .part = part,
 			 .file = import_file,
 			 .hard_link = import_hard_link};
-	AUTO_FREE struct fsd_batch *batch = fsd_batch_new(mount, root_fd, finish_batched, &c);
 	AUTO_CLOSE const int to_fd = open_part(&c, root_fd);
 
 	if (fsd_path_resolve(dir, c.draft_key))
 		snprintf(c.draft_key, sizeof(c.draft_key), "%s", dir);
-	c.batch = batch;
-	fsd_batch_store_below(batch, part.below);
 	fsd_client_node(mount->source, c.node);
 	if (temp_fd < 0)
 		fsd_complain("cannot open %s for temporary files: %s: set TMPDIR", temp,

@@ -1266,12 +1266,38 @@ static int store_hard_link(struct restore *r, const struct member *m)
 	return rv;
 }
 
+static bool has_time(const struct fsd_sink *place, struct timespec mtime)
+{
+	struct stat st;
+
+	return !fstatat(place->dir_fd, place->name, &st, AT_SYMLINK_NOFOLLOW) &&
+	       !memcmp(&st.st_mtim, &mtime, sizeof(mtime));
+}
+
+/* Gives a stored member its time. 0, or FSD_WALK_STOP after an error message. */
+static int set_time(const struct restore *r, const struct member *m)
+{
+	struct fsd_sink to;
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&to, r->mount_fd, m->path, false);
+	const int rv = dir_fd < 0				? dir_fd
+		       : m->is_equal && has_time(&to, m->mtime) ? 0
+								: fsd_sink_time(&to, m->mtime);
+
+	if (!rv || fsd_has_vanished(-rv))
+		return 0;
+	fsd_complain("cannot set the time of %s: %s", m->path, fsd_sink_why_not(rv, false));
+	return FSD_WALK_STOP;
+}
+
 static int finish_batched(void *restore, struct fsd_entry *e, bool is_stored)
 {
 	struct restore *r = restore;
 
 	if (!is_stored)
-		return store_entry(r, find_member(r, e->path), e);
+		return e->st.st_mode ? store_entry(r, find_member(r, e->path), e)
+				     : set_time(r, find_member(r, e->path));
+	if (!S_ISREG(e->st.st_mode))
+		return 0;
 	r->files++;
 	if (!r->tar) {
 		r->progress->passed += (uint64_t)e->st.st_size;
@@ -1319,8 +1345,8 @@ static int store_member(void *restore, struct fsd_entry *e)
 		fsd_complain("cannot restore %s: %s", m->path, strerror(-rv));
 	if (rv || is_batched)
 		return rv ? FSD_WALK_STOP : 0;
-	/* A hard link or a side file depends on the files before it. */
-	if (!S_ISDIR(m->type) && fsd_batch_flush(r->batch))
+	/* A hard link or a side file depends on the files before it, and a new directory on the one above. */
+	if ((!S_ISDIR(m->type) || m->is_new) && fsd_batch_flush(r->batch))
 		return FSD_WALK_STOP;
 	return is_linked(r, m) ? store_hard_link(r, m) : store_entry(r, m, e);
 }
@@ -1332,40 +1358,28 @@ static int store_members(struct restore *r)
 
 	r->batch = fsd_batch_new(&r->mount, r->mount_fd, finish_batched, r);
 	rv = read_source(r, "restoring", store_member) || fsd_batch_flush(r->batch);
-	free(r->batch);
+	fsd_batch_free(r->batch);
 	return rv;
 }
 
-static bool has_time(const struct fsd_sink *place, struct timespec mtime)
-{
-	struct stat st;
-
-	return !fstatat(place->dir_fd, place->name, &st, AT_SYMLINK_NOFOLLOW) &&
-	       !memcmp(&st.st_mtim, &mtime, sizeof(mtime));
-}
-
 /* Restores the times of directories, which each new entry has changed, and of databases, which each node has given the time
- * of the commit. With --only, a directory is not as it was, and keeps its time. 0, or -errno after an error message. */
-static int set_times(const struct restore *r)
+ * of the commit. With --only, a directory is not as it was, and keeps its time. 0, or -EIO after an error message. */
+static int set_times(struct restore *r)
 {
-	for (size_t i = r->count; i-- > 0;) {
-		const struct member *m = &r->members[i];
-		const bool is_due = S_ISDIR(m->type) ? !r->only : m->is_database && !m->is_torn;
-		struct fsd_sink to;
-		AUTO_CLOSE const int dir_fd =
-			is_due ? fsd_sink_find(&to, r->mount_fd, m->path, false) : -1;
-		const int rv = dir_fd < 0 ? dir_fd
-			       : m->is_equal && has_time(&to, m->mtime)
-				       ? 0
-				       : fsd_sink_time(&to, m->mtime);
+	struct fsd_batch *batch = fsd_batch_new(&r->mount, r->mount_fd, finish_batched, r);
+	int rv = 0;
 
-		if (is_due && rv && !fsd_has_vanished(-rv)) {
-			fsd_complain("cannot set the time of %s: %s", m->path,
-				     fsd_sink_why_not(rv, false));
-			return rv;
-		}
+	for (size_t i = r->count; i-- > 0 && !rv;) {
+		const struct member *m = &r->members[i];
+
+		if (S_ISDIR(m->type) ? !r->only : m->is_database && !m->is_torn)
+			rv = batch && S_ISDIR(m->type) && m->is_new
+				     ? fsd_batch_add_time(batch, m->path, m->mtime)
+				     : set_time(r, m);
 	}
-	return 0;
+	rv = rv || fsd_batch_flush(batch) ? -EIO : 0;
+	fsd_batch_free(batch);
+	return rv;
 }
 
 /* ---- --check ------------------------------------------------------------------------------------- */

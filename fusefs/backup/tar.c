@@ -206,8 +206,8 @@ static json_t *hex_json(const unsigned char *digest, unsigned len)
 {
 	char text[DIGEST_SIZE] = "";
 
-	for (unsigned i = 0; i < len; i++)
-		snprintf(text + 2 * i, 3, "%02x", digest[i]);
+	for (unsigned i = 0; i < 2 * len; i++)
+		text[i] = "0123456789abcdef"[i % 2 ? digest[i / 2] & 15 : digest[i / 2] >> 4];
 	return json_string(text);
 }
 

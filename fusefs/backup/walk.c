@@ -103,18 +103,19 @@ bool fsd_is_side_of(const char *path, const char *database)
 
 struct listing {
 	int fd; /* -1: no directory is open */
-	struct dirent **entries;
+	struct dirent64 **entries;
 	int count;
 };
 
-static int is_entry(const struct dirent *entry)
+static int is_entry(const struct dirent64 *entry)
 {
 	return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
 }
 
-static int by_name(const struct dirent **a, const struct dirent **b)
+static int by_name(const void *a, const void *b)
 {
-	return strcmp((*a)->d_name, (*b)->d_name);
+	return strcmp((*(struct dirent64 *const *)a)->d_name,
+		      (*(struct dirent64 *const *)b)->d_name);
 }
 
 static void listing_close(struct listing *l)
@@ -127,14 +128,41 @@ static void listing_close(struct listing *l)
 	*l = (struct listing){.fd = -1};
 }
 
-/* Reads the names of a directory; `st` gets its attributes. 0 or -errno. Close the listing in both cases. */
-static int listing_open(struct listing *l, int dir_fd, const char *name, struct stat *st)
+static bool listing_add(struct listing *l, const struct dirent64 *d)
 {
+	if (!(l->count & (l->count - 1))) { /* it is full at 0, 1, 2, 4, ... */
+		void *more =
+			reallocarray((void *)l->entries, 2 * (size_t)l->count + 1, sizeof(void *));
+
+		if (!more)
+			return false;
+		l->entries = (struct dirent64 **)more;
+	}
+	l->entries[l->count] = malloc(d->d_reclen);
+	return l->entries[l->count] && memcpy(l->entries[l->count++], d, d->d_reclen);
+}
+
+/* Reads the names of a directory; `st` gets its attributes. 0 or -errno. Close the listing in both cases. */
+static __attribute__((noinline)) int listing_open(struct listing *l, int dir_fd, const char *name,
+						  struct stat *st)
+{
+	char buffer[32 << 10] __attribute__((aligned(8))); /* not in the frames of the recursion */
+	ssize_t len;
+
 	*l = (struct listing){.fd = openat(dir_fd, name, FSD_OPEN_DIRECTORY)};
 	if (l->fd < 0 || fstat(l->fd, st))
 		return -errno;
-	l->count = scandirat(l->fd, ".", &l->entries, is_entry, by_name);
-	return l->count < 0 ? -errno : 0;
+	/* scandirat() would open it again, which costs three requests in a mount. */
+	while ((len = getdents64(l->fd, buffer, sizeof(buffer))) > 0)
+		for (char *at = buffer; at < buffer + len; at += ((struct dirent64 *)at)->d_reclen)
+			if (is_entry((struct dirent64 *)at) &&
+			    !listing_add(l, (struct dirent64 *)at))
+				return -ENOMEM;
+	if (len < 0 && errno != ENOENT) /* a removed directory is empty */
+		return -errno;
+	if (l->count)
+		qsort((void *)l->entries, (size_t)l->count, sizeof(void *), by_name);
+	return 0;
 }
 
 int fsd_each_name(int dir_fd, int (*each)(void *ctx, const char *name), void *ctx)
@@ -191,7 +219,11 @@ int fsd_entry_each_xattr(const struct fsd_entry *e, fsd_xattr_fn *each, void *ct
 		return e->each_xattr(e, each, ctx);
 	if (!e->name || S_ISLNK(e->st.st_mode))
 		return 0;
-	len = llistxattr(fsd_name_path(e->dir_fd, e->name, path), names, sizeof(names));
+	fsd_name_path(e->dir_fd, e->name, path);
+	/* The kernel allocates as much as the caller offers, so the size comes first. */
+	len = e->read == fsd_entry_read_fd ? flistxattr(e->fd, NULL, 0) : llistxattr(path, NULL, 0);
+	if (len > 0)
+		len = llistxattr(path, names, sizeof(names));
 	if (len < 0)
 		return errno == EOPNOTSUPP ? 0 : -errno;
 	for (const char *name = names; name < names + len && !rv; name += strlen(name) + 1) {
@@ -297,7 +329,7 @@ static int walk_listing(struct walker *w, const struct listing *l, unsigned dept
 	if (depth == DEEP)
 		fsd_raise_descriptor_limit();
 	for (int i = 0; i < l->count && rv != FSD_WALK_STOP; i++) {
-		const struct dirent *d = l->entries[i];
+		const struct dirent64 *d = l->entries[i];
 		struct step s = {.entry = {.path = w->path,
 					   .st = {.st_mode = DTTOIF(d->d_type), .st_ino = d->d_ino},
 					   .dir_fd = l->fd,
@@ -310,6 +342,8 @@ static int walk_listing(struct walker *w, const struct listing *l, unsigned dept
 		    (int)room) {
 			w->path[length] = '\0';
 			rv = -ENAMETOOLONG;
+		} else if (w->walk->skips && w->walk->skips(w->walk->ctx, w->path)) {
+			rv = FSD_WALK_SKIP;
 		} else if (w->walk->is_brief && d->d_type != DT_DIR && d->d_type != DT_UNKNOWN) {
 			rv = visit_once(w, &s);
 		} else {

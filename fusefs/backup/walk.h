@@ -107,6 +107,7 @@ struct fsd_walk {
 	void *ctx;
 	const char *root; /* in that line */
 	bool is_brief; /* saves a lookup for each file: only the type and st_ino are set, except for directories */
+	bool (*skips)(void *ctx, const char *path); /* before any call on it; or NULL */
 };
 
 /* Visits everything beneath the directory `root_fd` in the order of the names, a directory before its content. Follows no

@@ -276,7 +276,7 @@ json_t *fsd_client_ask(const char *data, json_t *request)
 	return fsd_query_ask(&kept, request);
 }
 
-json_t *fsd_client_send(const char *data, json_t *request, const void *bytes, size_t size)
+int fsd_client_upload(const char *data, json_t *request, const void *bytes, size_t size)
 {
 	AUTO_CLOSE int fd = dial(data);
 	json_auto_t *consent = fd < 0 ? NULL : client_exchange(fd, request);
@@ -284,9 +284,16 @@ json_t *fsd_client_send(const char *data, json_t *request, const void *bytes, si
 	json_decref(request);
 	if (!consent || json_object_size(consent) ||
 	    send(fd, bytes, size, MSG_NOSIGNAL) != (ssize_t)size)
-		return NULL;
+		return -1;
 	limit_wait(fd, 0);
-	return json_load_callback(receive_some, &fd, JSON_DISABLE_EOF_CHECK, NULL);
+	return TAKE_FD(fd);
+}
+
+json_t *fsd_client_collect(int connection)
+{
+	AUTO_CLOSE int fd = connection;
+
+	return fd < 0 ? NULL : json_load_callback(receive_some, &fd, JSON_DISABLE_EOF_CHECK, NULL);
 }
 
 json_t *fsd_client_brief_status(void)

@@ -64,9 +64,11 @@ int fsd_client_is_regular(const char *data, const char *node, const char *path);
 /* Returns `answer`, which may be NULL. If it is an error, prints it, releases it and returns NULL. */
 json_t *fsd_client_unless_error(json_t *answer);
 
-/* As fsd_client_ask(), for a request whose `size` bytes follow when the daemon has agreed. Waits for the second answer without
- * a time limit, as a call on the mount does. */
-json_t *fsd_client_send(const char *data, json_t *request, const void *bytes, size_t size);
+/* Sends and consumes a request, and then `size` bytes, if the daemon agrees. Returns the connection, on which the second answer
+ * comes without a time limit, as for a call on the mount; or -1. */
+int fsd_client_upload(const char *data, json_t *request, const void *bytes, size_t size);
+/* Reads that answer, and closes the connection, which may be -1. NULL: there is none. */
+json_t *fsd_client_collect(int connection);
 
 /* Connects to the daemon of `data` for struct wrep_feed. Prints nothing. -ENOTSUP: it is older than this program; -errno. */
 int fsd_client_feed(const char *data);

@@ -70,6 +70,7 @@
 #include "daemon/follow.h"
 #include "daemon/last_lines.h"
 #include "daemon/leaving.h"
+#include "daemon/load.h"
 #include "daemon/maintenance_request.h"
 #include "daemon/move.h"
 #include "daemon/peer_calls.h"
@@ -1011,6 +1012,20 @@ static void wake_main_thread(struct fsd *fs, const json_t *request)
 		fsd_stop_wake(fs->stop);
 }
 
+static json_t *answer_batch_or_query(struct fsd *fs, json_t *request,
+				     const struct fsd_caller *caller)
+{
+	if (is_command(request, "admits_all"))
+		return answer_admits_all(fs, json_object_get(request, "files"));
+	if (is_command(request, "admits_room"))
+		return fsd_store_answer_room(fs, request);
+	if (is_command(request, "store"))
+		return fsd_store_answer(fs, request, caller->fd);
+	if (is_command(request, "load"))
+		return fsd_load_answer(fs, request, caller->fd);
+	return answer_query(fs, request, caller);
+}
+
 static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_caller *caller)
 {
 	json_t *reply;
@@ -1065,16 +1080,10 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 				      (int)json_integer_value(json_object_get(request, "wanted")));
 	else if (!strcmp(command, "admits") && to)
 		reply = answer_admits(fs, to, request);
-	else if (!strcmp(command, "admits_all"))
-		reply = answer_admits_all(fs, json_object_get(request, "files"));
-	else if (!strcmp(command, "admits_room"))
-		reply = fsd_store_answer_room(fs, request);
-	else if (!strcmp(command, "store"))
-		reply = fsd_store_answer(fs, request, caller->fd);
 	else if (!strcmp(command, "verify"))
 		reply = answer_verify(fs, to, request);
 	else
-		reply = answer_query(fs, request, caller);
+		reply = answer_batch_or_query(fs, request, caller);
 	if (!reply)
 		reply = error_answer(FSD_TEXT_UNKNOWN_COMMAND
 				     ": the daemon is older than this program; mount again");

@@ -11,14 +11,21 @@
  * A stored file is on a majority, has been read back, and is announced (ops/announce.h). The command writes any other file
  * through the mount, which waits for a leader and reports errors. No file is replaced, and none has its name before it
  * is complete.
+ *
+ * The list may also have new directories, each before its content, and the times of directories, which are set last. If a
+ * directory cannot be made, no file of the list is stored, because another user may own what has its name.
  */
 #ifndef FUSEFS_DAEMON_STORE_H
 #define FUSEFS_DAEMON_STORE_H
 
 #include <jansson.h>
+#include <stdbool.h>
 #include <stdint.h>
+#include "whole.h"
 
-#define FSD_STORE_FILES_MAX 128U
+#define FSD_STORE_FILES_MAX 128U /* regular ones */
+#define FSD_STORE_ITEMS_MAX 256U
+#define FSD_STORE_TIME 0 /* as a mode: the item only sets the time of a directory */
 #define FSD_STORE_BYTES_MAX (2U << 20)
 
 /* In the byte order of the machine, at any alignment. */
@@ -34,6 +41,10 @@ _Static_assert(sizeof(struct fsd_store_header) == 32, "another release may read 
 json_int_t fsd_store_user_namespace(void);
 
 struct fsd;
+
+/* Does the request come from this mount and this user namespace, with at most FSD_STORE_BYTES_MAX bytes? */
+bool fsd_store_admits(struct fsd *fs, const json_t *request);
+extern const struct rlog_waiter fsd_store_waiter; /* gives up on a silent command */
 
 /* Serves a "store" request: receives a batch of small files from the connection `fd`, and creates them in the cluster.
  * Returns the final answer for the caller to send: {"stored": [...]} with a boolean for each file, or {"error": ...}.

@@ -16,7 +16,7 @@
 
 static pthread_mutex_t turn = PTHREAD_MUTEX_INITIALIZER; /* no request takes it */
 static _Atomic pid_t announcer;				 /* the thread that holds `turn`, or 0 */
-static _Atomic bool is_creating;			 /* that thread */
+static _Atomic mode_t creating;				 /* the type that it is creating, or 0 */
 
 /* ---- the calls ---------------------------------------------------------------------------------- */
 
@@ -53,9 +53,9 @@ static int create_or_open(int dir_fd, const char *name)
 	struct stat dir, st;
 	int fd;
 
-	is_creating = true;
+	creating = S_IFREG;
 	fd = openat(dir_fd, name, flags | O_CREAT | O_EXCL, 0);
-	is_creating = false;
+	creating = 0;
 	if (fd >= 0)
 		return fd;
 	if (errno != EEXIST || fstat(dir_fd, &dir) ||
@@ -76,22 +76,34 @@ static int raise_events(int dir_fd, const char *name)
 	return fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1) ? -errno : 0;
 }
 
-int fsd_announce(int top_fd, const char *const *paths, unsigned count)
+static int make_again(int dir_fd, const char *name)
+{
+	int rv;
+
+	creating = S_IFDIR;
+	rv = mkdirat(dir_fd, name, 0) && errno != EEXIST ? -errno : 0;
+	creating = 0;
+	return rv;
+}
+
+int fsd_announce(int top_fd, const struct fsd_new_name *names, unsigned count)
 {
 	int error = 0;
 	LOCK_SCOPE(turn);
 
 	announcer = gettid();
 	for (unsigned i = 0; i < count;) {
-		AUTO_CLOSE const int dir_fd = open_parent(top_fd, paths[i]);
+		AUTO_CLOSE const int dir_fd = open_parent(top_fd, names[i].path);
 
 		do {
-			const int rv =
-				dir_fd < 0 ? dir_fd : raise_events(dir_fd, basename(paths[i]));
+			const char *name = basename(names[i].path);
+			const int rv = dir_fd < 0	       ? dir_fd
+				       : names[i].is_directory ? make_again(dir_fd, name)
+							       : raise_events(dir_fd, name);
 
 			if (rv && rv != -ENOENT && rv != -ENOTDIR && rv != -ESTALE)
 				error = rv;
-		} while (++i < count && are_siblings(paths[i - 1], paths[i]));
+		} while (++i < count && are_siblings(names[i - 1].path, names[i].path));
 	}
 	announcer = 0;
 	return error;
@@ -111,23 +123,26 @@ static bool is_regular(struct wrep_file *file)
 	return file && wrep_file_kind(file) == WREP_DB && wrep_file_is_ordinary(file);
 }
 
-/* The replicated regular file of that name, with a reference. NULL if there is none, or the kernel may know it: CREATE must not
- * return such a file (core/size.h). */
+/* The directory or replicated regular file of that name, as the announcing thread is creating one, with a reference. NULL if
+ * there is none, or the kernel may know it: CREATE must not return such a file (core/size.h). */
 static struct fsd_inode *find_unknown(struct fsd *fs, fuse_ino_t parent, const char *name)
 {
 	struct wrep_file *file = NULL;
+	struct wrep_dir *dir = NULL;
 	char path[FSD_PATH_SIZE];
 	struct fsd_inode *inode;
 	struct stat st;
 	bool exists;
 
 	wrep_paths_hold(fs->wrep);
-	exists = !fsd_path(fs, parent, name, path) && !wrep_lookup(fs->wrep, path, &file);
+	exists = !fsd_path(fs, parent, name, path) &&
+		 !(creating == S_IFDIR ? wrep_dir_lookup(fs->wrep, path, &dir)
+				       : wrep_lookup(fs->wrep, path, &file));
 	wrep_paths_let_go(fs->wrep);
-	inode = exists ? fsd_inode_of(fs, file) : NULL;
-	if (!inode ||
-	    (is_regular(inode->file) && !fsd_inode_attr(inode, &st) && S_ISREG(st.st_mode) &&
-	     st.st_nlink == 1 && !fsd_inode_is_looked_up(fs, inode)))
+	inode = !exists ? NULL : dir ? fsd_inode_of_dir(fs, dir) : fsd_inode_of(fs, file);
+	if (!inode || ((dir || (is_regular(inode->file) && !fsd_inode_attr(inode, &st) &&
+				S_ISREG(st.st_mode) && st.st_nlink == 1)) &&
+		       !fsd_inode_is_looked_up(fs, inode)))
 		return inode;
 	fsd_inode_unref(fs, inode);
 	return NULL;
@@ -138,7 +153,7 @@ void fsd_op_announced_lookup(fuse_req_t req, fuse_ino_t parent, const char *name
 	struct fsd *fs = fsd_of(req);
 	bool hides = false;
 
-	if (is_announcement(req) && is_creating && fsd_enter_as(fs, req, false)) {
+	if (is_announcement(req) && creating && fsd_enter_as(fs, req, false)) {
 		struct fsd_inode *inode = find_unknown(fs, parent, name);
 
 		hides = inode;
@@ -188,6 +203,27 @@ void fsd_op_announced_create(fuse_req_t req, fuse_ino_t parent, const char *name
 		reply_opened(req, inode, fi->flags);
 	else
 		fuse_reply_err(req, EEXIST);
+	fsd_leave(fs);
+}
+
+void fsd_op_announced_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
+{
+	struct fsd *fs = fsd_of(req);
+	struct fsd_inode *inode;
+
+	if (!is_announcement(req)) {
+		fsd_op_mkdir(req, parent, name, mode);
+		return;
+	}
+	if (!fsd_enter(fs, req))
+		return;
+	inode = find_unknown(fs, parent, name);
+	if (inode) {
+		fsd_entry_reply(fs, req, inode, NULL);
+		fsd_inode_unref(fs, inode);
+	} else {
+		fuse_reply_err(req, EEXIST);
+	}
 	fsd_leave(fs);
 }
 

@@ -27,8 +27,8 @@
 
 /* The costs of an import on a small virtual machine; docs/reference/setup.md has the measurement. */
 #define START_MS 3000.0
-#define MS_PER_FILE 0.5
-#define MS_PER_DIRECTORY 5.0
+#define MS_PER_FILE 0.3
+#define MS_PER_DIRECTORY 0.5
 #define MS_PER_MIB 15.0
 #define MS_PER_HOLE_MIB 5.0
 

@@ -22,6 +22,7 @@
 #include "db/users.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
+#include "publish.h"
 #include "record/entry.h"
 #include "scope.h"
 #include "sqlite/names.h"
@@ -597,14 +598,16 @@ void wrep_db_missing(struct wrep_db *db)
 
 /* ---- the snapshotter's part --------------------------------------------------------------------------- */
 
+unsigned wrep_unsynced_count(struct wrep *w)
+{
+	LOCK_SCOPE(w->pins->lock);
+
+	return w->pins->idle_count;
+}
+
 bool wrep_unsynced_many(struct wrep *w)
 {
-	bool many;
-
-	pthread_mutex_lock(&w->pins->lock);
-	many = w->pins->idle_count > WREP_UNSYNCED_MAX;
-	pthread_mutex_unlock(&w->pins->lock);
-	return many;
+	return wrep_unsynced_count(w) > WREP_UNSYNCED_MAX;
 }
 
 void wrep_db_settled(struct wrep_db *db)

@@ -5,33 +5,42 @@
 #include <fcntl.h>
 #include <string.h>
 #include "base/report.h"
+#include "db/files.h"
 #include "db/naming.h"
 #include "db/permission.h"
+#include "file/file.h"
 #include "kind/kind.h"
 #include "local/orphan.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "sqlite/names.h"
 #include "txn/content.h"
 #include "txn/proposal.h"
 #include "unnamed.h"
+#include "watched.h"
 
 static bool is_ordinary(struct wrep *w, const struct wrep_whole_file *file)
 {
 	const char *path = file->path;
 	const size_t size = (size_t)file->st->st_size;
 
-	return (file->st->st_mode & ~(mode_t)0777) == S_IFREG && file->st->st_uid != (uid_t)-1 &&
-	       file->st->st_gid != (gid_t)-1 && size <= WREP_PUBLISH_BYTES_MAX &&
-	       size <= w->config.max_transaction_bytes &&
-	       wrep_names_path_valid(path, strlen(path)) &&
-	       !wrep_admits_copy(w, path, size, false) && !wrep_names_is_side(path) &&
-	       !wrep_name_is_for_local(w, path) && !wrep_orphans_wait(w, path) &&
-	       !wrep_path_is_staging(path) && !wrep_path_is_unnamed(path) &&
+	if (file->st->st_uid == (uid_t)-1 || file->st->st_gid == (gid_t)-1 ||
+	    !wrep_names_path_valid(path, strlen(path)))
+		return false;
+	if (S_ISDIR(file->st->st_mode))
+		return true;
+	return (file->st->st_mode & ~(mode_t)0777) == S_IFREG && size <= WREP_PUBLISH_BYTES_MAX &&
+	       size <= w->config.max_transaction_bytes && !wrep_admits_copy(w, path, size, false) &&
+	       !wrep_names_is_side(path) && !wrep_name_is_for_local(w, path) &&
+	       !wrep_orphans_wait(w, path) && !wrep_path_is_staging(path) &&
+	       !wrep_path_is_unnamed(path) &&
 	       (!size || wrep_first_bytes(file->content, size, 0) != WREP_CONTENT_DATABASE);
 }
 
 int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep_op *op)
 {
+	const struct stat *st = file->st;
+	const struct wrep_new_file as = {.mode = st->st_mode, .uid = st->st_uid, .gid = st->st_gid};
 	struct wrep_file *there;
 	uint64_t dir_id;
 	int rc;
@@ -41,7 +50,7 @@ int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep
 	if (!wrep_content_is_supported(w) || !is_ordinary(w, file))
 		return -EOPNOTSUPP;
 	/* A committed entry could only wait for room, and would hold up all names. */
-	if (wrep_space_is_short(w, (size_t)file->st->st_size + WREP_PLAIN_PAGE_BYTES))
+	if (wrep_space_is_short(w, (size_t)st->st_size + WREP_PLAIN_PAGE_BYTES))
 		return -ENOSPC;
 	rc = wrep_lookup(w, file->path, &there);
 	if (!rc)
@@ -51,5 +60,29 @@ int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep
 	rc = wrep_find_parent(w, file->path, &dir_id);
 	if (rc || dir_id != file->dir_id)
 		return rc ? rc : -ESTALE;
-	return wrep_content_propose(w, file, O_EXCL, op);
+	return S_ISDIR(st->st_mode) ? wrep_mkdir(w, file->path, &as, op)
+				    : wrep_content_propose(w, file, O_EXCL, op);
+}
+
+static bool pin_if_small(struct wrep_file *f, size_t room)
+{
+	struct wrep_db *db = f->db;
+	LOCK_SCOPE(db->lock);
+
+	return db->life == WREP_LIVE && db->files[WREP_DB] == f && !db->names.renames_pending &&
+	       wrep_version_bytes(&db->state) < room && !wrep_db_pin(db, false);
+}
+
+bool wrep_read_closed(struct wrep_file *f, void *content, size_t room, struct stat *st)
+{
+	bool is_read;
+	ssize_t len;
+
+	f = wrep_file_now(f);
+	if (!wrep_file_is_at_rest(f) || !wrep_is_ready(f->db->w) || !pin_if_small(f, room))
+		return false;
+	len = wrep_file_read(f, content, room, 0);
+	is_read = !wrep_file_stat(f, st) && S_ISREG(st->st_mode) && st->st_size == len;
+	wrep_db_file_release(f, NULL, true, NULL);
+	return is_read;
 }

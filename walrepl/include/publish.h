@@ -1,4 +1,4 @@
-/* Creates a small replicated regular file from memory, with one entry of the Raft log. */
+/* Creates and reads small replicated regular files whole, without a handle. */
 #ifndef WALREPL_PUBLISH_H
 #define WALREPL_PUBLISH_H
 
@@ -16,10 +16,18 @@ struct wrep_whole_file {
 /* Creates a small replicated regular file from memory, with one entry of the Raft log. The file appears complete on every
  * node, or not at all, and replaces nothing. This node reads it back before it shows the name. The host makes the kernel
  * forget the directory, and calls this under wrep_paths_hold(). Nothing waits for a leader.
+ * If `st` describes a directory, this makes one, with the present time.
  *
  * Returns WREP_PENDING; -EEXIST; -ENOSPC if the disk is nearly full; -EOPNOTSUPP for a database, a set-ID program, a larger
  * file, a name with rules of its own, or below format level 9; or -errno. `op` ends with 0 or an error; -EIO leaves open
  * whether the file appears. [any thread] */
 int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep_op *op);
+
+/* How many closed files keep a descriptor until the snapshotter has synced them. [any thread] */
+unsigned wrep_unsynced_count(struct wrep *w);
+
+/* Reads and checks a regular file of fewer than `room` bytes that has one name and that nobody has open. `st` then gets its
+ * attributes. False for any other file, and after an error. Call it under wrep_paths_hold(). [any thread] */
+bool wrep_read_closed(struct wrep_file *f, void *content, size_t room, struct stat *st);
 
 #endif

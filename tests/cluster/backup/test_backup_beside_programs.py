@@ -120,7 +120,8 @@ def test_file_that_moves_behind_the_walk(node, workspace):
     for directory in ("done", "todo"):
         node.path(directory).mkdir()
     node.path("done/large").write_bytes(os.urandom(3_000_000))
-    node.path("todo/job").write_text("job")
+    job = "job" * 100_000  # small files come first
+    node.path("todo/job").write_text(job)
     file = workspace.base / "backup.tar"
     backup = slow_backup(workspace, node, "backing up", file)
     backup.send_signal(signal.SIGCONT)
@@ -128,7 +129,7 @@ def test_file_that_moves_behind_the_walk(node, workspace):
     backup.send_signal(signal.SIGSTOP)
     node.path("todo/job").rename(node.path("done/job"))
     assert "done/job was moved" in finish(backup)
-    assert (unpack(file) / "done/job").read_text() == "job"
+    assert (unpack(file) / "done/job").read_text() == job
 
 
 def open_files(pid):

@@ -201,7 +201,7 @@ def test_stream_that_cannot_start_over_names_each_file(workspace, node):
     node.path("large").write_bytes(os.urandom(34 << 20))
     changes = (overwrite, remove, replace)
     for change in changes:
-        node.path(change.__name__).write_text("old")
+        node.path(change.__name__).write_text("old" * 100_000)  # small files come first
     process = subprocess.Popen([PROGRAM, "backup", node.mnt, "-"], stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     workspace.children.append(process)
     first = os.read(process.stdout.fileno(), 1)  # the full pipe now holds it inside the large file

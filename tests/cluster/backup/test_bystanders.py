@@ -137,6 +137,17 @@ def test_inotify_reports_imported_files_to_an_unseen_watcher(node, tmp_path, fol
     assert files_of(target) == files and "inotify" not in node.log_text()
 
 
+def test_inotify_reports_imported_directories(node, tmp_path):
+    libc, in_isdir = ctypes.CDLL(None), 0x40000000
+    for name in "ab":
+        fill(tmp_path / "source" / name, 3)
+    with open(libc.inotify_init1(os.O_NONBLOCK), "rb", 0) as watch:
+        assert libc.inotify_add_watch(watch.fileno(), bytes(node.mnt), EVENTS[0]) >= 0
+        succeeds("import", tmp_path / "source", node.mnt)
+        assert events_by_name(watch) == {name: [EVENTS[0] | in_isdir] for name in "ab"}
+    assert describe(node.mnt) == describe(tmp_path / "source") and "inotify" not in node.log_text()
+
+
 def test_restore_does_not_bypass_its_user_namespace(node, tmp_path):
     """It maps only root, so the kernel lets the command give no file to another user."""
     fill(node.path("sub"), 3)

@@ -1,4 +1,4 @@
-"""`restore` and `import` hand small new files to the daemon in batches."""
+"""`restore` and `import` hand small new files to the daemon in batches, and `backup` gets them from it."""
 
 import hashlib
 import io
@@ -65,6 +65,75 @@ def test_small_files_cost_no_call_of_their_own(cluster, node, tmp_path):
     shutil.rmtree(node.path("sub"))
     assert count_calls(node, tmp_path / "trace", "restore", backup) < FILES / 2
     check()
+
+
+def make_albums(top, count):
+    for i in range(count):
+        album = fill(top / f"shelf{i % 2}/album{i}", 4)
+        os.chown(album, i % 3, i % 5)
+        album.chmod([0o755, 0o2750, 0o1777][i % 3])
+    return top
+
+
+def with_times(top):
+    return describe(top), {str(path.relative_to(top)): path.lstat().st_mtime_ns for path in top.rglob("*")}
+
+
+def await_next_second():
+    """A backup walks again through each directory that has changed in the second of its start."""
+    begun = time.time()
+    until("the next second", lambda: time.time() > int(begun) + 1.05)
+
+
+def test_small_folders_share_batches_and_are_walked_once(cluster, node, tmp_path):
+    albums = 100
+    source, backup, trace = make_albums(tmp_path / "source", albums), tmp_path / "a.tar", tmp_path / "trace"
+
+    def calls_in_albums(*words):
+        result = run(["strace", "-y", "-o", trace, PROGRAM, *words], 90)
+        assert result.code == 0 and f"{4 * albums} other files" in result.out, result
+        assert all(with_times(each.mnt) == with_times(source) for each in cluster.nodes)
+        lines = trace.read_text().splitlines()
+        assert sum(line.startswith("connect(") for line in lines) < albums / 2
+        return [line for line in lines if f"<{node.mnt}/shelf" in line and "album" in line]
+
+    assert not calls_in_albums("import", source, node.mnt)
+    await_next_second()
+    calls = calls_in_albums("backup", node.mnt, backup)
+    assert sum(call.startswith("getdents64(") and call.endswith("= 0") for call in calls) == albums
+    empty(node.mnt)
+    assert not calls_in_albums("restore", backup, node.mnt)
+
+
+def test_entries_that_no_batch_takes_keep_their_folders_as_they_were(node, tmp_path):
+    source, backup = make_albums(tmp_path / "source", 8), tmp_path / "a.tar"
+    (source / "shelf0/album0/f001").chmod(0o4755)
+    (source / "shelf0/album2/f001").write_bytes(os.urandom(300_000))
+    (source / "shelf0/album4/link").symlink_to("f001")
+    (source / "shelf1/album1/twin").hardlink_to(source / "shelf0/album6/f002")
+    fill(source / "shelf1/album3/a-wal/below", 2)
+    fill(source / "shelf1/album5/empty", 0)
+    succeeds("import", source, node.mnt)
+    assert with_times(node.mnt) == with_times(source)
+    await_next_second()
+    with node.path("shelf1/album7/f003").open("rb"):
+        succeeds("backup", node.mnt, backup)
+    with tarfile.open(backup) as tar:
+        assert len(tar.getnames()) == len(set(tar.getnames()))
+    empty(node.mnt)
+    succeeds("restore", backup, node.mnt)
+    assert with_times(node.mnt) == with_times(source)
+
+
+def test_backup_takes_no_small_file_that_the_disk_has_changed(workspace, tmp_path):
+    node = started(workspace, 1).nodes[0]
+    succeeds("import", make_albums(tmp_path / "source", 80), node.mnt)
+    backing = node.data / "shelf1/album9/f001"
+    about = backing.stat()
+    with backing.open("r+b") as file:
+        file.write(b"rotten")
+    os.utime(backing, ns=(about.st_atime_ns, 0))  # too old to be read as a growing file
+    fails("album9/f001", "backup", node.mnt, tmp_path / "a.tar")
 
 
 def test_reading_a_backup_takes_little_memory_for_each_file(tmp_path):
