@@ -142,6 +142,17 @@ def test_repaired_standby_passes_through_the_floating_address(site):
     assert result.code == 0 and f"another machine reaches it at port 8080 of {ADDRESS}" in result.out, result
 
 
+@pytest.fixture
+def eager_restarts(site):
+    folder = "/run/systemd/system/site.service.d"
+    for m in site.machines:
+        m.sh(f"mkdir {folder}; cat >{folder}/x.conf; systemctl daemon-reload", "[Service]\nRestart=always\nRestartSec=0")
+    yield
+    for m in site.machines:
+        m.sh(f"rm -r {folder}; systemctl daemon-reload")
+
+
+@pytest.mark.usefixtures("eager_restarts")
 def test_crash_kills_the_application_on_every_machine(site):
     tidy = f"trap 'echo stopped >>{DIRECTORY}/ends; exit' TERM\n{START.replace('exec busybox', 'busybox').strip()} & wait"
     for m in site.machines:
