@@ -55,6 +55,7 @@ fusefs_sources = files(
   'backup/walk.c',
   'cli/agreement.c',
   'cli/app_exec.c',
+  'cli/app_exec_all.c',
   'cli/cmd_address.c',
   'cli/cmd_app.c',
   'cli/cmd_archive.c',

@@ -48,7 +48,7 @@ struct exec {
 	bool was_current; /* this machine had a known version, and the list allowed it */
 	char replaced[FSD_REPLACED_SIZE]; /* after the command */
 	struct fsd_replacement change;
-	bool has_claim, has_run;
+	bool is_quiet, has_claim, has_run;
 	bool was_killed; /* the command alone, so its children may continue */
 	bool has_same_packages;
 	bool is_harmless; /* the command has changed neither a version nor the data */
@@ -534,7 +534,8 @@ static int work(struct exec *e, char *const *command)
 		return code;
 	if (!is_recorded || (!e->is_harmless && !may_start(e, has_led)))
 		return FSD_EXIT_FAILED;
-	describe_change(e);
+	if (!e->is_quiet)
+		describe_change(e);
 	return 0;
 }
 
@@ -553,7 +554,7 @@ static int stop_and_work(struct exec *e, char *const *command, bool *resumes)
 	code = is_still_alone(e) && lead(e) ? work(e, command) : FSD_EXIT_FAILED;
 	*resumes =
 		!(previous & FSD_MAINTENANCE_OPERATOR) && (!code || !e->has_run || e->is_harmless);
-	if (!*resumes)
+	if (!*resumes && !e->is_quiet)
 		fsd_complain(
 			"the application stays stopped%s; resume it with: dqlitefs app start %s",
 			code ? " on all machines until you have checked that"
@@ -602,9 +603,21 @@ bool fsd_app_exec_finish_killed(const char *mountpoint)
 	return is_done;
 }
 
-int fsd_app_exec(const char *mountpoint, char *const *command, bool *resumes)
+bool fsd_app_exec_lead(const char *mountpoint)
 {
 	struct exec e = {.path = mountpoint};
+	bool leads;
+
+	if (!fsd_query_open(&e.query, mountpoint))
+		e.first = status_of(&e);
+	leads = e.first && lead(&e);
+	close_exec(&e);
+	return leads;
+}
+
+int fsd_app_exec(const char *mountpoint, char *const *command, bool is_quiet, bool *resumes)
+{
+	struct exec e = {.path = mountpoint, .is_quiet = is_quiet};
 	int code = FSD_EXIT_FAILED;
 
 	*resumes = false;

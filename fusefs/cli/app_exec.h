@@ -5,8 +5,11 @@
 #include <stdbool.h>
 
 /* Returns the command's exit code as a shell would, or FSD_EXIT_FAILED. It never ends maintenance: `*resumes` tells whether the
- * caller should. Otherwise it has printed how to go on. Needs root. */
-int fsd_app_exec(const char *mountpoint, char *const *command, bool *resumes);
+ * caller should. Otherwise it has printed how to go on, unless `is_quiet`, which omits all advice on the next steps. Needs root. */
+int fsd_app_exec(const char *mountpoint, char *const *command, bool is_quiet, bool *resumes);
+
+/* Makes this node the leader during maintenance, and waits until it has every change. False after an error message. */
+bool fsd_app_exec_lead(const char *mountpoint);
 
 /* Notes what the command of an `app exec` has replaced, if that process was killed on this machine since the last `app start`.
  * False after an error message. */

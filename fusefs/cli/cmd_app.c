@@ -5,6 +5,7 @@
 #include <string.h>
 #include "backup/backup.h"
 #include "cli/app_exec.h"
+#include "cli/app_exec_all.h"
 #include "cli/command.h"
 #include "client/arrival.h"
 #include "client/cli.h"
@@ -125,10 +126,12 @@ static int forget(const char *mountpoint)
 	return 0;
 }
 
-static int exec(const char *mountpoint, char *const *command, uint64_t timeout_ms)
+static int exec(const char *mountpoint, char *const *command, bool is_for_all, bool is_quiet,
+		uint64_t timeout_ms)
 {
 	bool resumes;
-	const int code = fsd_app_exec(mountpoint, command, &resumes);
+	const int code = is_for_all ? fsd_app_exec_all(mountpoint, command, &resumes)
+				    : fsd_app_exec(mountpoint, command, is_quiet, &resumes);
 	int started;
 
 	dup2(STDERR_FILENO, STDOUT_FILENO); /* the output is the command's alone */
@@ -164,15 +167,17 @@ int fsd_cmd_app(int argc, char **argv)
 {
 	const int words = words_after_dashes(argc, argv);
 	uint64_t timeout_ms = FSD_ARRIVAL_TIMEOUT_MS;
-	bool is_forced = false, has_options = false;
 	struct fsd_sync_options sync = {0};
 	bool fits_sync = true;
+	bool is_forced = false, is_for_all = false, is_quiet = false, has_options = false;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
 		if (c == '?' || (c == FSD_OPT_TIMEOUT && !fsd_option_timeout(optarg, &timeout_ms)))
 			return FSD_EXIT_USAGE;
 		is_forced |= c == FSD_OPT_FORCE;
+		is_for_all |= c == FSD_OPT_ALL;
+		is_quiet |= c == FSD_OPT_QUIET;
 		has_options = true;
 		fits_sync &= take_sync_option(c, &sync);
 	}
@@ -182,10 +187,10 @@ int fsd_cmd_app(int argc, char **argv)
 		return fsd_sync(argv[1], &sync) ? 0 : FSD_EXIT_FAILED;
 	if (sync.from || sync.is_dry_run || sync.is_stdio)
 		return fsd_subcommand_misused("app", argv[0]);
-	if (argc == 2 && !strcmp(argv[0], "start"))
+	if (argc == 2 && !is_for_all && !is_quiet && !strcmp(argv[0], "start"))
 		return start(argv[1], is_forced, timeout_ms, fsd_arrival_explain);
 	if (words && argc == 2 + words && !is_forced && !strcmp(argv[0], "exec"))
-		return exec(argv[1], argv + 2, timeout_ms);
+		return exec(argv[1], argv + 2, is_for_all, is_quiet, timeout_ms);
 	if (argc == 2 && !has_options && !strcmp(argv[0], "stop"))
 		return stop(argv[1]);
 	if (argc == 2 && !has_options && !strcmp(argv[0], "forget"))

@@ -116,10 +116,11 @@ static bool call(struct fsd_ssh *ssh, const char *option, const char *command, c
 		 uint64_t timeout_ms)
 {
 	const bool is_login = !strcmp(option, LOG_IN);
+	const bool has_terminal = ssh->is_attended && isatty(STDIN_FILENO);
 	const char *const *words =
-		FSD_STRV("ssh", "-T", option, "-S", socket_of(ssh), "-oControlPersist=600",
-			 "-oConnectTimeout=15", "-oServerAliveInterval=15", "-oRemoteCommand=none",
-			 "-oClearAllForwardings=yes",
+		FSD_STRV("ssh", has_terminal ? "-qt" : "-T", option, "-S", socket_of(ssh),
+			 "-oControlPersist=600", "-oConnectTimeout=15", "-oServerAliveInterval=15",
+			 "-oRemoteCommand=none", "-oClearAllForwardings=yes",
 			 is_login && ssh->may_ask ? "-oBatchMode=no" : "-oBatchMode=yes", "--",
 			 ssh->destination, command);
 	FSD_AUTO_CHILD struct fsd_child child = {.argv = words,
@@ -128,10 +129,11 @@ static bool call(struct fsd_ssh *ssh, const char *option, const char *command, c
 						 .input = input,
 						 .timeout_ms = timeout_ms,
 						 .death_signal = SIGTERM,
-						 .has_own_session = !is_login};
+						 .keeps_input = has_terminal,
+						 .has_own_session = !is_login && !has_terminal};
 	int rv;
 
-	if (ssh->shows_output && command && !is_login) {
+	if (ssh->is_attended) {
 		child.output_fd = STDOUT_FILENO;
 		child.errors_fd = STDERR_FILENO;
 	}
@@ -187,6 +189,20 @@ static bool run_as_root(struct fsd_ssh *ssh, const char *command, const char *in
 bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input)
 {
 	return run_as_root(ssh, fsd_setup_text("dqlitefs %s", arguments), input, SETUP_MS);
+}
+
+bool fsd_ssh_attend(struct fsd_ssh *ssh, const char *arguments)
+{
+	AUTO_FREE char *directory = getcwd(NULL, 0);
+	const char *command = fsd_setup_text("cd %s 2>/dev/null; exec %sdqlitefs %s",
+					     fsd_setup_word(directory ? directory : "."),
+					     ssh->sudo[0] ? "sudo " : "", arguments);
+	bool has_succeeded;
+
+	ssh->is_attended = true;
+	has_succeeded = call(ssh, "-oControlMaster=no", command, NULL, FSD_CHILD_NO_TIMEOUT);
+	ssh->is_attended = false;
+	return has_succeeded;
 }
 
 json_t *fsd_ssh_json(const struct fsd_ssh *ssh)

@@ -4,8 +4,9 @@
  * than root uses sudo on the other machine. Only a terminal is asked for passwords, and only once, because all commands share one
  * connection. Secrets travel on standard input. Texts last as long as the process.
  *
- * Only a login uses the terminal. The commands run in sessions of their own, because a client of a shared connection ends at SIGHUP
- * and SIGINT even if it was started to ignore them. So they end early only by an interrupt that setup accepts (interrupt.h).
+ * Only a login and fsd_ssh_attend() use the terminal. Other commands run in sessions of their own, because a client of a shared
+ * connection ends at SIGHUP and SIGINT even if it was started to ignore them. So they end early only by an interrupt that setup
+ * accepts (interrupt.h).
  */
 #ifndef FUSEFS_SETUP_SSH_H
 #define FUSEFS_SETUP_SSH_H
@@ -18,13 +19,12 @@ struct fsd_ssh {
 	const char *destination; /* [USER@]HOST; the caller sets it */
 	const char *host;	 /* the IP address at which that machine was reached, or NULL */
 	bool is_open, is_this_machine;
-	bool shows_output; /* while the caller sets this, commands print to stdout and stderr instead */
 	const char *output, *errors; /* of the last command */
 	int code; /* its exit code; 255 if the connection has failed, -1 if ssh has not exited */
 	/* Private. */
 	int hold_fd; /* keeps the shared connection open, or 0 */
 	uid_t user;
-	bool may_ask;
+	bool may_ask, is_attended;
 	const char *sockets, *sudo, *password;
 };
 
@@ -47,6 +47,10 @@ bool fsd_ssh_open_member(struct fsd_ssh *ssh, const char *address);
 /* Runs dqlitefs with `arguments`, which a shell reads. The command may get blanks before its `input`. Returns whether it has
  * exited with 0. */
 bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input);
+
+/* As fsd_ssh_run(), but as if the operator had typed it: the command prints to stdout and stderr, and runs in this process's working
+ * directory if it can. It gets the terminal on standard input, where sudo asks for its password again; otherwise it gets no input. */
+bool fsd_ssh_attend(struct fsd_ssh *ssh, const char *arguments);
 
 /* The JSON object in the last command's output, after any lines of a login script. A new reference, or NULL. */
 json_t *fsd_ssh_json(const struct fsd_ssh *ssh);

@@ -2,17 +2,7 @@
 
 import pytest
 from small_app import App, joined, machines_for_setup, refused, stop_all, wait
-
-# NAME owns the directory, and NAME-lib has no tie to the unit at all.
-BUILD = r"""build() {
-    mkdir -p /srv/$1/DEBIAN /srv/$1$2
-    for v in 1 2; do
-        printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: none\nDescription: none\n' $1 $v \
-            >/srv/$1/DEBIAN/control
-        dpkg-deb --build /srv/$1 /srv/$1_$v.deb
-    done
-    dpkg -i /srv/$1_1.deb
-}"""
+from small_packages import provide_packages
 
 
 @pytest.fixture(scope="module")
@@ -24,8 +14,7 @@ def machines(module_directory):
 @pytest.fixture
 def pair(machines):
     first = App(machines[0])
-    for machine in machines:
-        machine.sh(f"{BUILD}\nbuild {first.name} {first.directory}; build {first.name}-lib")
+    provide_packages(first, machines)
     first.start_with_data().set_up("--listen 10.0.0.1")
     yield first, joined(machines[1], first)[0]
     stop_all(machines)

@@ -1,15 +1,12 @@
 """`setup --machine` at a terminal that asks for passwords, hangs up, or sends Ctrl-C again and again."""
 
 import contextlib
-import os
-import select
-import subprocess
 import termios
 
 import pytest
-from booted import PATIENCE
 from small_app import App, machines_for_setup, stop_all, wait
 from sshd import allow_ssh
+from terminal import Terminal
 
 # The user `boss` is root with a password.
 BOSS = """echo boss:x:0:0::/srv:/bin/sh >>/etc/passwd
@@ -22,36 +19,9 @@ SSH = '#!/bin/sh\necho $$ >/run/ssh.pid\nexec /usr/bin/ssh -oControlPersist=2 "$
 CONFIG = "Host behind\nHostName m2\nProxyJump boss@m2\n"
 
 
-class Terminal:
-    """Runs setup below a shell. When that ends by a hang-up, the kernel signals the whole process group."""
-
-    def __init__(self, app, destination):
-        self.shown = ""
-        self.fd, side = os.openpty()
-        command = app.command(f"--service {app.name} --machine {destination}")
-        # With noflsh, Ctrl-C discards no output.
-        script = f"stty noflsh; trap : INT; PATH=/root/brief:$PATH {command}; echo exit $?"
-        words = [*app.machine.inside(), "setsid", "--wait", "--ctty", "sh", "-c", script]
-        self.process = subprocess.Popen(words, stdin=side, stdout=side, stderr=side)
-        os.close(side)
-
-    def shows(self, text):
-        with contextlib.suppress(OSError):  # all programs have closed it
-            while select.select([self.fd], [], [], 0)[0]:
-                self.shown += os.read(self.fd, 4096).decode()
-        return text in self.shown
-
-    def type_password(self):
-        wait("ssh asks", lambda: self.shows("password:"))
-        self.shown = ""
-        os.write(self.fd, b"sesame\n")
-
-    def interrupt_until(self, text):
-        wait(text, lambda: self.shows(text) or not os.write(self.fd, b"\x03"))
-
-    def hang_up(self):
-        os.close(self.fd)
-        self.process.wait(PATIENCE)
+def setup_at_terminal(app, destination):
+    command = app.command(f"--service {app.name} --machine {destination}")
+    return Terminal(app.machine, f"PATH=/root/brief:$PATH {command}")
 
 
 @pytest.fixture(scope="module")
@@ -77,9 +47,9 @@ def paused_setup(first, destination, on):
     folder, gate = f"/run/systemd/system/{on.unit('dqlitefs-run')}.d", f"/run/{on.name}.gate"
     lines = f"[Service]\nExecStartPre=sh -c 'mkdir {gate}; until test -e {gate}/open; do sleep 0.1; done'\n"
     on.machine.sh(f"mkdir -p {folder}; cat >{folder}/gate.conf", lines)
-    terminal = Terminal(first, destination)
+    terminal = setup_at_terminal(first, destination)
     try:
-        terminal.type_password()
+        terminal.answer("password:", "sesame")
         wait("setup is at the gate", lambda: on.machine.run(f"test -e {gate}").code == 0)
         yield terminal
     finally:
@@ -112,14 +82,14 @@ def test_lost_connection_asks_for_the_password_again(apps):
     first, second = apps
     with paused_setup(first, "boss@m2", on=first) as terminal:
         first.machine.sh("ssh -O exit -S /run/dqlitefs-ssh.*/socket m2")
-    terminal.type_password()
+    terminal.answer("password:", "sesame")
     assert_both_end_as_members(first, second)
     terminal.hang_up()
 
 
 def test_interrupt_at_the_password_prompt_leaves_the_echo_on(apps):
     first, _ = apps
-    terminal = Terminal(first, "boss@m2")
+    terminal = setup_at_terminal(first, "boss@m2")
     wait("ssh asks", lambda: terminal.shows("password:"))
     assert not termios.tcgetattr(terminal.fd)[3] & termios.ECHO
     first.machine.sh("kill -STOP $(cat /run/ssh.pid)")  # so it cannot restore the echo before setup ends

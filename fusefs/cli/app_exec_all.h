@@ -1,0 +1,11 @@
+/* `dqlitefs app exec --all`: runs one command on every server, within one maintenance. [main thread] */
+#ifndef FUSEFS_CLI_APP_EXEC_ALL_H
+#define FUSEFS_CLI_APP_EXEC_ALL_H
+
+#include <stdbool.h>
+
+/* As fsd_app_exec(), here and then on each other server, up to the first failure, whose code it returns. Different versions at the
+ * end are a failure too. Prints each server's result and version on stderr. Changes nothing unless it reaches all servers. */
+int fsd_app_exec_all(const char *mountpoint, char *const *command, bool *resumes);
+
+#endif
