@@ -164,6 +164,7 @@ static const char *pass_with_facts(unsigned seconds, const char *name, const cha
 		     : json_array();
 	struct fsd_notify_cluster_state observed;
 
+	world.policies[0].delay_ms = MINUTE * UINT64_C(1000);
 	fsd_notify_see(status, conditions, NULL, &observed);
 	for (unsigned i = 0; i < seconds; i++) {
 		world.now_ms += 1000;
