@@ -144,9 +144,9 @@ def test_repaired_standby_passes_through_the_floating_address(site):
 
 @pytest.fixture
 def eager_restarts(site):
-    folder = "/run/systemd/system/site.service.d"
+    folder, lines = "/run/systemd/system/site.service.d", "[Service]\nRestart=always\nRestartSec=0"
     for m in site.machines:
-        m.sh(f"mkdir {folder}; cat >{folder}/x.conf; systemctl daemon-reload", "[Service]\nRestart=always\nRestartSec=0")
+        m.sh(f"mkdir {folder}; cat >{folder}/x.conf; systemctl daemon-reload", lines)
     yield
     for m in site.machines:
         m.sh(f"rm -r {folder}; systemctl daemon-reload")
@@ -154,7 +154,8 @@ def eager_restarts(site):
 
 @pytest.mark.usefixtures("eager_restarts")
 def test_crash_kills_the_application_on_every_machine(site):
-    tidy = f"trap 'echo stopped >>{DIRECTORY}/ends; exit' TERM\n{START.replace('exec busybox', 'busybox').strip()} & wait"
+    in_background = START.replace("exec busybox", "busybox").strip() + " & wait"
+    tidy = f"trap 'echo stopped >>{DIRECTORY}/ends; exit' TERM\n{in_background}"
     for m in site.machines:
         m.write("/srv/site/start", tidy)
     site.home.sh(f"dqlitefs drill {DIRECTORY} --to m2")

@@ -414,7 +414,8 @@ def test_only_a_crash_finds_an_application_that_claims_its_data_for_one_machine(
 
 def test_tour_warns_of_a_service_at_the_address_of_one_member(trio):
     index, host = trio.cluster.nodes.index(trio.home), trio.home.address.rpartition(":")[0]
-    service = trio.segment.start(index, "/usr/bin/python3", "-Sc", RIVAL.replace("8080", "6379"), stdout=subprocess.PIPE)
+    script = RIVAL.replace("8080", "6379")
+    service = trio.segment.start(index, "/usr/bin/python3", "-Sc", script, stdout=subprocess.PIPE)
     trio.supervisors.append(service)
     service.stdout.readline()
     for node in trio.home, trio.first:
