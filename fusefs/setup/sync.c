@@ -204,6 +204,10 @@ static bool plan(struct sync *s)
 				      s->source->name,
 				      s->list ? fsd_client_text(s->list, "incomplete", shown)
 					      : "remove the cause above");
+	FSD_EACH_TEXT(path, fsd_at(s->list, "unfollowed"))
+		fsd_complain(
+			"warning: a user other than root controls the link %s, so its target is not copied: if that differs, copy it by hand",
+			path);
 	for (struct fsd_server *server = s->servers; server; server = server->next)
 		if (server != s->source && !compare(s, server))
 			fsd_strv_add(&s->missed, server->name);

@@ -2,7 +2,7 @@
  *
  * The command runs `app sync --stdio` on each server, through ssh or as its own child, once for each of these JSON requests:
  *
- *   {"list": true}             {"paths": [PATH], "names": [the machine's names], "incomplete": WHY or nothing}
+ *   {"list": true}             {"paths": [PATH], "unfollowed": [PATH], "names": [the machine's], "incomplete": WHY or nothing}
  *   {"read": [PATH]}           {PATH: FILE}, without the paths that are exempt there; sync_file.h describes a FILE
  *   {"write": {PATH: FILE}}    {"kept": the folder with the previous files, or nothing}
  *

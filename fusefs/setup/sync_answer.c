@@ -16,6 +16,20 @@
 #define KEPT "/var/backups/dqlitefs/"
 #define LOCK "/run/dqlitefs-sync.lock"
 
+/* The `files` whose content the standbys compare through a link that the trace has not followed, as a new array. */
+static json_t *unfollowed(const struct fsd_job *job, const char *const *files,
+			  const char *const *traced)
+{
+	json_t *paths = json_array();
+	char real[PATH_MAX];
+
+	FSD_EACH_STRING(path, files)
+		if (realpath(path, real) && !fsd_strv_contains(traced, real) &&
+		    fsd_proof_stamp(real) && fsd_configuration_allows(job->mountpoint, real))
+			json_array_append_new(paths, fsd_bytes_json(path));
+	return paths;
+}
+
 static json_t *list_files(struct fsd_job *job)
 {
 	struct fsd_workload *w = &job->application;
@@ -28,7 +42,8 @@ static json_t *list_files(struct fsd_job *job)
 	if (!fsd_setup_application_find(job))
 		return NULL;
 	w->mentions = &mentions;
-	if (w->kind->prove(w, &(struct fsd_fingerprint){0}))
+	if (fsd_workload_look(w, &(struct fsd_instance_state){0}) ||
+	    w->kind->prove(w, &(struct fsd_fingerprint){0}))
 		incomplete = fsd_setup_text("%s", w->public_error);
 	files = fsd_configuration_files(w);
 	if (fsd_strv_length(files) >= FSD_CONFIGURATION_FILES_MAX)
@@ -41,7 +56,8 @@ static json_t *list_files(struct fsd_job *job)
 		fsd_sync_file_trace(path, &traced);
 	FSD_EACH_STRING(path, traced)
 		json_array_append_new(paths, fsd_bytes_json(path));
-	return json_pack("{s:O, s:o, s:o*}", "paths", paths, "names", fsd_strv_json(names),
+	return json_pack("{s:O, s:o, s:o, s:o*}", "paths", paths, "unfollowed",
+			 unfollowed(job, files, traced), "names", fsd_strv_json(names),
 			 "incomplete", incomplete ? fsd_bytes_json(incomplete) : NULL);
 }
 

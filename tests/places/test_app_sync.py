@@ -111,6 +111,14 @@ def test_another_machine_is_the_source(site):
     assert site.is_equal() and "main" in site.tree(site.first)
 
 
+def test_standby_gets_a_file_without_which_it_cannot_start(site):
+    drop_in = f"/etc/systemd/system/{site.app.name}.service.d/test.conf"
+    site.first.sh("echo A=1 >/etc/variables")
+    site.edit(f"printf '[Service]\nEnvironmentFile=/etc/variables\n' >{drop_in}; systemctl daemon-reload")
+    refused(site.sync("--from m2"), "nothing was copied: the environment file /etc/variables is missing")
+    assert site.sync().code == 0 and site.second.sh("cat /etc/variables") == "A=1"
+
+
 def test_files_of_one_machine_stay(site):
     site.edit("cat /etc/hostname >node; echo m1 m2 m3 >peers; echo any >listen")
     site.edit("echo 10.0.0.1 >listen; echo more >>peers; touch own", site.first)
@@ -130,6 +138,7 @@ def test_links_of_the_applications_user_are_not_followed(site):
     skipped = dict.fromkeys(["read", "write", "sub", "sub/file"], "skip")
     assert site.listed("--force", code=1) == skipped | {"plain": "add", "movable": "add"}
     assert site.second.sh(private) == before
+    refused(site.sync("--dry-run"), f"{site.folder}/movable, so its target is not copied")
 
 
 def test_renamed_folder_of_root_is_not_given_away(site):
@@ -150,7 +159,7 @@ def test_repeat_finishes_after_a_failure(site):
     assert site.listed() == {"main": "add"} and site.is_equal()
 
 
-@pytest.mark.parametrize("call", ["pwrite64", "fchown", "fsync"])
+@pytest.mark.parametrize("call", ["pwrite64", *(pytest.param(c, marks=pytest.mark.soak) for c in ("fchown", "fsync"))])
 def test_kill_leaves_the_file_whole(site, call):
     path, command = f"{site.folder}/main", f"dqlitefs app sync {site.app.directory} --stdio"
     site.edit("echo new >main; chown web main", site.first)
