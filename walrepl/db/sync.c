@@ -4,7 +4,11 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/statfs.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 #include "base/io.h"
 #include "base/report.h"
@@ -12,10 +16,15 @@
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/inside.h"
 #include "db/table.h"
+#include "publish.h"
+#include "scope.h"
 
 #define PIECE_BYTES (128 << 10)
 #define PIECES_MOST 8192
+#define BULK_FILES 256
+#define TRIM_FILES (WREP_UNSYNCED_MAX / 2)
 #define TRIM_BATCHES 8 /* in one call: the snapshotter has other work */
 
 /* A sync failed. What the kernel had of the file may be gone by now, and the next sync would succeed all
@@ -82,6 +91,45 @@ void wrep_synced_drop(struct wrep_db *db, struct wrep_synced *s)
 	wrep_backlog_unref(s->backlog);
 }
 
+static bool kernel_reports_errors(void)
+{
+	unsigned long major, minor;
+	struct utsname name;
+	char *rest;
+
+	if (uname(&name) < 0)
+		return false;
+	major = strtoul(name.release, &rest, 10);
+	minor = *rest == '.' ? strtoul(rest + 1, NULL, 10) : 0;
+	return major > 5 || (major == 5 && minor >= 17);
+}
+
+bool wrep_syncfs_is_trusted(int dir_fd)
+{
+	struct statfs fs;
+
+	if (!kernel_reports_errors() || fstatfs(dir_fd, &fs) < 0)
+		return false;
+	switch ((unsigned)fs.f_type) {
+	case BTRFS_SUPER_MAGIC:
+	case EXT4_SUPER_MAGIC:
+	case TMPFS_MAGIC:
+	case XFS_SUPER_MAGIC:
+		return true;
+	default:
+		return false;
+	}
+}
+
+/* Syncs the data directory's file system. False: each file needs its own sync. That lasts, because the error that this call
+ * has used up may concern a file whose turn comes later. */
+static bool sync_file_system(struct wrep *w)
+{
+	if (syncfs(w->config.data_fd) < 0)
+		w->tables->has_syncfs_failed = true;
+	return !w->tables->has_syncfs_failed;
+}
+
 /* What is to be synced of an idle database; false: it is in use again, and comes back at its next rest. */
 static bool take_idle(struct wrep_db *db, struct wrep_synced *s)
 {
@@ -98,37 +146,57 @@ static bool take_idle(struct wrep_db *db, struct wrep_synced *s)
 	return s->files[0];
 }
 
+struct idle {
+	struct wrep_db *db;
+	struct wrep_synced synced;
+};
+
 /* Returns whether there were any. All are written before the first is synced: then the file system has one transaction of
  * its own to commit for all of them. While it does nobody makes a file, so many small ones in a row (`tar x`) would wait
  * for each. */
-static bool trim_some(struct wrep *w)
+static bool trim_some(struct wrep *w, struct idle *some, size_t room)
 {
-	struct {
-		struct wrep_db *db;
-		struct wrep_synced synced;
-	} some[WREP_UNSYNCED_MAX / 2] = {0};
+	const bool is_bulk = room >= BULK_FILES;
 	size_t count = 0;
+	bool is_written, is_synced = false;
 
-	while (count < WREP_UNSYNCED_MAX / 2 &&
+	while (count < room &&
 	       (some[count].db = wrep_unsynced_pop(w, WREP_UNSYNCED_MAX / 2))) {
-		if (take_idle(some[count].db, &some[count].synced))
+		if (take_idle(some[count].db, &some[count].synced) && !is_bulk)
 			wrep_sync_start(some[count].synced.files[0]->fd);
 		count++;
 	}
+	is_written = is_bulk && sync_file_system(w);
 	for (size_t i = 0; i < count; i++) {
-		if (some[i].synced.files[0] && wrep_db_sync(some[i].db, &some[i].synced)) {
+		if (!is_synced && some[i].synced.files[0] &&
+		    wrep_db_sync(some[i].db, &some[i].synced)) {
 			pthread_mutex_lock(&some[i].db->lock);
 			wrep_db_touch(some[i].db);
 			pthread_mutex_unlock(&some[i].db->lock);
 		}
+		/* On ext4 without a journal, syncfs() writes metadata after its flush. One file's sync flushes that. */
+		is_synced |= is_written && some[i].synced.files[0];
 		wrep_synced_drop(some[i].db, &some[i].synced);
 		wrep_db_unref(some[i].db);
 	}
 	return count;
 }
 
+void wrep_unsynced_expect_bulk(struct wrep *w)
+{
+	w->tables->expects_bulk = true;
+}
+
+/* Only the files of an import share a syncfs(), because commits may wait while it writes other programs' data. */
 void wrep_unsynced_trim(struct wrep *w)
 {
-	for (int i = 0; i < TRIM_BATCHES && trim_some(w); i++)
+	const unsigned count = wrep_unsynced_count(w);
+	const bool is_bulk = atomic_exchange(&w->tables->expects_bulk, false) && count >= BULK_FILES &&
+			     !w->tables->has_syncfs_failed && wrep_syncfs_is_trusted(w->config.data_fd);
+	AUTO_FREE struct idle *all = is_bulk ? calloc(count, sizeof *all) : NULL;
+
+	if (all)
+		trim_some(w, all, count);
+	for (int i = 0; !all && i < TRIM_BATCHES && trim_some(w, (struct idle[TRIM_FILES]){0}, TRIM_FILES); i++)
 		;
 }

@@ -8,6 +8,7 @@
 #include "db/files.h"
 #include "db/naming.h"
 #include "db/permission.h"
+#include "db/sync.h"
 #include "file/file.h"
 #include "kind/kind.h"
 #include "local/orphan.h"
@@ -60,6 +61,7 @@ int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep
 	rc = wrep_find_parent(w, file->path, &dir_id);
 	if (rc || dir_id != file->dir_id)
 		return rc ? rc : -ESTALE;
+	wrep_unsynced_expect_bulk(w);
 	return S_ISDIR(st->st_mode) ? wrep_mkdir(w, file->path, &as, op)
 				    : wrep_content_propose(w, file, O_EXCL, op);
 }

@@ -34,7 +34,6 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/magic.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -42,8 +41,6 @@
 #include <sys/param.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/statfs.h>
-#include <sys/utsname.h>
 #include <time.h>
 #include <unistd.h>
 #include "apply/apply.h"
@@ -122,10 +119,7 @@ struct wrep_fetch {
 /* Many files get one syncfs() where that is as safe as a sync of each. Otherwise they are synced in batches.
  *
  * syncfs() also writes what other programs have left in the cache. That delays nobody here, because a node serves no
- * commits during a transfer. It is trusted only under two conditions:
- *
- *   - Linux 5.17 or newer. Before 5.8 it reports no error of write-back, and before 5.17 none of the journal's commit.
- *   - A local file system that implements it. On FUSE, for example, it succeeds without reaching the disk.
+ * commits during a transfer.
  *
  * It reports the errors since its descriptor was opened, so that happens before the first write. An error in another
  * program's file merely repeats the transfer.
@@ -133,41 +127,11 @@ struct wrep_fetch {
 
 #define MANY_FILES 256
 
-static bool kernel_reports_errors(void)
-{
-	unsigned long major, minor;
-	struct utsname name;
-	char *rest;
-
-	if (uname(&name) < 0)
-		return false;
-	major = strtoul(name.release, &rest, 10);
-	minor = *rest == '.' ? strtoul(rest + 1, NULL, 10) : 0;
-	return major > 5 || (major == 5 && minor >= 17);
-}
-
-static bool implements_syncfs(int dir_fd)
-{
-	struct statfs fs;
-
-	if (fstatfs(dir_fd, &fs) < 0)
-		return false;
-	switch ((unsigned)fs.f_type) {
-	case BTRFS_SUPER_MAGIC:
-	case EXT4_SUPER_MAGIC:
-	case TMPFS_MAGIC:
-	case XFS_SUPER_MAGIC:
-		return true;
-	default:
-		return false;
-	}
-}
-
 /* Chooses how to sync about `files` files that are going to be written in or below the directory `dir_fd`. */
 static void fetch_sync_begin(struct wrep_fetch_sync *s, int dir_fd, size_t files)
 {
 	*s = (struct wrep_fetch_sync){.file_system_fd = -1};
-	if (files >= MANY_FILES && kernel_reports_errors() && implements_syncfs(dir_fd))
+	if (files >= MANY_FILES && wrep_syncfs_is_trusted(dir_fd))
 		s->file_system_fd = wrep_dir_open(dir_fd, ".");
 }
 

@@ -15,6 +15,7 @@ from archives import Archiver
 from backups import pack
 from copies import describe, dqlitefs, empty, fails, make_database, succeeds
 from harness import LEVEL, PROGRAM, PYTHON, Cluster, Node, Workspace, run, until
+from preloads import preloaded
 from small_files import CONTENT, FILES, files_of, fill
 
 # A child of pytest would inherit its peak.
@@ -134,6 +135,26 @@ def test_backup_takes_no_small_file_that_the_disk_has_changed(workspace, tmp_pat
         file.write(b"rotten")
     os.utime(backing, ns=(about.st_atime_ns, 0))  # too old to be read as a growing file
     fails("album9/f001", "backup", node.mnt, tmp_path / "a.tar")
+
+
+def test_imported_files_share_a_sync_when_the_disk_is_behind(workspace, tmp_path, tmp_path_factory):
+    kind = run(["stat", "-fc", "%T", workspace.base]).out.strip()
+    kernel = tuple(map(int, os.uname().release.split("-")[0].split(".")[:2]))
+    if kind not in ("ext2/ext3", "btrfs", "xfs", "tmpfs") or kernel < (5, 17):
+        pytest.skip("syncfs() is not trusted here")
+    source, hold, syncs = make_albums(tmp_path / "source", 160), tmp_path / "hold", tmp_path / "syncs"
+    (source / "held.bin").write_text("the first file")
+    hold.touch()
+    node = Node(workspace, "n1")
+    library = preloaded(tmp_path_factory, "held_sync")
+    node.prefix = ["prlimit", "--nofile=4096", "env", f"LD_PRELOAD={library}", f"HOLD={hold}", f"SYNCS={syncs}"]
+    node.start()
+    until("the newest level", lambda: node.status()["format"]["needed"] == LEVEL)
+    succeeds("import", source, node.mnt)
+    hold.unlink()
+    until("one sync for many files", lambda: "syncfs data" in syncs.read_text())
+    node.kill9()
+    assert describe(node.start().wait_settled().mnt) == describe(source)
 
 
 def test_reading_a_backup_takes_little_memory_for_each_file(tmp_path):
