@@ -10,6 +10,7 @@ import booted
 import lan
 import pytest
 import systems
+from sshd import allow_ssh
 from supervision import wait
 
 pytestmark = pytest.mark.soak
@@ -272,3 +273,15 @@ def test_exit_is_no_stop_of_an_operator_and_such_a_stop_lasts(project):
     project.wait_state(m, "running")
     m.sh("systemctl restart docker")
     wait("it runs again", lambda: running(m))
+
+
+def test_app_sync_copies_what_a_container_binds(project):
+    file = f"/etc/{project.name}.conf"
+    project.write("docker-compose.yml", app={**SERVER, "volumes": ["./data:/data", f"{file}:/app.conf:ro"]})
+    project.everywhere(f"echo old >{file}")
+    project.compose("up -d")
+    project.set_up()
+    project.join()
+    allow_ssh(project.machines)
+    project.first.sh(f"echo new >{file}; dqlitefs app sync {project.data}")
+    assert project.second.sh(f"cat {file}") == "new"
