@@ -15,7 +15,7 @@ static void structs_of_each_file_stay_small(void **state)
 {
 	assert_in_range(sizeof(struct wrep_db) - sizeof(pthread_mutex_t), 0, 384);
 	assert_in_range(sizeof(struct wrep_file), 0, 88);
-	assert_in_range(sizeof(struct wrep_tree_node), 0, 40);
+	assert_in_range(sizeof(struct wrep_tree_node), 0, 64);
 	assert_in_range(sizeof(struct wrep_manifest_db), 0, 72);
 }
 

@@ -206,7 +206,8 @@ static void directory_takes_the_place_of_an_empty_one(void **state)
 	assert_int_equal(replaced, 5);
 	assert_null(wrep_tree_find(t, 5));
 	assert_int_equal(wrep_tree_find_path(t, "b/c/x.db")->id, 3);
-	assert_int_equal(wrep_tree_find(t, 4)->children, 1);
+	assert_non_null(LIST_FIRST(&wrep_tree_find(t, 4)->children));
+	assert_null(LIST_NEXT(LIST_FIRST(&wrep_tree_find(t, 4)->children), sibling));
 }
 
 static void directory_is_not_renamed_where_a_path_would_be_too_long(void **state)

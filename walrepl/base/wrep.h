@@ -129,6 +129,8 @@ struct wrep {
 		 * time, and find their files. */
 		bool restored; /* from a snapshot */
 		uint64_t made_until;
+		/* An earlier process has renamed directories up to this entry, without a manifest (names/dir_rename.c). */
+		uint64_t moved_until;
 		/* snapshot/restore.c's, on the applier: a hash table, and how far the log was read for it */
 		struct wrep_made_dir *made_dirs;
 		uint64_t made_dirs_until;

@@ -59,11 +59,10 @@ void wrep_announce_dir(struct wrep_dir *d)
 	tell_path(d->w, d->w->config.host.dir_moved, d->path);
 }
 
-void wrep_announce_outdated_dirs(struct wrep *w, const struct wrep_move *m) UNCHECKED
+void wrep_announce_outdated_dirs(struct wrep *w, const struct wrep_move *m)
 {
-	/* Only this thread changes the table, so it may read it without the lock. */
-	for (struct wrep_dir *d = w->tables->dirs; d; d = d->hh.next)
-		if (w->config.host.dir_outdated && wrep_path_moves(d->path, m))
+	for (struct wrep_dir *d = wrep_dirs_moving(w, m); d; d = d->next)
+		if (w->config.host.dir_outdated)
 			w->config.host.dir_outdated(w->config.host_ctx, d);
 }
 

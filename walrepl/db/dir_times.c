@@ -56,7 +56,7 @@ static int stat_shown(struct wrep *w, struct wrep_dir *d, struct stat *st)
 static int last_seen(struct wrep_dir *d, struct stat *st)
 {
 	pthread_mutex_lock(&d->w->lock);
-	*st = d->last;
+	*st = d->last ? *d->last : (struct stat){0};
 	pthread_mutex_unlock(&d->w->lock);
 	return st->st_mode ? 0 : -ESTALE;
 }

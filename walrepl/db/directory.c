@@ -47,6 +47,7 @@ void wrep_dir_unref(struct wrep_dir *d)
 		return;
 	wrep_names_free(d->names);
 	wrep_xattr_free(&d->xattrs);
+	free(d->last);
 	free(d);
 }
 
@@ -111,7 +112,7 @@ int wrep_dir_check(struct wrep_dir *d)
 	int rc;
 
 	pthread_mutex_lock(&d->w->lock);
-	rc = d->shown ? 0 : d->last.st_mode ? -ENOENT : -ESTALE;
+	rc = d->shown ? 0 : d->last ? -ENOENT : -ESTALE;
 	pthread_mutex_unlock(&d->w->lock);
 	return rc;
 }
@@ -187,7 +188,8 @@ void wrep_dir_leaves(struct wrep_dir *d)
 		return;
 	st.st_nlink = 0;
 	pthread_mutex_lock(&w->lock);
-	d->last = st;
+	if (d->last || (d->last = malloc(sizeof st)))
+		*d->last = st;
 	pthread_mutex_unlock(&w->lock);
 }
 
@@ -213,22 +215,32 @@ static void set_path(struct wrep_dir *d, const char *path)
 	atomic_store(&d->path, fresh);
 }
 
+struct wrep_dir *wrep_dirs_moving(struct wrep *w, const struct wrep_move *m) UNCHECKED
+{
+	struct wrep_dir *first = find_shown(w, m->from, strlen(m->from));
+	struct wrep_dir **end = first ? &first->next : &first;
+	size_t count;
+
+	if (m->exchanges && (*end = find_shown(w, m->to, strlen(m->to))))
+		end = &(*end)->next;
+	for (struct wrep_dir **at = &first; at != end; at = &(*at)->next) {
+		struct wrep_child *c = wrep_children_of(w->tables->dirs_by_dir, (*at)->path, &count);
+
+		for (; c; c = c->next, end = &(*end)->next)
+			*end = WREP_CHILD_OWNER(c, struct wrep_dir, in_dir);
+	}
+	*end = NULL;
+	return first;
+}
+
 void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m)
 {
-	struct wrep_dir *d, *next, *moved = NULL; /* linked by `next`, since they are not retired */
+	struct wrep_dir *const moved = wrep_dirs_moving(w, m);
 	char path[WREP_PATH_MAX + 1];
 
-	HASH_ITER(hh, w->tables->dirs, d, next)
-	{
-		if (!wrep_path_moves(d->path, m))
-			continue;
+	for (struct wrep_dir *d = moved; d; d = d->next)
 		leave(w, d);
-		d->next = moved;
-		moved = d;
-	}
-	for (d = moved; d; d = next) {
-		next = d->next;
-		d->next = NULL;
+	for (struct wrep_dir *d = moved; d; d = d->next) {
 		assert(wrep_path_moved_size(d->path, m) <= sizeof path);
 		wrep_path_moved(path, d->path, m); /* the log has judged how long it is */
 		set_path(d, path);
@@ -303,6 +315,27 @@ int wrep_dirs_sync(struct wrep *w)
 		wrep_dir_unref(changed[i]);
 	}
 	free(changed);
+	return rc;
+}
+
+int wrep_dirs_sync_way(int at_fd, const char *path)
+{
+	char *part = strdup(path), *slash;
+	int rc = !part ? -ENOMEM : fsync(at_fd) < 0 ? -errno : 0;
+
+	while (!rc && (slash = strrchr(part, '/'))) {
+		int fd;
+
+		*slash = '\0';
+		fd = wrep_dir_open(at_fd, part);
+		if (fd < 0)
+			rc = fd == -ENOENT ? 0 : fd; /* nothing of this node is there */
+		else if (fsync(fd) < 0)
+			rc = -errno;
+		if (fd >= 0)
+			close(fd);
+	}
+	free(part);
 	return rc;
 }
 

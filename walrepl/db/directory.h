@@ -24,9 +24,9 @@ struct wrep_dir {
 	bool retired;		   /* w->lock: what the log says of it comes again, after a fetch */
 	bool changed;		   /* w->lock: the directory itself is not synced */
 	bool is_labelled;	   /* w->lock: its local files are (local/tree.h) */
-	struct wrep_dir *next;	   /* w->lock: in w->tables->retired_dirs */
+	struct wrep_dir *next;	   /* w->lock: in w->tables->retired_dirs; or see wrep_dirs_moving() */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
-	struct stat last;	   /* w->lock: if it is removed; else zeros */
+	struct stat *last;	   /* w->lock: owned, if it is removed; else NULL */
 	uint32_t mode, uid, gid;   /* w->lock: for wrep_dirs_remake() */
 	struct wrep_dir_times times;
 	_Atomic(void *) host_data;
@@ -54,6 +54,8 @@ struct wrep_dir *wrep_dir_new(struct wrep *w, const char *path, uint64_t id); /*
 /* Add the directory to the names that applications see, or remove it, as of entry `index`. [applier] */
 void wrep_dir_show(struct wrep_dir *d, uint64_t index);
 void wrep_dir_hide(struct wrep_dir *d, uint64_t index);
+/* The shown directories that `m` moves, at any depth, linked by `next` until the next call. [applier, which needs no lock] */
+struct wrep_dir *wrep_dirs_moving(struct wrep *w, const struct wrep_move *m);
 /* Gives the shown directories that `m` moves, and those below them, their new paths. [applier] */
 void wrep_dirs_move_locked(struct wrep *w, const struct wrep_move *m) REQUIRES(w->lock);
 /* Saves the attributes of a directory that is about to be removed: programs in it see those, with no links. [applier] */
@@ -69,6 +71,8 @@ int wrep_dir_apply_attributes(int fd,
 void wrep_dir_touch(struct wrep *w, const char *path);
 /* Sync the directories that have changed; the top always. 0 or -errno. [snapshotter, applier] */
 int wrep_dirs_sync(struct wrep *w);
+/* Syncs all directories above `path`, so that the way to it lasts. 0 or -errno. */
+int wrep_dirs_sync_way(int at_fd, const char *path);
 /* The first adds all directories to the manifest: 0 or -ENOMEM. The second then adds their attributes: 0 or -errno. */
 int wrep_dirs_note(struct wrep *w, struct wrep_manifest *m) REQUIRES(w->lock);
 int wrep_dirs_describe(struct wrep *w, struct wrep_manifest *m);

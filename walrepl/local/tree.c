@@ -120,12 +120,17 @@ static int sync_dir(struct wrep_locals *l, int fd)
 	return 0;
 }
 
+bool wrep_locals_hold_data(const struct wrep *w)
+{
+	return w->config.all_local || (w->config.local_names && w->config.local_names[0]);
+}
+
 int wrep_locals_sync(struct wrep *w, const char *path)
 {
 	char dir[WREP_PATH_MAX + 3], *slash;
 	int rc = 0;
 
-	if (!w->config.all_local && !(w->config.local_names && w->config.local_names[0]))
+	if (!wrep_locals_hold_data(w))
 		return -ENOSYS;
 	snprintf(dir, sizeof dir, *path ? "./%s" : ".%s", path);
 	/* The directory's parents here were made for its first local file. No program could sync them, so this does. */

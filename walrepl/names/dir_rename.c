@@ -19,6 +19,12 @@
  * moved before anything is taken up. It is this directory's, and not another's that has the name since: the applier does
  * nothing else to names before step 5 is over. The content is untouched, as with one database.
  *
+ * A small directory does without steps 2 and 3, whose cost grows with all files. Its new path is durably freed, and each of its
+ * files gets a note, as a renamed file does. A restart takes those back to the manifest's names, and the entry comes again. The
+ * log brings back neither local nor foreign files, so the directory must have none. Local files at its paths are then those of
+ * a later time: a mark tells the restart to leave them alone. Release 0.7.0 ignores the mark, so a node that is configured to
+ * keep data in local files always writes the manifest.
+ *
  * If step 4 finds no space, it is undone, and the job starts again later. A snapshot in between has the former names, as before
  * step 3.
  *
@@ -152,9 +158,11 @@ struct dir_rename {
 	struct wrep_exchange_plan plan;
 	struct wrep_dir *replaced; /* an empty one that has the name; a reference, or NULL */
 	struct moved *dbs;
-	size_t count, ready; /* step 1 is done for so many */
+	size_t count, room;
+	size_t ready;	     /* step 1 is done for so many */
 	bool given_up;	     /* and for the next as far as that nobody has it open: */
 	struct wrep_former former;
+	bool was_tried;	 /* so a manifest may have the new names already */
 	bool has_moved;	 /* step 4 has changed something, so it cannot be put off any more */
 	uint64_t logged; /* that the disk is full */
 };
@@ -401,28 +409,63 @@ static int remove_side_files(struct dir_rename *r, struct wrep_db *db, const str
 	return wrep_side_files_remove(r->w, to);
 }
 
+/* Notes the new name of each file, in place of steps 2 and 3. False: those are needed, and outdate what was noted. */
+static bool note_files(struct dir_rename *r, const struct wrep_move *m)
+{
+	const uint64_t index = r->work.index;
+	struct wrep *w = r->w;
+	char to[WREP_PATH_MAX + 1];
+	bool may = !m->exchanges && wrep_dir_move_is_clean(w, m, index) &&
+		   !wrep_locals_hold_data(w) &&
+		   (index <= w->restart.moved_until || !wrep_locals_may_be_below(w, m->from));
+
+	for (const struct wrep_dir *d = wrep_dirs_moving(w, m); may && d; d = d->next) {
+		wrep_path_moved(to, d->path, m);
+		may = wrep_current_manifest_takes_notes(w, d->id, r->count + 1) &&
+		      wrep_current_manifest_note_dir(w, d, to);
+	}
+	may = may && !wrep_dir_move_mark(w, m, index);
+	for (size_t i = 0; may && i < r->count; i++) {
+		const struct wrep_rename_note note = {index, r->dbs[i].db->id, to, i + 1 < r->count};
+
+		wrep_path_moved(to, r->dbs[i].db->name, m);
+		may = wrep_current_manifest_note_rename(w, &note);
+	}
+	return may;
+}
+
+/* Steps 2 and 3. */
+static int write_manifest(struct dir_rename *r, const struct wrep_move *m)
+{
+	int rc = wrep_dirs_sync(r->w);
+
+	for (size_t i = 0; i < r->count && !rc; i++)
+		rc = r->dbs[i].goes_on ? wrep_former_sync_kept(r->dbs[i].db) : 0;
+	if (!rc)
+		rc = wrep_dir_move_note(r->w, m, &r->plan, r->work.index);
+	return rc ? rc
+		  : wrep_current_manifest_rename(r->w, m, r->replaced ? r->replaced->id : 0,
+						 r->work.index);
+}
+
 /* Steps 2 to 5. The manifest's lock is held. */
 static int carry_out(struct dir_rename *r, const struct wrep_move *m)
 {
 	struct wrep *w = r->w;
 	const bool announces = !wrep_proposal_succeeds(w, &r->work);
+	const bool moves_locals = r->work.index > w->restart.moved_until;
 	int rc;
 
 	assert(r->ready == r->count && !r->given_up);
 	if (r->replaced) { /* as when it is removed */
 		wrep_dir_leaves(r->replaced);
-		wrep_locals_end_in(w, m->to);
+		if (moves_locals)
+			wrep_locals_end_in(w, m->to);
 	}
-	rc = wrep_dir_move_prepare(w, m, &r->plan);
-	if (!rc)
-		rc = wrep_dirs_sync(w);
-	for (size_t i = 0; i < r->count && !rc; i++)
-		rc = r->dbs[i].goes_on ? wrep_former_sync_kept(r->dbs[i].db) : 0;
-	if (!rc)
-		rc = wrep_dir_move_note(w, m, &r->plan, r->work.index);
-	if (!rc)
-		rc = wrep_current_manifest_rename(w, m, r->replaced ? r->replaced->id : 0,
-						  r->work.index);
+	rc = moves_locals || m->exchanges ? wrep_dir_move_prepare(w, m, &r->plan) : 0;
+	if (!rc && (r->was_tried || !note_files(r, m)))
+		rc = write_manifest(r, m);
+	r->was_tried = true;
 	if (rc)
 		return rc == -EBUSY ? -ECANCELED /* the end has come */ : rc;
 	for (size_t i = 0; i < r->count && !rc; i++)
@@ -465,7 +508,7 @@ static int attempt(struct dir_rename *r, const struct wrep_entry *e)
 	const struct wrep_move m = {r->from, e->name, e->exchanges};
 	const bool takes_name = e->precondition.has_long_names && !e->exchanges;
 	struct wrep *w = r->w;
-	int rc = wrep_current_manifest_is_free(w) ? prepare(r) : -EBUSY;
+	int rc = wrep_current_manifest_is_free(w, NULL) ? prepare(r) : -EBUSY;
 
 	if (rc)
 		return rc;
@@ -478,7 +521,7 @@ static int attempt(struct dir_rename *r, const struct wrep_entry *e)
 		wrep_namesake_arrives(w, e->name, r->work.index);
 	/* Not earlier: what the kernel wants to write may wait for the release of a -wal. */
 	rc = -EBUSY;
-	if (wrep_current_manifest_try(w)) {
+	if (wrep_current_manifest_try(w, NULL)) {
 		rc = carry_out(r, &m);
 		wrep_current_manifest_unlock(w);
 	}
@@ -569,22 +612,11 @@ static const struct wrep_work_ops ops = {
 
 /* ---- the committed entry ------------------------------------------------------------------------- */
 
-struct gathering {
-	struct dir_rename *r;
-	struct wrep_move back; /* the tree has the new names already */
-	size_t room;
-};
-
-static void gather(void *arg, struct wrep_tree_node *n)
+static void gather(struct dir_rename *r, uint64_t id)
 {
-	struct gathering *g = arg;
-	struct dir_rename *r = g->r;
-	struct wrep_db *db;
+	struct wrep_db *db = wrep_db_by_id(r->w, id);
 
-	if (n->is_dir || !wrep_path_moves(n->path, &g->back))
-		return;
-	db = wrep_db_by_id(r->w, n->id);
-	if (wrep_array_reserve(&r->dbs, &g->room, r->count + 1, sizeof *r->dbs))
+	if (wrep_array_reserve(&r->dbs, &r->room, r->count + 1, sizeof *r->dbs))
 		abort(); /* as wrep_work_make() */
 	r->dbs[r->count++] = (struct moved){.db = db, .fd = -1};
 	pthread_mutex_lock(&db->lock);
@@ -596,20 +628,16 @@ static void gather(void *arg, struct wrep_tree_node *n)
 
 static void gather_all(struct dir_rename *r, const struct wrep_entry *e)
 {
-	struct gathering g = {r, {e->name, r->from, e->exchanges}, 0};
 	const struct wrep_tree *names = r->w->state->names;
 
 	for (int i = 0; i < (e->exchanges ? 2 : 1); i++) {
 		const struct wrep_tree_node *n = wrep_tree_find(names, i ? e->condition.id : e->db_id);
 
 		r->dirs[i] = n->is_dir ? wrep_dir_ref(n->data) : NULL;
+		for (const struct wrep_tree_node *one = n; one; one = wrep_tree_next_below(n, one))
+			if (!one->is_dir)
+				gather(r, one->id);
 	}
-	if (r->dirs[0] || r->dirs[1]) {
-		wrep_tree_each(names, gather, &g);
-		return;
-	}
-	gather(&g, wrep_tree_find(names, e->db_id));
-	gather(&g, wrep_tree_find(names, e->condition.id));
 }
 
 void wrep_dir_rename_delivered(struct wrep *w, uint64_t index, const struct wrep_entry *e,

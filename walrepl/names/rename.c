@@ -43,6 +43,9 @@
  *
  * For most other files step 3 only notes the new name (snapshot/current_manifest.h). A restart first makes these files moved-ID
  * again, and is then where a crash before step 3 leaves it.
+ *
+ * Neither of these two ways writes a manifest, so a regular file takes them during a snapshot too. A file that the snapshot
+ * may name gets a note.
  */
 #include <assert.h>
 #include <errno.h>
@@ -397,7 +400,9 @@ int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_o
 static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *to,
 		      const struct wrep_db *replaced, uint64_t index)
 {
+	const struct wrep_rename_note note = {.index = index, .id = db->id, .name = to};
 	struct wrep *w = db->w;
+	const char *slash = strrchr(to, '/');
 	char moved[WREP_MOVED_SIZE];
 	int rc = wrep_former_complete(old);
 
@@ -414,8 +419,13 @@ static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *t
 		return 0;
 	if (fsync(w->config.state_fd) < 0)
 		return -errno;
+	rc = wrep_dirs_sync_way(w->config.data_fd, db->name);
+	if (!rc && slash && strncmp(db->name, to, (size_t)(slash + 1 - to)) != 0)
+		rc = wrep_dirs_sync_way(w->config.data_fd, to);
+	if (rc || wrep_current_manifest_note_rename(w, &note))
+		return rc;
 	rc = wrep_dirs_sync(w);
-	if (rc || wrep_current_manifest_note_rename(w, db->id, to, index))
+	if (rc)
 		return rc;
 	return wrep_current_manifest_rename(w, &(struct wrep_move){db->name, to, false},
 					    replaced ? replaced->id : 0, index);
@@ -583,7 +593,7 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 
 static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 {
-	int rc = r->given_up ? 0 : wrep_current_manifest_is_free(w) ? begin(r) : -EBUSY;
+	int rc = r->given_up ? 0 : wrep_current_manifest_is_free(w, r->work.db) ? begin(r) : -EBUSY;
 
 	if (rc)
 		return rc;
@@ -593,7 +603,7 @@ static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 	wrep_hard_link_begin_move(r->replaced);
 	/* Not earlier: what the kernel wants to write may wait for the release of a -wal. */
 	rc = -EBUSY;
-	if (wrep_current_manifest_try(w)) {
+	if (wrep_current_manifest_try(w, r->work.db)) {
 		rc = move(w, r, to);
 		wrep_current_manifest_unlock(w);
 	}
@@ -621,13 +631,14 @@ static void run(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(r->work.buf, &e);
 
+	if (!rc && !r->given_up && wrep_current_manifest_delays_name(w, work, e.name))
+		return;
 	if (!rc) {
 		wrep_namesake_arrives(w, e.name, work->index);
 		rc = attempt(w, r, e.name);
 		wrep_namesakes_remove(w, e.name);
 	}
-	if (rc ==
-	    -EBUSY) { /* an application's transaction, or a snapshot: both end by themselves */
+	if (rc == -EBUSY || rc == -EAGAIN) { /* a transaction, or a snapshot: both end by themselves */
 		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}

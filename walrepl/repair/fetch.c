@@ -1180,6 +1180,8 @@ static int fetch_all(struct wrep_fetch *f)
 	if (!rc)
 		rc = wrep_dir_move_finish(w); /* it was given up */
 	if (!rc)
+		rc = wrep_dir_move_unmark(w);
+	if (!rc)
 		rc = wrep_rename_notes_discard(w->config.state_fd);
 	if (!rc) {
 		wrep_manifest_sort(&m);

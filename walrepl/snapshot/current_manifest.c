@@ -23,6 +23,7 @@
 #include "durable.h"
 #include "guarded.h"
 #include "record/manifest.h"
+#include "scope.h"
 #include "spare_inodes.h"
 #include "sqlite/names.h"
 #include "txn/commit.h"
@@ -45,7 +46,7 @@
 #define HASH_BYTES 8u
 #define HEAD_BYTES 26u
 
-static int append(int state_fd, const uint8_t *bytes, size_t len, uint64_t at)
+static int append(int state_fd, const uint8_t *bytes, size_t len, uint64_t at, bool syncs)
 {
 	const int flags = O_WRONLY | O_CLOEXEC | O_NOFOLLOW | (at ? 0 : O_CREAT | O_TRUNC);
 	const int fd = rlog_open_own(state_fd, NOTES, flags);
@@ -53,7 +54,11 @@ static int append(int state_fd, const uint8_t *bytes, size_t len, uint64_t at)
 
 	if (fd < 0)
 		return -errno;
-	rc = rlog_sync_and_close(fd, rlog_write_all(fd, bytes, len, at));
+	rc = rlog_write_all(fd, bytes, len, at);
+	if (syncs || rc)
+		rc = rlog_sync_and_close(fd, rc);
+	else if (close(fd) < 0)
+		rc = -errno;
 	return rc || at ? rc : rlog_sync_parent(state_fd, NOTES);
 }
 
@@ -70,7 +75,7 @@ int wrep_rename_notes_add(struct wrep_rename_notes *notes, int state_fd,
 	memcpy(bytes + HEAD_BYTES, note->name, name_bytes);
 	rlog_put64(bytes, XXH3_64bits(bytes + HASH_BYTES, len - HASH_BYTES));
 	notes->last_index = note->index;
-	rc = append(state_fd, bytes, len, notes->bytes);
+	rc = append(state_fd, bytes, len, notes->bytes, !note->has_next);
 	notes->has_failed = rc;
 	notes->bytes += len;
 	notes->count++;
@@ -172,6 +177,7 @@ int wrep_rename_notes_undo(int data_fd, int state_fd, uint64_t names_index)
 /* ---- the manifest ------------------------------------------------------------------------------- */
 
 #define YIELD_MS 20 /* how long a snapshot waits for a rename to try again */
+#define AGAIN_MS 2  /* between looks at whether a snapshot has ended */
 /* So many renames are noted between two manifests, which bounds what a restart undoes and repeats. */
 #define NOTES_LEAST 16
 #define FILES_PER_NOTE 64
@@ -184,8 +190,12 @@ struct wrep_current_manifest {
 	bool closed;
 	bool in_doubt;		/* writing the next one failed, so the disk may have either */
 	bool drafting;		/* a snapshot is being taken */
+	bool storing;		/* it writes its manifest, and lends the lock to renames meanwhile */
 	bool awaited;		/* a rename has met a snapshot, and will try again */
-	pthread_cond_t changed; /* one of these two has become false */
+	pthread_cond_t changed; /* one of these three has become false */
+	_Atomic uint64_t draft_until; /* the draft has no file with a higher ID */
+	size_t moved_dirs;	      /* renames of directories that `last` does not show */
+	_Atomic bool has_vacancy;     /* one of its own directories has moved; read without the lock */
 	unsigned generation;
 	struct wrep_rename_notes notes;
 	_Atomic bool has_backlog; /* read without the lock */
@@ -220,20 +230,33 @@ void wrep_current_manifest_free(struct wrep *w)
 /* UNCHECKED: callers do not see the struct that has the lock, so clang cannot follow it. */
 void wrep_current_manifest_lock(struct wrep *w) UNCHECKED;
 void wrep_current_manifest_unlock(struct wrep *w) UNCHECKED;
-bool wrep_current_manifest_try(struct wrep *w) UNCHECKED;
+bool wrep_current_manifest_try(struct wrep *w, struct wrep_db *db) UNCHECKED;
 
 void wrep_current_manifest_lock(struct wrep *w)
 {
 	pthread_mutex_lock(&w->manifest->lock);
+	while (w->manifest->storing)
+		pthread_cond_wait(&w->manifest->changed, &w->manifest->lock);
 }
 
-bool wrep_current_manifest_try(struct wrep *w)
+/* May the file be renamed during a draft? It stays open for the snapshot's sync, and a note is right for either manifest. */
+static bool passes_draft(struct wrep *w, struct wrep_db *db)
+{
+	if (!db || (wrep_current_manifest_may_name(w, db->id) &&
+		    !wrep_current_manifest_takes_notes(w, db->id, 1)))
+		return false;
+	LOCK_SCOPE(db->lock);
+	return wrep_db_keeps_users(db) && db->files[WREP_DB] && !db->files[WREP_WAL] &&
+	       !db->local.wal_mode && db->sync.wal_hold == WREP_WAL_FREE && !db->extra->backlog;
+}
+
+bool wrep_current_manifest_try(struct wrep *w, struct wrep_db *db)
 {
 	struct wrep_current_manifest *c = w->manifest;
 
 	pthread_mutex_lock(&c->lock);
-	c->awaited = c->drafting;
-	if (c->drafting) {
+	c->awaited = c->drafting && !passes_draft(w, db);
+	if (c->awaited) {
 		pthread_mutex_unlock(&c->lock);
 		return false;
 	}
@@ -241,13 +264,13 @@ bool wrep_current_manifest_try(struct wrep *w)
 	return true;
 }
 
-bool wrep_current_manifest_is_free(struct wrep *w)
+bool wrep_current_manifest_is_free(struct wrep *w, struct wrep_db *db)
 {
 	struct wrep_current_manifest *c = w->manifest;
 	bool is_free;
 
 	pthread_mutex_lock(&c->lock);
-	is_free = !c->drafting;
+	is_free = !c->drafting || passes_draft(w, db);
 	c->awaited = c->awaited || !is_free;
 	pthread_mutex_unlock(&c->lock);
 	return is_free;
@@ -283,6 +306,7 @@ bool wrep_current_manifest_begin_draft(struct wrep *w, unsigned generation)
 
 	pthread_mutex_lock(&c->lock);
 	is_current = c->drafting = generation == c->generation;
+	c->draft_until = UINT64_MAX;
 	pthread_mutex_unlock(&c->lock);
 	return is_current;
 }
@@ -314,7 +338,10 @@ size_t wrep_current_manifest_bytes(const struct wrep *w)
 
 bool wrep_current_manifest_may_name(const struct wrep *w, uint64_t id)
 {
-	return w->manifest->in_doubt || wrep_manifest_find(&w->manifest->last, id);
+	const struct wrep_current_manifest *c = w->manifest;
+
+	return c->in_doubt || (c->drafting && id <= c->draft_until) ||
+	       wrep_manifest_find(&c->last, id);
 }
 
 uint64_t wrep_current_manifest_index(const struct wrep *w)
@@ -364,6 +391,8 @@ static void replace(struct wrep_current_manifest *c, struct wrep_manifest *m, ui
 	memset(m, 0, sizeof *m);
 	c->index = index;
 	c->exists = true;
+	c->moved_dirs = 0;
+	c->has_vacancy = false;
 	for (size_t i = 0; i < c->last.count; i++)
 		has |= c->last.dbs[i].backlog > 0;
 	atomic_store(&c->has_backlog, has);
@@ -388,16 +417,25 @@ static int store(struct wrep *w, const struct wrep_manifest *m, uint64_t index)
 	if (!buf)
 		return -ENOMEM;
 	rc = rlog_snapshot(w->log, index, buf, keep_bytes);
-	w->manifest->in_doubt = rc;
 	atomic_store(&w->manifest->bytes, buf->len);
 	rlog_buf_unref(buf);
 	return rc;
 }
 
-int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint64_t index)
+int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint64_t index) UNCHECKED
 {
-	const int rc = store(w, m, index);
+	struct wrep_current_manifest *c = w->manifest;
+	const bool lends_lock = c->storing = c->drafting;
+	int rc;
 
+	if (lends_lock)
+		pthread_mutex_unlock(&c->lock);
+	rc = store(w, m, index);
+	if (lends_lock)
+		pthread_mutex_lock(&c->lock);
+	c->storing = false;
+	c->in_doubt = rc;
+	pthread_cond_broadcast(&c->changed);
 	if (rc)
 		return rc;
 	rename_notes_outdate(&w->manifest->notes, w->config.state_fd, m->names_index);
@@ -417,6 +455,7 @@ int wrep_current_manifest_release(struct wrep *w, uint64_t id)
 	if (frames)
 		d->wal_frames = 0;
 	rc = store(w, &c->last, c->index);
+	c->in_doubt = rc;
 	if (rc && frames)
 		d->wal_frames = frames;
 	return rc;
@@ -477,6 +516,7 @@ int wrep_current_manifest_names(struct wrep *w, uint64_t index, struct wrep_mani
 
 	m->names_index = index;
 	rc = list_names(w, m, &list, &count);
+	w->manifest->draft_until = m->names_index;
 	*all = calloc(count + 1, sizeof **all);
 	if (!*all)
 		rc = -ENOMEM;
@@ -575,17 +615,58 @@ static uint64_t index_before_all(const struct wrep_manifest *m)
 	return first - 1;
 }
 
-bool wrep_current_manifest_note_rename(struct wrep *w, uint64_t id, const char *to, uint64_t index)
+bool wrep_current_manifest_takes_notes(const struct wrep *w, uint64_t id, size_t count)
+{
+	const struct wrep_current_manifest *c = w->manifest;
+	const struct wrep_manifest_db *d = wrep_current_manifest_find(w, id);
+	const size_t most = NOTES_LEAST + c->last.count / FILES_PER_NOTE;
+
+	return !c->closed && !c->in_doubt && !c->notes.has_failed &&
+	       !(d && (d->wal_frames || d->backlog)) &&
+	       (c->drafting || (c->exists && c->notes.count + c->moved_dirs + count <= most)) &&
+	       rlog_format_needed(w->log) >= WREP_RENAME_NOTES_LEVEL;
+}
+
+bool wrep_current_manifest_note_rename(struct wrep *w, const struct wrep_rename_note *note)
+{
+	return wrep_current_manifest_takes_notes(w, note->id, 1) &&
+	       !wrep_rename_notes_add(&w->manifest->notes, w->config.state_fd, note);
+}
+
+/* Has a directory of the manifest, other than `id`, been renamed away from `path`? */
+static bool is_vacated(const struct wrep_current_manifest *c, const char *path, uint64_t id)
+{
+	const struct wrep_manifest_dir *d = wrep_manifest_find_dir(&c->last, path);
+
+	return d && d->has_moved && d->id != id;
+}
+
+bool wrep_current_manifest_note_dir(struct wrep *w, const struct wrep_dir *dir, const char *to)
 {
 	struct wrep_current_manifest *c = w->manifest;
-	const struct wrep_manifest_db *d = wrep_current_manifest_find(w, id);
-	const struct wrep_rename_note note = {.index = index, .id = id, .name = to};
+	const struct wrep_manifest_dir *d = wrep_manifest_find_dir(&c->last, dir->path);
 
-	if (c->closed || c->in_doubt || !d || d->wal_frames || d->backlog || c->notes.has_failed ||
-	    c->notes.count >= NOTES_LEAST + c->last.count / FILES_PER_NOTE ||
-	    rlog_format_needed(w->log) < WREP_RENAME_NOTES_LEVEL)
+	if (d && d->id == dir->id)
+		c->has_vacancy = c->last.dirs[d - c->last.dirs].has_moved = true;
+	c->moved_dirs++;
+	return !is_vacated(c, to, dir->id);
+}
+
+bool wrep_current_manifest_delays_name(struct wrep *w, struct wrep_work *work, const char *path)
+{
+	struct wrep_current_manifest *c = w->manifest;
+
+	if (!c->has_vacancy || wrep_fetching(w))
 		return false;
-	return !wrep_rename_notes_add(&c->notes, w->config.state_fd, &note);
+	LOCK_SCOPE(c->lock);
+	if (!is_vacated(c, path, 0))
+		return false;
+	if (c->drafting)
+		wrep_work_put_off(work, AGAIN_MS);
+	else if (!wrep_dirs_sync(w)) /* this release restarts correctly after a failure too */
+		wrep_current_manifest_rename(w, &(struct wrep_move){"", "", false}, 0,
+					     work->index - 1);
+	return c->drafting;
 }
 
 int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, uint64_t replaced,
@@ -595,7 +676,7 @@ int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, u
 	struct wrep_manifest m = {.redo_until = c->last.redo_until};
 	struct wrep_db **all = NULL;
 	bool of_directory = false;
-	int rc = c->closed ? -EBUSY : 0;
+	int rc = c->closed ? -EBUSY : c->drafting ? -EAGAIN : 0;
 
 	if (!rc)
 		rc = wrep_current_manifest_names(w, index, &m, &all);

@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include "base/path.h"
 #include "db/db.h"
+#include "db/directory.h"
 #include "record/manifest.h"
 
 /* ---- notes of renames --------------------------------------------------------------------------- */
@@ -32,9 +33,11 @@ struct wrep_rename_note {
 	uint64_t index; /* of the RENAME entry */
 	uint64_t id;
 	const char *name;
+	bool has_next; /* another note of this entry follows at once; not stored */
 };
 
-/* Notes a rename durably. The file must durably be moved-ID before, and may get its new name after success. 0 or -errno. */
+/* Notes a rename, which is durable once a note without `has_next` is added. The file must durably be moved-ID before, or else
+ * its new name durably free. It may get that name afterwards. 0 or -errno. */
 int wrep_rename_notes_add(struct wrep_rename_notes *notes, int state_fd,
 			  const struct wrep_rename_note *note);
 
@@ -64,10 +67,15 @@ size_t wrep_current_manifest_bytes(const struct wrep *w);
  * walrepl. A snapshot does not hold it while it syncs files. */
 void wrep_current_manifest_lock(struct wrep *w);
 void wrep_current_manifest_unlock(struct wrep *w);
-/* Takes the lock for a rename. False: a snapshot is being taken, so try again in a few milliseconds. */
-bool wrep_current_manifest_try(struct wrep *w);
-/* Is no snapshot being taken? A rename asks before it takes a database's files away, which would fail the snapshot. */
-bool wrep_current_manifest_is_free(struct wrep *w);
+/* Takes the lock for a rename, of the file `db` unless that is NULL. False: it has to wait for a snapshot, so try again in a few
+ * milliseconds. A regular file that needs at most a note waits for none. */
+bool wrep_current_manifest_try(struct wrep *w, struct wrep_db *db);
+/* Would that succeed? A rename asks before it takes a database's files away, which would fail the snapshot. */
+bool wrep_current_manifest_is_free(struct wrep *w, struct wrep_db *db);
+/* Call it before `work` gives `path` to anything new. If a directory of the manifest was renamed away from there, it writes a
+ * manifest: release 0.7.0 would give that directory the newcomer's mode and owner after a crash. True: it has put the job off,
+ * for a snapshot. No lock held. [applier] */
+bool wrep_current_manifest_delays_name(struct wrep *w, struct wrep_work *work, const char *path);
 
 /* ---- a snapshot; no lock held ---- */
 
@@ -81,7 +89,7 @@ void wrep_current_manifest_end_draft(struct wrep *w);
 /* ---- with the lock held ---- */
 
 bool wrep_current_manifest_is_closed(const struct wrep *w);
-/* Could a restart find this database in the manifest? If not, the Raft log creates it again. */
+/* Could a restart find this database in the manifest, or in the one being drafted? If not, the Raft log creates it again. */
 bool wrep_current_manifest_may_name(const struct wrep *w, uint64_t id);
 uint64_t wrep_current_manifest_index(const struct wrep *w); /* of the snapshot; 0: there is none */
 /* The manifest's record of a database, or NULL. */
@@ -90,8 +98,11 @@ const struct wrep_manifest_db *wrep_current_manifest_find(const struct wrep *w, 
 int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint64_t index);
 /* As wrep_current_manifest_void(), with the lock held. */
 void wrep_current_manifest_void_locked(struct wrep *w);
-/* Notes the new name of a file that is moved-ID. False: call wrep_current_manifest_rename() instead. [applier] */
-bool wrep_current_manifest_note_rename(struct wrep *w, uint64_t id, const char *to, uint64_t index);
+/* Can notes stand for the rename of `count` names, among which is this ID? */
+bool wrep_current_manifest_takes_notes(const struct wrep *w, uint64_t id, size_t count);
+/* Add a note, or remember in memory that a directory moves. False: call wrep_current_manifest_rename() instead. [applier] */
+bool wrep_current_manifest_note_rename(struct wrep *w, const struct wrep_rename_note *note);
+bool wrep_current_manifest_note_dir(struct wrep *w, const struct wrep_dir *dir, const char *to);
 /* The next two store a changed copy of the manifest, if there is one. 0, -EBUSY (none is written
  * any more), -errno. */
 /* Stores a manifest in which the database relies on no -wal. */
@@ -100,7 +111,7 @@ int wrep_current_manifest_release(struct wrep *w, uint64_t id);
  * databases that move need neither a -wal nor a backlog. The ID `replaced` (0: none) is gone, and
  * all other names are the present ones, not before `index`. For a directory it also writes a first
  * manifest: its local files are not in the log, so earlier entries must not come again and take
- * them for those of a former directory. [applier] */
+ * them for those of a former directory. -EAGAIN: a snapshot is being taken. [applier] */
 int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, uint64_t replaced,
 				 uint64_t index);
 

@@ -1,22 +1,30 @@
 /* See dir_move.h. The note is DATA/.dqlitefs/renaming: the index of the entry in decimal, the former path and the new
- * one, each followed by a zero byte. The note of an exchange goes on with its plan. */
+ * one, each followed by a zero byte. The note of an exchange goes on with its plan.
+ *
+ * The mark is DATA/.dqlitefs/renamed-until: an index, as a little-endian u64. */
 #include "snapshot/dir_move.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include "base/io.h"
+#include "bytes.h"
 #include "db/directory.h"
+#include "db/naming.h"
 #include "db/state_files.h"
 #include "durable.h"
 #include "local/tree.h"
+#include "scope.h"
 #include "snapshot/exchange.h"
 #include "sqlite/names.h"
 
+#define MARK "renamed-until"
 #define NOTE "renaming"
 #define NOTE_BYTES_MAX (2 * (WREP_PATH_MAX + 1) + 32)
 
@@ -81,6 +89,77 @@ static int read_note(struct wrep *w, struct note *n)
 	return 0;
 }
 
+/* ---- without a manifest -------------------------------------------------------------------------- */
+
+int wrep_dir_move_mark(struct wrep *w, const struct wrep_move *m, uint64_t index)
+{
+	const int fd = w->config.data_fd;
+	uint8_t bytes[sizeof index];
+	int rc = 0;
+
+	if (unlinkat(fd, m->to, AT_REMOVEDIR) < 0 && errno != ENOENT) {
+		if (errno != ENOTEMPTY && errno != EEXIST && errno != ENOTDIR)
+			return -errno;
+		if (wrep_make_way(w, m->to, index) || !faccessat(fd, m->to, F_OK, 0))
+			return -ENOTEMPTY;
+	}
+	rc = wrep_dirs_sync_way(fd, m->to);
+	if (rc || index <= w->restart.moved_until)
+		return rc;
+	rlog_put64(bytes, index);
+	return rlog_replace_file(w->config.state_fd, MARK "~", MARK, bytes, sizeof bytes);
+}
+
+int wrep_dir_move_unmark(struct wrep *w)
+{
+	return rlog_remove_file(w->config.state_fd, MARK);
+}
+
+static int read_mark(struct wrep *w)
+{
+	AUTO_CLOSE const int fd = openat(w->config.state_fd, MARK, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	uint8_t bytes[sizeof(uint64_t)] = {0};
+	const int rc = fd < 0 ? -errno : rlog_read_stored(fd, bytes, sizeof bytes, 0);
+
+	/* A recovery may have cut the Raft log short. */
+	w->restart.moved_until = MIN(rlog_get64(bytes), w->restart.made_until);
+	return rc == -ENOENT || rc == -EBADMSG ? 0 : rc;
+}
+
+/* Is `path` a directory, a file, or a side file of one? */
+static bool is_known(struct wrep *w, const char *path)
+{
+	struct wrep_db *db = wrep_db_record(w, path);
+
+	if (!db)
+		wrep_name_resolve(w, path, &db);
+	wrep_db_unref(db);
+	return db || wrep_dir_id_at(w, path);
+}
+
+bool wrep_dir_move_is_clean(struct wrep *w, const struct wrep_move *m, uint64_t index)
+{
+	char path[WREP_PATH_MAX + 1];
+
+	for (const struct wrep_dir *d = wrep_dirs_moving(w, m); d; d = d->next) {
+		AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(w->config.data_fd, d->path);
+		const struct dirent *entry;
+
+		if (!dir)
+			return false;
+		while ((entry = readdir(dir))) {
+			const char *name = entry->d_name;
+
+			if (snprintf(path, sizeof path, "%s/%s", d->path, name) > WREP_PATH_MAX)
+				return false;
+			if (strcmp(name, ".") != 0 && strcmp(name, "..") != 0 && !is_known(w, path) &&
+			    (index > w->restart.moved_until || wrep_make_way(w, path, index)))
+				return false;
+		}
+	}
+	return true;
+}
+
 /* ---- on the disk --------------------------------------------------------------------------------- */
 
 static int move_databases(struct wrep *w, const struct wrep_move *m, uint64_t index)
@@ -109,7 +188,7 @@ static int move_files(struct wrep *w, const struct wrep_move *m, uint64_t index)
 		if (renameat(shm_fd, m->from, shm_fd, m->to) < 0 && errno != ENOENT)
 			rc = -errno;
 	}
-	return rc ? rc : wrep_locals_move(w, m);
+	return rc || index <= w->restart.moved_until ? rc : wrep_locals_move(w, m);
 }
 
 int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m,
@@ -118,37 +197,15 @@ int wrep_dir_move_files(struct wrep *w, const struct wrep_move *m,
 	return m->exchanges ? wrep_exchange_files(w, m, plan) : move_files(w, m, index);
 }
 
-/* Syncs all directories above `path`, so that the way to it lasts. 0 or -errno. */
-static int sync_way(int at_fd, const char *path)
-{
-	char *part = strdup(path), *slash;
-	int rc = !part ? -ENOMEM : fsync(at_fd) < 0 ? -errno : 0;
-
-	while (!rc && (slash = strrchr(part, '/'))) {
-		int fd;
-
-		*slash = '\0';
-		fd = wrep_dir_open(at_fd, part);
-		if (fd < 0)
-			rc = fd == -ENOENT ? 0 : fd; /* nothing of this node is there */
-		else if (fsync(fd) < 0)
-			rc = -errno;
-		if (fd >= 0)
-			close(fd);
-	}
-	free(part);
-	return rc;
-}
-
 static int sync_both(struct wrep *w, const struct wrep_move *m)
 {
 	const int fds[] = {w->config.data_fd, wrep_locals_fd(w)};
 	int rc = 0;
 
 	for (int i = 0; i < 2 && !rc; i++) {
-		rc = sync_way(fds[i], m->to);
+		rc = wrep_dirs_sync_way(fds[i], m->to);
 		if (!rc)
-			rc = sync_way(fds[i], m->from);
+			rc = wrep_dirs_sync_way(fds[i], m->from);
 	}
 	return rc;
 }
@@ -201,8 +258,10 @@ int wrep_dir_move_end(struct wrep *w, const struct wrep_move *m)
 int wrep_dir_move_resume(struct wrep *w, uint64_t names_index)
 {
 	struct note n;
-	int rc = read_note(w, &n);
+	int rc = read_mark(w);
 
+	if (!rc)
+		rc = read_note(w, &n);
 	// NOLINTNEXTLINE(clang-analyzer-core.*): a failed open sets errno, so rc is not 0
 	if (rc == -EBADMSG || (!rc && n.index > names_index))
 		return wrep_dir_move_finish(w);

@@ -238,6 +238,8 @@ bool wrep_restore_may_have_remade(struct wrep *w, const char *path, uint64_t ind
 	const struct wrep_made_dir *made;
 	int rc = 0;
 
+	if (index < w->restart.moved_until)
+		return true;
 	while (!rc && r.next <= r.until)
 		rc = rlog_read(w->log, &r);
 	if (rc && rc != -ENOENT) /* -ENOENT: the rest was never committed, so never applied */
@@ -666,6 +668,8 @@ int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_in
 		w->up->expect_adoption(w, m->dbs[i].id);
 	for (size_t i = 0; i < m->link_count && !rc; i++)
 		rc = restore_link(w, &m->links[i]);
+	if (!rc && w->restart.moved_until > m->names_index) /* renamed ones were made anew */
+		rc = wrep_dirs_prepare(w, m, true);
 	if (!rc)
 		rc = wrep_xattrs_restore(w, m);
 	pthread_mutex_lock(&w->lock);

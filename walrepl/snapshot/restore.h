@@ -22,8 +22,8 @@ void wrep_retired_note(struct wrep *w, const char *name);
  * replaced, while `names_index` is that of their names. [applier] */
 void wrep_retired_note_log(struct wrep *w, uint64_t names_index);
 /* May the previous process have made a directory at `path` after entry `index`? The first call reads the Raft log; true if that
- * fails. `index` must not decrease between calls. A directory that got the path by a rename does not count, since no entry
- * before a completed rename is applied again. [applier] */
+ * fails. `index` must not decrease between calls. Also true if that process has renamed any directory after `index`.
+ * [applier] */
 bool wrep_restore_may_have_remade(struct wrep *w, const char *path, uint64_t index);
 void wrep_restore_free(struct wrep *w); /* frees what that has read */
 /* Removes the noted files that belong to no database, once all databases are known. 0 or -errno. */

@@ -330,19 +330,23 @@ static int sync_all(struct point *p)
 
 /* ---- the manifest ------------------------------------------------------------------------------ */
 
-/* Clears the -wal frames in the draft of each database whose -wal is no longer held. The lock of the manifest held. */
-static void drop_released_frames(struct point *p)
+/* Clears the -wal frames in the draft of each database whose -wal is no longer held. The lock of the manifest held.
+ * -EAGAIN: a file was renamed meanwhile and has become a database, whose -wal a restart would not find. */
+static int drop_released_frames(struct point *p)
 {
 	for (size_t i = 0; i < p->count; i++) {
 		struct wrep_db *db = p->all[i];
 
 		if (!p->m.dbs[i].wal_frames)
 			continue;
+		if (strcmp(db->name, p->m.dbs[i].name) != 0)
+			return -EAGAIN;
 		pthread_mutex_lock(&db->lock);
 		if (db->sync.wal_hold != WREP_WAL_HELD)
 			p->m.dbs[i].wal_frames = 0;
 		pthread_mutex_unlock(&db->lock);
 	}
+	return 0;
 }
 
 static bool is_held(struct wrep_snapshotter *k);
@@ -358,8 +362,9 @@ static int publish(struct point *p)
 	wrep_current_manifest_lock(w);
 	if (p->index < wrep_current_manifest_index(w))
 		p->index = wrep_current_manifest_index(w);
-	drop_released_frames(p);
-	rc = wrep_current_manifest_publish(w, &p->m, p->index);
+	rc = drop_released_frames(p);
+	if (!rc)
+		rc = wrep_current_manifest_publish(w, &p->m, p->index);
 	wrep_current_manifest_unlock(w);
 	/* A peer that is fetching needs the verdicts since an earlier snapshot. */
 	if (!rc && !is_held(w->snapshotter))

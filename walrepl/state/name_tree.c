@@ -1,4 +1,4 @@
-/* A map of the nodes by id, and one by path. A directory counts what is in it.
+/* A map of the nodes by id, and one by path. A directory lists what is in it.
  *
  * A rename enters a node under its new path before it takes out the old one: where memory is missing, nothing has
  * happened. With a directory all that is in it gets another path. */
@@ -73,10 +73,10 @@ static void leave_path(struct wrep_tree *t, const char *path, const struct wrep_
 static void set_parent(struct wrep_tree_node *n, struct wrep_tree_node *parent)
 {
 	if (n->parent)
-		n->parent->children--;
+		LIST_REMOVE(n, sibling);
 	n->parent = parent;
 	if (parent)
-		parent->children++;
+		LIST_INSERT_HEAD(&parent->children, n, sibling);
 }
 
 static void remove_node(struct wrep_tree *t, struct wrep_tree_node *n)
@@ -147,13 +147,22 @@ void wrep_tree_each(const struct wrep_tree *t, void (*each)(void *arg, struct wr
 		each(arg, n);
 }
 
-size_t wrep_tree_longest_path(const struct wrep_tree *t, const struct wrep_tree_node *dir)
+struct wrep_tree_node *wrep_tree_next_below(const struct wrep_tree_node *top,
+					    const struct wrep_tree_node *n)
+{
+	if (!LIST_EMPTY(&n->children))
+		return LIST_FIRST(&n->children);
+	while (n != top && !LIST_NEXT(n, sibling))
+		n = n->parent;
+	return n == top ? NULL : LIST_NEXT(n, sibling);
+}
+
+size_t wrep_tree_longest_path(const struct wrep_tree_node *dir)
 {
 	size_t longest = strlen(dir->path);
-	const struct wrep_tree_node *n;
 
-	for (uint32_t at = 0; (n = wrep_map_next(&t->by_id, &at));)
-		if (wrep_path_is_below(n->path, dir->path) && strlen(n->path) > longest)
+	for (const struct wrep_tree_node *n = dir; (n = wrep_tree_next_below(dir, n));)
+		if (strlen(n->path) > longest)
 			longest = strlen(n->path);
 	return longest;
 }
@@ -230,7 +239,7 @@ int wrep_tree_remove(struct wrep_tree *t, uint64_t id)
 
 	if (!n)
 		return -ENOENT;
-	if (n->children)
+	if (!LIST_EMPTY(&n->children))
 		return -ENOTEMPTY;
 	remove_node(t, n);
 	return 0;
@@ -250,7 +259,7 @@ static int may_replace(const struct wrep_tree_node *n, const char *path,
 		return 0;
 	if (there->is_dir != n->is_dir)
 		return n->is_dir ? -ENOTDIR : -EISDIR;
-	return there->children ? -ENOTEMPTY : 0;
+	return LIST_EMPTY(&there->children) ? 0 : -ENOTEMPTY;
 }
 
 /* The nodes that a rename has entered under a second path. */
@@ -278,17 +287,14 @@ static int enter_renamed(struct wrep_tree *t, struct renaming *r, struct wrep_tr
 }
 
 /* Enter the paths that what is in the directory is to have when that is called `path`. */
-static int enter_below(struct wrep_tree *t, struct renaming *r, const struct wrep_tree_node *dir,
+static int enter_below(struct wrep_tree *t, struct renaming *r, struct wrep_tree_node *dir,
 		       const char *path)
 {
 	const struct wrep_move move = {.from = dir->path, .to = path};
 	char fresh[WREP_PATH_MAX + 1];
-	struct wrep_tree_node *n;
 	int rc = 0;
 
-	for (uint32_t at = 0; !rc && (n = wrep_map_next(&t->by_id, &at));) {
-		if (!wrep_path_is_below(n->path, dir->path))
-			continue;
+	for (struct wrep_tree_node *n = dir; !rc && (n = wrep_tree_next_below(dir, n));) {
 		if (wrep_path_moved_size(n->path, &move) > sizeof(fresh))
 			return -ENAMETOOLONG;
 		wrep_path_moved(fresh, n->path, &move);

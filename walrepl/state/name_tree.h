@@ -10,6 +10,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/queue.h>
 
 struct wrep_tree;
 
@@ -18,7 +19,8 @@ struct wrep_tree_node {
 	const char *path; /* lasts until the node is renamed or removed */
 	void *data;	  /* the owner's; NULL at first */
 	struct wrep_tree_node *parent; /* NULL: at the top */
-	unsigned children;	       /* of a directory */
+	LIST_HEAD(, wrep_tree_node) children;
+	LIST_ENTRY(wrep_tree_node) sibling; /* unless it is at the top */
 	uint16_t links;		       /* the hard links to a file, which cannot go before them */
 	bool is_dir;
 	bool was_exchanged; /* since the tree was built; it may choose an errno, never a verdict */
@@ -35,8 +37,11 @@ struct wrep_tree_node *wrep_tree_find_path(const struct wrep_tree *t, const char
 void wrep_tree_each(const struct wrep_tree *t, void (*each)(void *arg, struct wrep_tree_node *n),
 		    void *arg);
 
+/* Walks all that is in `top`, at any depth: the node after `n`, which is `top` at first; or NULL. */
+struct wrep_tree_node *wrep_tree_next_below(const struct wrep_tree_node *top,
+					    const struct wrep_tree_node *n);
 /* The length of the longest path in the directory, at any depth; its own if it is empty. */
-size_t wrep_tree_longest_path(const struct wrep_tree *t, const struct wrep_tree_node *dir);
+size_t wrep_tree_longest_path(const struct wrep_tree_node *dir);
 
 /* A database or a directory is made. 0; -ENOENT: there is no such directory; -ENOTDIR: it is a database;
  * -EEXIST: the name, or the id, is taken; -ENOMEM. */

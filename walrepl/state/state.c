@@ -200,11 +200,10 @@ static int check_precondition(const struct wrep_replicated *s, const struct wrep
 }
 
 /* Does the entry, of a level without long names, move a directory to where its paths are too long for that level? */
-static bool outgrows_level(const struct wrep_tree *t, const struct wrep_entry *e,
-			   const struct wrep_tree_node *n)
+static bool outgrows_level(const struct wrep_entry *e, const struct wrep_tree_node *n)
 {
 	return e->type == WREP_ENTRY_RENAME && n->is_dir && !e->precondition.has_long_names &&
-	       wrep_tree_longest_path(t, n) - strlen(n->path) + strlen(e->name) >
+	       wrep_tree_longest_path(n) - strlen(n->path) + strlen(e->name) >
 		       WREP_SHORT_PATH_MAX;
 }
 
@@ -424,7 +423,7 @@ int wrep_state_change_names(struct wrep_replicated *s, uint64_t index, const str
 		error = WREP_OUTDATED;
 	else if (!is_past)
 		error = check_precondition(s, e, n);
-	if (!error && !is_past && outgrows_level(s->names, e, n))
+	if (!error && !is_past && outgrows_level(e, n))
 		error = -ENAMETOOLONG;
 	if (!error && !is_past)
 		error = check_side_names(s, index, e, n);

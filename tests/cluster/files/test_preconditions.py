@@ -179,6 +179,7 @@ try:
 except OSError as error:
     assert error.errno == errno.ENODATA
 os.setxattr("f", "user.x", b"created", os.XATTR_CREATE)
+open("first/.~local", "w").close()
 os.rename("first", "second")  # writes a manifest that knows the attribute, for an earlier index
 """
     python(node, script)

@@ -11,6 +11,8 @@ import pytest
 
 from database_trees import cut_anywhere, lead, listing, make, ok, values
 from harness import PROGRAM, LossyDisk, Node, Workspace, run, sql, until
+from power import points
+from preloads import preloaded
 
 
 def put_all_into_the_manifest(node: Node) -> None:
@@ -74,14 +76,116 @@ def test_power_cut_in_every_operation_of_noted_renames(workspace: Workspace, soa
         "rm gone",
         "mkdir gone",
         "mv b gone/b",
-        "mv gone kept",  # a directory writes a manifest
+        "mv gone kept",
         "mv kept/b d",
     ):
         began = node.disk.ops()
         ok("sh", "-c", command, node=node)
         steps.append((began, node.disk.ops(), texts(node)))
     last = node.disk.ops()
-    assert node.disk.counts().get(("fsync", "renamed")) == 10
+    assert node.disk.counts().get(("fsync", "renamed")) == 11
+    node.lose_power()
+    cut_anywhere(node, steps, (first, last), 0 if soak else 3, lambda: texts(node))
+
+
+def tree(node: Node) -> tuple[dict, dict]:
+    return listing(node), texts(node)
+
+
+def test_renames_of_small_directories_write_no_manifest_and_survive(workspace: Workspace) -> None:
+    node = lead(Node(workspace, "n1"))
+    ok("sh", "-ec", "mkdir -m 750 old old/sub; echo 0 >old/sub/f; touch -d @1000 old/sub", node=node)
+    put_all_into_the_manifest(node)
+    manifest = node.data / ".dqlitefs" / "raft" / "snapshot"
+    before = manifest.read_bytes()
+    script = """
+        mv old new; mkdir a b; rmdir b
+        for name in a b; do mkdir draft; echo $name >draft/$name; mv -T draft $name; done
+        mkdir draft; echo last >draft/last
+        for name in a b draft; do echo $name >$name/.~local; done
+    """
+    ok("sh", "-ec", script, node=node)
+    expected = tree(node)
+    for _ in range(2):
+        node.kill9()
+        lead(node)
+        assert tree(node) == expected
+        assert node.path("new/sub").stat().st_mtime == 1000
+        assert os.listdir(node.data / "a") == ["a"]
+        assert manifest.read_bytes() == before
+
+
+def test_foreign_file_in_a_renamed_directory_survives_a_crash(workspace: Workspace) -> None:
+    node = lead(Node(workspace, "n1"))
+    ok("sh", "-ec", "mkdir old; echo 0 >old/f", node=node)
+    put_all_into_the_manifest(node)
+    (node.data / "old/foreign").write_text("kept")
+    node.path("old").rename(node.path("new"))
+    node.kill9()
+    lead(node)
+    assert (node.data / "new/foreign").read_text() == "kept"
+
+
+@pytest.mark.limit(600)
+def test_power_cut_in_every_operation_of_noted_directories(workspace: Workspace, soak: bool) -> None:
+    node = Node(workspace, "n1", options=("--log-size", "16M"), disk=LossyDisk(workspace, "disk"))
+    node.disk.command("record")
+    lead(node)
+    ok("sh", "-ec", "mkdir -m 750 a a/s b; for name in a/f b/f; do echo $name >$name; done", node=node)
+    make(node, "a/s/x.db", 1)
+    put_all_into_the_manifest(node)
+    steps, first, manifests = [(0, 0, tree(node))], node.disk.ops(), points(node)
+    for command in (
+        "mv b/f g",
+        "mv -T a b",
+        "sqlite3 b/s/x.db 'INSERT INTO t VALUES(2)'",
+        "mkdir draft",
+        "mv g draft/f",
+        "mv draft b/s/t",
+        "mkdir draft",
+        "mv b/f draft/f",
+        "mv b/s draft/s",
+        "mkdir a",  # writes a manifest, because the last one has another directory there
+        "mv draft a/d",
+    ):
+        began = node.disk.ops()
+        ok("sh", "-c", command, node=node)
+        steps.append((began, node.disk.ops(), tree(node)))
+    last = node.disk.ops()
+    assert points(node) == manifests + 1
+    node.lose_power()
+    cut_anywhere(node, steps, (first, last), 0 if soak else 3, lambda: tree(node))
+
+
+@pytest.mark.limit(600)
+def test_power_cut_in_every_operation_of_renames_beside_a_snapshot(
+    workspace: Workspace, tmp_path_factory: pytest.TempPathFactory, soak: bool
+) -> None:
+    node = Node(workspace, "n1", options=("--log-size", "8M"), disk=LossyDisk(workspace, "disk"))
+    hold, syncs = node.dir / "hold", node.dir / "syncs"
+    node.prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_sync')}", f"HOLD={hold}", f"SYNCS={syncs}"]
+    node.disk.command("record")
+    lead(node)
+    ok("sh", "-ec", "mkdir d; echo old >old; echo replaced >d/replaced", node=node)
+    put_all_into_the_manifest(node)
+    manifests = points(node)
+    hold.touch()
+    ok("sh", "-ec", "for name in synced held.bin drafted; do echo $name >$name; done", node=node)
+    for _ in range(5):  # more than a quarter of the Raft log
+        node.path("filler").write_bytes(os.urandom(1 << 19))
+        node.path("filler").unlink()
+    until("a snapshot is blocked", lambda: "fsync held.bin" in syncs.read_text())
+    node.path("new").write_text("new")
+    steps, first = [(0, 0, texts(node))], node.disk.ops()
+    for names in ("old d/replaced", "synced old", "drafted synced", "new drafted"):
+        began = node.disk.ops()
+        ok("mv", *names.split(), node=node)
+        steps.append((began, node.disk.ops(), texts(node)))
+    assert points(node) == manifests
+    hold.unlink()
+    until("the snapshot is written", lambda: points(node) > manifests)
+    node.path("later").mkdir()
+    last = node.disk.ops()
     node.lose_power()
     cut_anywhere(node, steps, (first, last), 0 if soak else 3, lambda: texts(node))
 

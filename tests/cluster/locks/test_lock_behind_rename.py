@@ -1,4 +1,4 @@
-"""A rename waits while its node takes a snapshot. The next holder of a lock must not overtake it."""
+"""A directory's rename waits while its node takes a snapshot. The next holder of a lock must not overtake it."""
 
 import os
 
@@ -29,6 +29,8 @@ def test_next_holder_sees_a_rename_that_waits_for_a_snapshot(workspace, tmp_path
         healthy.path("held.bin").write_text("held")
         healthy.path("filler").write_bytes(os.urandom(5 << 19))  # more than a quarter of the Raft log
         until("the snapshot is blocked", lambda: "fsync held.bin" in syncs.read_text())
+        healthy.path("empty").mkdir()
+        healthy.path("empty").rename(healthy.path("ahead"))  # the rename of a file waits behind this
         healthy.path(target).rename(healthy.path("previous"))
         healthy.path(source).rename(healthy.path(target))
         assert holder("flock(fd, UN)") == DONE

@@ -69,8 +69,8 @@ def node(workspace, library):
 @pytest.mark.parametrize("snapshot", ["is interrupted", "completes"])
 def test_commits_proceed_while_the_sync_of_another_file_is_blocked(node, workspace, snapshot):
     sql(node, "journal.db", "CREATE TABLE t(x)")
-    node.path("sub").mkdir()
-    node.path("sub/before").write_text("renamed")
+    node.path("sub/before").mkdir(parents=True)
+    node.path("sub/before/file").write_text("renamed")
     with Connection(node, "wal.db") as wal:
         wal.execute("PRAGMA journal_mode=WAL")
         wal.execute("CREATE TABLE t(x)")
@@ -85,7 +85,7 @@ def test_commits_proceed_while_the_sync_of_another_file_is_blocked(node, workspa
         for row in range(1, 4):
             assert wal.value("PRAGMA wal_checkpoint(RESTART)") == 0
             wal.execute(f"INSERT INTO t VALUES({row})")  # starts the -wal over
-        # A rename waits for the snapshot, but the applier goes on.
+        # The rename of a directory waits for the snapshot, but the applier goes on.
         entries = node.status()["commit_index"]
         mover = subprocess.Popen(["mv", node.path("sub/before"), node.path("sub/moved")])
         workspace.children.append(mover)
@@ -100,7 +100,7 @@ def test_commits_proceed_while_the_sync_of_another_file_is_blocked(node, workspa
         node.restart_after_kill()
     assert sql(node, "wal.db", "SELECT group_concat(x) FROM t") == "0,1,2,3"
     assert sql(node, "journal.db", "SELECT group_concat(x) FROM t") == "1"
-    assert node.path("sub/moved").read_text() == "renamed"
+    assert node.path("sub/moved/file").read_text() == "renamed"
     assert "damaged" not in node.log_text()
 
 
