@@ -526,7 +526,7 @@ void wrep_parts_drop_dead(struct wrep *w, uint64_t term)
 {
 	struct wrep_db *db;
 
-	WREP_EACH_DB(db, w) {
+	WREP_EACH_USED_DB(db, w) {
 		struct wrep_parts *dead;
 
 		pthread_mutex_lock(&db->lock);
@@ -548,7 +548,7 @@ void wrep_deliver_discard_dead(struct wrep *w)
 	pthread_mutex_unlock(&w->lock);
 	if (!may)
 		return;
-	WREP_EACH_DB(db, w) {
+	WREP_EACH_USED_DB(db, w) {
 		uint64_t origin = 0, sequence = 0;
 		bool dead;
 
@@ -791,7 +791,7 @@ static int deliver_pages(struct wrep_delivery *d, struct wrep_db *db)
 			wrep_plain_lend_pages(db, added);
 		if (added)
 			wrep_spool_ref(added);
-		else
+		if (!added || wrep_db_note_use(db))
 			rc = -ENOMEM;
 	}
 	pthread_mutex_unlock(&db->lock);

@@ -707,46 +707,20 @@ bool wrep_fence_settle_promptly(struct wrep_db *db, uint64_t await_ns)
 	return again;
 }
 
-static void settle(struct wrep *w, int (*list)(struct wrep *, struct wrep_db ***, size_t *))
+/* Only a used database can have or lack a fence. An open lists its database before it asks who may write, and holds the lock
+ * until it is counted. So it either sees a change, or is seen here. */
+void wrep_fences_settle(struct wrep *w)
 {
 	struct wrep_db **all = NULL;
 	size_t count = 0;
-	bool again = list(w, &all, &count) < 0;
+	bool again = wrep_db_all_used(w, &all, &count) < 0;
 
-	if (again)
-		w->applier->fences_sequence = UINT64_MAX;
 	for (size_t i = 0; i < count; i++) {
 		again |= wrep_fence_settle(all[i]);
 		wrep_db_unref(all[i]);
 	}
 	free(all);
 	w->applier->fences_unsettled = settle_all_reserved(w) || again;
-}
-
-static uint64_t view_sequence(struct wrep *w)
-{
-	uint64_t sequence;
-
-	pthread_mutex_lock(&w->lock);
-	sequence = w->leadership.sequence;
-	pthread_mutex_unlock(&w->lock);
-	return sequence;
-}
-
-void wrep_fences_settle_anew(struct wrep *w)
-{
-	/* An open is admitted under its database's lock, and listed as a use only then. So the first look after a change
-	 * takes the lock of every database; from then on, those in use are all that can lack a fence. */
-	w->applier->fences_sequence = view_sequence(w);
-	settle(w, wrep_db_all);
-}
-
-void wrep_fences_settle(struct wrep *w)
-{
-	if (w->applier->fences_unsettled && w->applier->fences_sequence == view_sequence(w))
-		settle(w, wrep_db_all_used);
-	else
-		wrep_fences_settle_anew(w);
 }
 
 void wrep_fences_settle_later(struct wrep *w)
@@ -758,7 +732,7 @@ void wrep_fences_settle_later(struct wrep *w)
 static void run_settle(struct wrep *w, struct wrep_work *work)
 {
 	(void)work;
-	wrep_fences_settle_anew(w);
+	wrep_fences_settle(w);
 }
 
 static const struct wrep_work_ops settle_ops = {

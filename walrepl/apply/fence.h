@@ -33,8 +33,6 @@ bool wrep_fence_settle_promptly(struct wrep_db *db, uint64_t await_ns);
 
 /* Calls wrep_fence_settle() for every database that may need it. Fences that cannot be closed yet wait for the next call. */
 void wrep_fences_settle(struct wrep *w);
-/* As wrep_fences_settle(), but always visits every file. For a change of who may write that comes with no new view. */
-void wrep_fences_settle_anew(struct wrep *w);
 void wrep_fences_settle_later(struct wrep *w); /* notes that a fence could not be closed */
 /* Lists the daemon's connection as idle, after the last close of a fenced database.
  * wrep_txn_unlock() is to follow. [any thread] */

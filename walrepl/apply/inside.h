@@ -31,7 +31,6 @@ struct wrep_applier {
 		fences_not_before_ms; /* descriptors were short, so no fence is closed until then */
 	uint64_t fences_await_until_ns; /* closing a fence waits for the writer until then; or 0 */
 	bool fences_unsettled;		/* a fence could not be closed yet */
-	uint64_t fences_sequence;	/* w->leadership.sequence at the last visit of all fences */
 	uint64_t starves_since_ms, relieved_ms; /* see relieve() in applier.c */
 	bool records;	      /* a job is queued that moves deferred entries into backlogs */
 	uint64_t recorded_ms; /* when the last one did */

@@ -46,7 +46,6 @@ struct pause {
 struct pause_work {
 	struct wrep_work work; /* first */
 	struct pause *pause;
-	bool has_looked; /* at every database, since writers were suspended */
 };
 
 static void unref(struct pause *pause)
@@ -103,7 +102,7 @@ static enum commits find_commits(struct wrep *w)
 }
 
 /* For a moment. What was on its way at the end of it. */
-static enum commits try_to_close(struct wrep *w, struct pause_work *work)
+static enum commits try_to_close(struct wrep *w)
 {
 	const uint64_t until_ns = rlog_clock_ns() + TRY_NS;
 	enum commits commits;
@@ -113,11 +112,7 @@ static enum commits try_to_close(struct wrep *w, struct pause_work *work)
 		if (now) /* it is busy for another reason than a lock, or just lost one */
 			nanosleep(&(struct timespec){.tv_nsec = NAP_NS}, NULL);
 		w->applier->fences_await_until_ns = rlog_clock_ns() + AWAIT_NS;
-		if (work->has_looked)
-			wrep_fences_settle(w);
-		else
-			wrep_fences_settle_anew(w);
-		work->has_looked = true;
+		wrep_fences_settle(w);
 		w->applier->fences_await_until_ns = 0;
 		commits = w->applier->fences_unsettled ? find_commits(w) : COMMITS_NONE;
 		now = rlog_clock_ns();
@@ -136,7 +131,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 		return;
 	wrep_writers_suspend(w);
 	priority = wrep_priority_raise();
-	commits = try_to_close(w, (struct pause_work *)work);
+	commits = try_to_close(w);
 	wrep_priority_restore(priority);
 	now = rlog_clock_ns();
 	if (commits && now < pause->latest_ns)

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <malloc.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "base/wrep.h"
@@ -148,6 +149,8 @@ int wrep_db_attach(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	assert(!wrep_db_is_fenced(db));
 	db->conn = conn;
+	if (wrep_db_note_use(db))
+		abort(); /* as wrep_work_make() */
 	pthread_mutex_unlock(&db->lock);
 	return 0;
 }

@@ -462,8 +462,7 @@ void wrep_db_close_unpinned(struct wrep_db *db)
 
 /* ---- the databases that are in use ------------------------------------------------------------- */
 
-/* Adds the database to the list of used ones; every use begins with a pin. 0 or -ENOMEM. db->lock held. */
-static int note_use(struct wrep_db *db)
+int wrep_db_note_use(struct wrep_db *db)
 {
 	int rc;
 
@@ -519,11 +518,11 @@ static void end_use(struct wrep_db *db) REQUIRES(db->lock)
 
 static bool is_in_use(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	if (db->pins || db->pending)
+	if (db->pins || db->pending || db->conn)
 		return true;
 	/* What is left of a removed database goes with its last reference. */
 	return db->life == WREP_LIVE &&
-	       (db->overlay || db->txn.kind || db->extra->streaming || wrep_db_is_fenced(db));
+	       (db->overlay || db->txn.kind || db->extra->streaming || db->state.parts);
 }
 
 void wrep_used_prune(struct wrep *w)
@@ -548,7 +547,7 @@ void wrep_used_prune(struct wrep *w)
 
 int wrep_db_pin(struct wrep_db *db, bool internal)
 {
-	int rc = note_use(db);
+	int rc = wrep_db_note_use(db);
 
 	if (rc)
 		return rc;

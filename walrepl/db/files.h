@@ -64,6 +64,8 @@ void wrep_db_settled(struct wrep_db *db) REQUIRES(db->lock);
  * recently. The cost does not depend on the others. */
 int wrep_db_all_used(struct wrep *w, struct wrep_db ***out, size_t *count);
 #define WREP_EACH_USED_DB(db, w) WREP_EACH_DB_OF(db, w, wrep_db_all_used)
+/* Lists the database as used, as every pin does. 0 or -ENOMEM. */
+int wrep_db_note_use(struct wrep_db *db) REQUIRES(db->lock);
 /* Removes the databases that are no longer in use from the list of used ones. No lock held. [snapshotter] */
 void wrep_used_prune(struct wrep *w);
 

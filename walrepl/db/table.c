@@ -268,22 +268,17 @@ struct wrep_db *wrep_db_next_shown(const struct wrep *w, uint32_t *position)
 	return wrep_map_next(&w->tables->by_name, position);
 }
 
-/* Counts all databases, and stores references to them in `all` unless that is NULL. */
+/* Stores references to all databases in `all`, and returns their count. */
 static size_t collect(struct wrep *w, struct wrep_db **all) REQUIRES(w->lock)
 {
 	struct wrep_db *db;
 	size_t n = 0;
 
 	for (uint32_t at = 0; (db = wrep_map_next(&w->tables->by_id, &at)); n++)
-		if (all)
-			all[n] = wrep_db_ref(db);
-	for (uint32_t at = 0; (db = wrep_db_next_shown(w, &at));) {
-		if (db->listing.known)
-			continue;
-		if (all)
-			all[n] = wrep_db_ref(db);
-		n++;
-	}
+		all[n] = wrep_db_ref(db);
+	for (uint32_t at = 0; (db = wrep_db_next_shown(w, &at));)
+		if (!db->listing.known)
+			all[n++] = wrep_db_ref(db);
 	return n;
 }
 
@@ -304,7 +299,7 @@ int wrep_db_all(struct wrep *w, struct wrep_db ***out, size_t *count)
 	struct wrep_db **all;
 
 	pthread_mutex_lock(&w->lock);
-	all = malloc((collect(w, NULL) + 1) * sizeof *all);
+	all = malloc(((size_t)w->tables->by_id.count + w->tables->by_name.count + 1) * sizeof *all);
 	if (!all) {
 		pthread_mutex_unlock(&w->lock);
 		return -ENOMEM;

@@ -153,6 +153,8 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 		else if (db->life == WREP_REMOVED && db->files[WREP_DB] == f && op->handle &&
 			 op->handle->may_be_late)
 			rc = -ESTALE;
+		else if (wrep_db_note_use(db)) /* first: see wrep_fences_settle() */
+			rc = -ENOMEM;
 		else if (db->files[WREP_DB] != f || opens_at_once(db))
 			rc = wrep_file_opened(f, flags, internal, op);
 		else

@@ -10,6 +10,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "db/attach.h"
+#include "db/files.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
@@ -150,7 +151,7 @@ void wrep_readers_unbar_all(struct wrep *w)
 	if (!w->fresh->has_barred)
 		return;
 	w->fresh->has_barred = false;
-	WREP_EACH_DB(db, w) {
+	WREP_EACH_USED_DB(db, w) {
 		wrep_reader_unbar(db, true);
 	}
 }
