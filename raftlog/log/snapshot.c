@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <xxhash.h>
 #include "base/configuration.h"
 #include "log/scan.h"
@@ -12,6 +13,7 @@
 
 #define SNAPSHOT_VERSION 1
 #define SNAPSHOT_ASIDE RLOG_SNAPSHOT_NAME ".tmp"
+#define PIECE_BYTES (2U << 20)
 
 static const char magic[4] = {'d', 'q', 'l', 'S'};
 
@@ -102,29 +104,38 @@ void rlog_snapshot_clear(struct rlog_snapshot *s)
 	memset(s, 0, sizeof(*s));
 }
 
+/* Writes the padded image in pieces, because the disk needs an aligned copy. Negative: -errno. */
+static int64_t write_image(struct rlog_disk *d, int handle, const struct rlog_buf *image)
+{
+	const size_t bytes = (image->len + RLOG_BLOCK - 1) / RLOG_BLOCK * RLOG_BLOCK;
+	uint8_t *block = aligned_alloc(RLOG_BLOCK, MIN(bytes, PIECE_BYTES));
+	int64_t rv = block ? 0 : -ENOMEM;
+
+	for (size_t at = 0; rv >= 0 && at < bytes; at += PIECE_BYTES) {
+		const struct iovec iov = {block, MIN(bytes - at, PIECE_BYTES)};
+		const size_t len = MIN(image->len - at, PIECE_BYTES);
+
+		memcpy(block, image->data + at, len);
+		memset(block + len, 0, iov.iov_len - len);
+		rv = d->pwritev(d, handle, &iov, 1, at);
+	}
+	free(block);
+	return rv;
+}
+
 int rlog_snapshot_store(struct rlog_disk *d, const struct rlog_buf *image)
 {
-	size_t bytes = (image->len + RLOG_BLOCK - 1) / RLOG_BLOCK * RLOG_BLOCK;
-	uint8_t *block = aligned_alloc(RLOG_BLOCK, bytes);
-	struct iovec iov = {block, bytes};
 	int handle, err;
 	int64_t rv;
 
-	if (!block)
-		return -ENOMEM;
-	memcpy(block, image->data, image->len);
-	memset(block + image->len, 0, bytes - image->len);
 	handle = d->open(d, SNAPSHOT_ASIDE, true);
 	if (handle == -EEXIST) {
 		err = d->unlink(d, SNAPSHOT_ASIDE);
 		handle = err < 0 ? err : d->open(d, SNAPSHOT_ASIDE, true);
 	}
-	if (handle < 0) {
-		free(block);
+	if (handle < 0)
 		return handle;
-	}
-	rv = d->pwritev(d, handle, &iov, 1, 0);
-	free(block);
+	rv = write_image(d, handle, image);
 	err = d->close(d, handle);
 	if (rv >= 0)
 		rv = err;

@@ -177,6 +177,9 @@ static void stored_is_loaded_in_place_of_the_older(void **state)
 	store(m, 9, 10000);
 	memdisk_crash(m);
 	assert_int_equal(load(m, 10000), 9);
+	store(m, 10, (4 << 20) + 1); /* in three pieces */
+	memdisk_crash(m);
+	assert_int_equal(load(m, (4 << 20) + 1), 10);
 	store(m, 12, 7);
 	memdisk_crash(m);
 	assert_int_equal(load(m, 7), 12);
