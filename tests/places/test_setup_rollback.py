@@ -378,7 +378,8 @@ def test_failure_on_the_last_machine_puts_all_back(apps, template):
     refused(result, "has failed at the step: pass the invitation to m3")
     first.assert_serves(False)
     second.assert_serves(False, ["old", "own"])
-    assert len(first.starts()) >= 2 and not third.pid() and not third.is_mounted()
+    wait("the application has started again", lambda: len(first.starts()) >= 2)
+    assert not third.pid() and not third.is_mounted()
     third.machine.sh(mend)
     for other in second, third:
         other.assert_nothing_is_left()

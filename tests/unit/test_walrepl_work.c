@@ -261,22 +261,32 @@ static void put_off(struct wrep_queue *q, struct wrep_work *work, unsigned ms)
 static void work_put_off_holds_back_its_lanes_alone(void **state)
 {
 	struct wrep_queue *q = new_queue();
-	struct wrep_work *work;
 
 	push(q, 1, 7, 0);
 	push(q, 2, 7, 0);
 	push(q, 3, 7, 8);
 	push(q, 4, 8, 0);
 	push(q, 5, 9, 0);
-	put_off(q, take(q, 1), 20);
+	put_off(q, take(q, 1), HOUR_MS);
 	wrep_queue_done(q, take(q, 5));
 	assert_none(q);
 	assert_int_equal(released, 1);
-	work = wrep_queue_next(q, -1); /* it comes again by itself */
-	assert_int_equal(((struct toy *)work)->number, 1);
-	wrep_queue_done(q, work);
-	for (unsigned i = 2; i <= 4; i++)
+	wrep_queue_close(q);
+	for (unsigned i = 1; i <= 4; i++)
 		wrep_queue_done(q, take(q, i));
+	end(q);
+}
+
+static void work_put_off_comes_again_by_itself(void **state)
+{
+	struct wrep_queue *q = new_queue();
+	struct wrep_work *work = &push(q, 1, 7, 0)->work;
+
+	push(q, 2, 7, 0);
+	put_off(q, take(q, 1), 20);
+	assert_ptr_equal(wrep_queue_next(q, -1), work);
+	wrep_queue_done(q, work);
+	wrep_queue_done(q, take(q, 2));
 	end(q);
 }
 
@@ -878,6 +888,7 @@ int main(void)
 		cmocka_unit_test(work_about_all_waits_for_all_and_holds_all),
 		cmocka_unit_test(lanes_go_in_the_order_of_the_pushes),
 		cmocka_unit_test(work_put_off_holds_back_its_lanes_alone),
+		cmocka_unit_test(work_put_off_comes_again_by_itself),
 		cmocka_unit_test(sweep_passes_what_is_put_off_and_what_that_holds_back),
 		cmocka_unit_test(lock_passes_only_polls_and_what_waits_for_sqlite),
 		cmocka_unit_test(lock_waits_for_all_slices_and_what_is_behind_them),
