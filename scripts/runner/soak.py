@@ -89,12 +89,15 @@ class Soak(Run):
     def is_covered(self, kind: str) -> bool:
         return any(attempt.has_ended and attempt.passed + attempt.failed for attempt in self.kinds[kind])
 
-    def is_urgent(self, kind: str, used: float) -> bool:
-        """Whether the kind goes before its turn, when it has used these seconds of the machine."""
+    def ended(self, kind: str) -> int:
+        return sum(attempt.has_ended for attempt in self.kinds[kind])
+
+    def is_urgent(self, kind: str, used: float, ended: int, seconds_left: float) -> bool:
+        """Whether the kind goes before its turn, with `used` seconds of the machine and `ended` suites."""
         share = self.budget * SOAK_SHARES[kind] / sum(SOAK_SHARES[each] for each in self.kinds)
-        if kind == "places":  # they are what users run, so they may take a second share to keep their pace
-            due = len(self.kinds[kind]) / 2 * min(1, (time.monotonic() - self.origin) / HALF_OF_PLACES)
-            return sum(attempt.has_ended for attempt in self.kinds[kind]) < due and used < 2 * share
+        if kind == "places":  # they are what users run, so they may take up to three shares to keep their pace
+            due = len(self.kinds[kind]) / 2 * min(1, (self.budget - seconds_left) / HALF_OF_PLACES)
+            return ended < due and used < 3 * share
         return kind == "alone" and used < share  # in a row, because emptying the machine takes minutes
 
     def rank(self, kind: str) -> tuple[bool, bool, bool, float]:
@@ -102,8 +105,8 @@ class Soak(Run):
         part of the share."""
         running = [self.cost(suite, min(self.estimate(suite), TURN)) for suite in self.running if suite.kind == kind]
         used = sum(running) + sum(attempt.cost for attempt in self.kinds[kind])
-        can_wait, has_run = not self.is_urgent(kind, used), bool(running) or self.is_covered(kind)
-        return can_wait or kind != "alone", has_run, can_wait, used / SOAK_SHARES[kind]
+        can_wait = not self.is_urgent(kind, used, self.ended(kind), self.seconds_left())
+        return can_wait or kind != "alone", bool(running) or self.is_covered(kind), can_wait, used / SOAK_SHARES[kind]
 
     def lateness(self, suite: Suite) -> float:
         """Orders the suites of a kind. The repeat of an earlier failure keeps its place, because it has to end."""
@@ -118,7 +121,7 @@ class Soak(Run):
     def head(self, kind: str, waiting: list[Suite], seconds: float) -> Optional[Suite]:
         """The kind's next suite. None runs after its build has failed, which leaves an old program."""
         suites = (suite for suite in waiting if suite.kind == kind and self.unbuilt.isdisjoint(suite.needs))
-        return min((suite for suite in suites if self.fits(suite, seconds)), key=self.lateness, default=None)
+        return next((suite for suite in sorted(suites, key=self.lateness) if self.fits(suite, seconds)), None)
 
     def next(self) -> Optional[Suite]:
         """A suite, or a step that it needs. Several busy suites on one core would miss their time limits."""
@@ -211,13 +214,16 @@ class Soak(Run):
         self.ledger.save()  # the order of the unseen suites
         self.arrange()
         used = {kind: sum(attempt.cost for attempt in attempts) for kind, attempts in self.kinds.items()}
+        ended = {kind: self.ended(kind) for kind in used}
         seconds, lines = self.seconds_left(), []
         while heads := [suite for kind in used if (suite := self.head(kind, self.waiting, seconds))]:
-            suite = min(heads, key=lambda suite: used[suite.kind] / SOAK_SHARES[suite.kind])
+            urgent = [each for each in heads if self.is_urgent(each.kind, used[each.kind], ended[each.kind], seconds)]
+            suite = min(urgent or heads, key=lambda suite: used[suite.kind] / SOAK_SHARES[suite.kind])
             self.waiting.remove(suite)
             is_long = suite.count is count_pytest and self.entry(suite).seconds > LONG + TURN
             is_part = is_long and not self.entry(suite).has_failed and self.head(suite.kind, self.waiting, seconds)
             length = LONG + TURN if is_part else self.estimate(suite)
+            ended[suite.kind] += not is_part
             used[suite.kind] += self.cost(suite, length)
             seconds -= self.cost(suite, length)
             lines += [f"plan {suite.name:<50} about {length:.0f} s{', for a part' if is_part else ''}"]
