@@ -41,6 +41,7 @@ static bool load(struct fsd *fs, const char *path, struct stat *st, char *conten
 	return is_read;
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 json_t *fsd_load_answer(struct fsd *fs, const json_t *request, int fd)
 {
 	const size_t size = fsd_number_at(request, "bytes");
@@ -68,3 +69,4 @@ json_t *fsd_load_answer(struct fsd *fs, const json_t *request, int fd)
 			 SHUT_WR); /* the final answer must not complete a file that was cut off */
 	return json_object();
 }
+// NOLINTEND(clang-analyzer-unix.Malloc)
