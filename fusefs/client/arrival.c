@@ -68,7 +68,7 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 	}
 }
 
-/* A ban is known even where the application does not count as down: in maintenance, and just after a start or an election. */
+/* A ban is known even where the application does not count as down: without a leader, and just after a start or an election. */
 static void print_machines(const json_t *status, const char *mountpoint)
 {
 	json_auto_t *machines = fsd_prospects_json(
@@ -88,7 +88,7 @@ void fsd_arrival_explain(const char *mountpoint)
 				      ? NULL
 				      : fsd_query_call(&q, fsd_client_brief_status());
 
-	if (status && !fsd_member_in_exec(status)) /* whose ban may end with its command */
+	if (status)
 		print_machines(status, q.mount.mountpoint);
 	fsd_query_close(&q);
 }

@@ -91,10 +91,10 @@ def test_mistyped_upgrade_of_the_last_machine_keeps_its_ban_and_ends_maintenance
 def test_refused_start_names_the_ban_although_the_application_does_not_count_as_down(pair):
     first, second = pair
     must_install(first, "_2")
-    first.machine.sh(f"dqlitefs app stop {first.quoted}; systemctl stop {first.unit('dqlitefs-run')}")
-    must_install(second, "_1")
+    await_refusal(second, " 1")
+    first.machine.sh(f"systemctl stop {first.unit('dqlitefs-run')}; systemctl stop {first.unit()}")
+    wait("the node cannot tell", lambda: second.status()["application_state"] == "unknown")
     wait("the ban is named", lambda: "is banned for" in second.machine.run(f"dqlitefs app start {second.quoted}").err)
-    assert second.status()["application_state"] == "maintenance"
 
 
 def restart_supervisor(app):

@@ -26,7 +26,7 @@ def apps(machines):
     first.start_with_data().set_up("--listen 10.0.0.1")
     apps = [first, *(joined(machine, first)[0] for machine in machines[1:])]
     for app in apps:
-        await_status(app, "all are voters", lambda status: [m["role"] for m in status["members"]] == ["voter"] * len(apps))
+        await_status(app, "all are voters", lambda s: [m["role"] for m in s["members"]] == ["voter"] * len(apps))
     wait("the application has started in the cluster", lambda: len(first.starts()) > 1)
     yield apps
     stop_all(machines)
