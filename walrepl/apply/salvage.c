@@ -149,8 +149,12 @@ int wrep_salvage_keep(struct wrep_db *db)
 	if (!db->local.lost || db->life != WREP_LIVE || !f || !wrep_substitute_lacks_name(f->fd))
 		return 0;
 	rc = wrep_substitute_keep(db->w, db->id, f->fd);
-	if (!rc || rc == -EEXIST || rc == -EIO || wrep_is_shortage(rc))
-		return rc == -EEXIST ? 0 : rc; /* the repair merges the two */
+	if (!rc || rc == -EIO || wrep_is_shortage(rc))
+		return rc;
+	if (rc == -EEXIST) { /* a file was put back and removed again, so the substitute resumes */
+		fd = wrep_substitute_open(db->w, db->id, false);
+		return fd < 0 ? -errno : exchange(f, fd);
+	}
 	/* It is in memory for lack of inodes, it has had a name, or the file system has no links. */
 	fd = wrep_substitute_create(db->w, db->id);
 	if (fd < 0)

@@ -466,6 +466,25 @@ def test_replayed_commit_outlasts_the_removal_of_its_substitute(workspace):
     wait_rows(node, "21|78001")
 
 
+def test_snapshots_continue_after_a_wrong_file_was_put_back_and_removed(workspace):
+    node, taken = start_without_database(workspace, "log")
+
+    def holds_substitute():
+        return "substitute-" in run(["ls", "-l", f"/proc/{node.process.pid}/fd"]).out
+
+    node.kill9()
+    node.start()  # opens the substitute by its name, and replays the commit
+    assert holds_substitute()
+    wrong = shutil.copy(node.data / "other.db", node.data / "app.db")
+    until("the node uses the wrong file", lambda: not holds_substitute())
+    wrong.unlink()
+    outgrow(node, "other.db")
+    node.kill9()
+    taken.rename(node.data / "app.db")
+    node.start()
+    wait_rows(node, "21|78001")
+
+
 def test_commit_of_a_lost_file_outlasts_a_crash_after_its_replayed_rename(workspace, tmp_path_factory):
     node = Node(workspace, "alone", options=OPTIONS)
     with crashing_after_commit(node, "wal"):
