@@ -73,7 +73,8 @@ def test_commit_on_btrfs_syncs_once(workspace, db):
             disk.sync()  # empties the tree that each sync of a file rewrites
             commit = median_bytes(lambda: connection.execute("INSERT INTO t VALUES(1)"))
             disk.sync()
-            return commit < 1.5 * median_bytes(lambda: (plain.write(bytes(4096)), os.fdatasync(plain)))
+            synced = median_bytes(lambda: (plain.write(bytes(4096)), os.fdatasync(plain)))
+            return 0.5 * synced < commit < 1.5 * synced
 
         until("a commit writes about as much as one fdatasync", costs_one_sync)  # a new segment adds to it
 
