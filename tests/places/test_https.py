@@ -18,7 +18,18 @@ NGINX, CADDY = "nginx and certbot", "Caddy"  # headings of the guide
 UNITS = {NGINX: "nginx certbot.timer", CADDY: "caddy"}
 # Each run of certbot.service renews, so its timer must not elapse in a test.
 NEVER = "[Timer]\nOnCalendar=\nOnCalendar=2199-01-01\n"
-CERTBOT_OPTIONS = "non-interactive = true\nagree-tos = true\nemail = ops@app.test\nforce-renewal = true\n"
+CERTBOT_OPTIONS = """non-interactive = true
+agree-tos = true
+email = ops@app.test
+force-renewal = true
+nginx-ctl = /root/patient-nginx
+"""
+# certbot gives a reload one second, which a busy machine may exceed. This waits until the previous workers have ended.
+PATIENT_NGINX = r"""#!/bin/sh
+case "$*" in *reload) workers=$(grep -ls "^PPid:\s$(cat /run/nginx.pid)\$" /proc/[0-9]*/status);; esac
+nginx "$@" || exit
+for worker in $workers; do while [ -e $worker ]; do sleep 0.1; done; done
+"""
 INSTALL_CERTBOT = "dpkg --force-depends --force-unsafe-io --install /root/certbot.deb"
 NTFY = f"""base-url: {URL}
 listen-http: 127.0.0.1:8080
@@ -89,6 +100,7 @@ def prepared_site(directory, machines, application, front):
         for machine in machines:
             machine.install()
             machine.sh("cat >>/etc/letsencrypt/cli.ini", CERTBOT_OPTIONS)
+            machine.sh("install /dev/stdin /root/patient-nginx", PATIENT_NGINX)
             machine.sh("install -Dm644 /dev/stdin /etc/systemd/system/certbot.timer.d/never.conf", NEVER)
             machine.sh(f"systemctl enable --now {UNITS[front]}")
         yield Site(machines, authority, application, front)
