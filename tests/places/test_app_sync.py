@@ -101,6 +101,7 @@ def test_edits_arrive_and_end_the_alarm(site):
     kept = site.second.sh(f"cd /var/backups/dqlitefs/*; stat -c %a .; cd .{site.folder}; cat main gone")
     assert kept.split() == ["700", "old", "old"]
     wait("the alarm has ended", lambda: not site.alarms())
+    site.edit("touch .certbot.lock", site.first)
     assert not site.listed()
 
 
