@@ -1,10 +1,12 @@
 """`restore` and `import` hand small new files to the daemon in batches, and `backup` gets them from it."""
 
+import fcntl
 import hashlib
 import io
 import json
 import os
 import shutil
+import struct
 import subprocess
 import tarfile
 import time
@@ -14,12 +16,14 @@ import pytest
 from archives import Archiver
 from backups import pack
 from copies import describe, dqlitefs, empty, fails, make_database, succeeds
-from harness import LEVEL, PROGRAM, PYTHON, Cluster, Node, Workspace, run, until
+from harness import LEVEL, PROGRAM, PYTHON, Cluster, LossyDisk, Node, Workspace, run, until
+from power import check_log, lose_power
 from preloads import preloaded
 from small_files import CONTENT, FILES, files_of, fill
 
 # A child of pytest would inherit its peak.
 PEAK_KIB = "import os, sys; print(os.wait4(os.posix_spawn(sys.argv[1], sys.argv[1:], os.environ), 0)[2].ru_maxrss)"
+EXT4_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, struct.pack("I", 2)
 
 
 def started(workspace, count):
@@ -137,15 +141,54 @@ def test_backup_takes_no_small_file_that_the_disk_has_changed(workspace, tmp_pat
     fails("album9/f001", "backup", node.mnt, tmp_path / "a.tar")
 
 
-def test_imported_files_share_a_sync_when_the_disk_is_behind(workspace, tmp_path, tmp_path_factory):
-    kind = run(["stat", "-fc", "%T", workspace.base]).out.strip()
-    kernel = tuple(map(int, os.uname().release.split("-")[0].split(".")[:2]))
-    if kind not in ("ext2/ext3", "btrfs", "xfs", "tmpfs") or kernel < (5, 17):
+def await_snapshot(node):
+    """Afterwards a start no longer makes the files from the log. The node needs a log of 16M."""
+    index = node.status()["commit_index"]
+    node.path("filler").write_bytes(os.urandom(5 << 20))
+    until("a snapshot", lambda: node.status()["log"]["snapshot_index"] >= index, 60)
+    node.path("filler").unlink()
+
+
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_import_survives_a_power_cut(workspace, tmp_path, has_snapshot):
+    source = make_albums(tmp_path / "source", 80)
+    node = Node(workspace, "n1", options=["--log-size", "16M"], disk=LossyDisk(workspace, "disk")).start()
+    until("the newest level", lambda: node.status()["format"]["needed"] == LEVEL)
+    succeeds("import", source, node.mnt)
+    if has_snapshot:
+        await_snapshot(node)
+    lose_power(node)
+    node.disk.restore(1)
+    assert describe(node.start().wait_settled().mnt) == describe(source)
+    check_log(node)
+
+
+def cut_power_of_ext4(image, point):
+    """Drops what the file system has not written to its image, and mounts that again."""
+    fd = os.open(point, os.O_RDONLY)
+    assert os.fstat(fd).st_dev != image.stat().st_dev, "not the test's own file system"
+    fcntl.ioctl(fd, EXT4_IOC_SHUTDOWN, WITHOUT_FLUSH)
+    os.close(fd)
+    # A copy, because another test's mount namespace may keep the dead file system and its loop device.
+    assert run(["cp", image, f"{image}.after"], 60).code == 0
+    assert run(["umount", "--lazy", point], 60).code == 0
+    assert run(["mount", "-o", "loop", f"{image}.after", point], 60).code == 0
+
+
+def test_imported_files_that_share_a_sync_survive_a_power_cut(workspace, tmp_path, tmp_path_factory):
+    if tuple(map(int, os.uname().release.split("-")[0].split(".")[:2])) < (5, 17):
         pytest.skip("syncfs() is not trusted here")
     source, hold, syncs = make_albums(tmp_path / "source", 160), tmp_path / "hold", tmp_path / "syncs"
     (source / "held.bin").write_text("the first file")
     hold.touch()
-    node = Node(workspace, "n1")
+    node = Node(workspace, "n1", options=["--log-size", "16M"])
+    image, point = node.dir / "disk.img", node.dir / "disk"
+    point.mkdir()
+    assert run(["mkfs.ext4", "-q", "-b", "4096", image, "200M"], 60).code == 0
+    if run(["mount", "-o", "loop", image, point], 60).code:
+        pytest.skip("no loop device")
+    node.data = point / "data"
+    node.data.mkdir()
     library = preloaded(tmp_path_factory, "held_sync")
     node.prefix = ["prlimit", "--nofile=4096", "env", f"LD_PRELOAD={library}", f"HOLD={hold}", f"SYNCS={syncs}"]
     node.start()
@@ -153,7 +196,9 @@ def test_imported_files_share_a_sync_when_the_disk_is_behind(workspace, tmp_path
     succeeds("import", source, node.mnt)
     hold.unlink()
     until("one sync for many files", lambda: "syncfs data" in syncs.read_text())
+    await_snapshot(node)
     node.kill9()
+    cut_power_of_ext4(image, point)
     assert describe(node.start().wait_settled().mnt) == describe(source)
 
 
