@@ -91,6 +91,21 @@ def test_mixed_versions_are_no_success_and_start_no_old_one(apps):
     assert not any(app.pid() for app in apps)
 
 
+@pytest.mark.soak
+def test_tiebreaker_takes_no_turn_and_may_be_down(machines):
+    first = App(machines[0])
+    servers = [first, App(machines[1], like=first)]
+    provide_packages(first, machines[:2])
+    first.start_with_data().set_up("--machine m2 --tiebreaker m3")
+    refused(machines[2].run(command(first, "true")), "tiebreaker")
+    for script in ("INSTALL2.deb", "true"):
+        result = everywhere(first, script)
+        assert (result.code, result.err.count(": done, has ")) == (0, 2), result
+        assert first.pid() and versions(servers) == [2, 2]
+        stop_all(machines[2:])
+    stop_all(machines)
+
+
 def test_unavailable_server_is_refused_before_the_outage(apps):
     first, second = apps[:2]
     pid = first.pid()
