@@ -4,6 +4,9 @@
 
 #include "walrepl.h"
 
+/* dpkg's temporary files. As one of `local_names`, this pattern alone makes no rename or fsync of a directory slower. */
+#define WREP_DPKG_GLOB "*.dpkg-new"
+
 /* fsync of the directory `path` ("": the top): makes the names of the local files in it durable. Waits for the disk if they
  * have changed. 0 or -errno; -ENOSYS: the only local files of this mount are those of running programs, such as locks, so
  * it never has anything to do. [any thread, no lock held] */

@@ -122,7 +122,10 @@ static int sync_dir(struct wrep_locals *l, int fd)
 
 bool wrep_locals_hold_data(const struct wrep *w)
 {
-	return w->config.all_local || (w->config.local_names && w->config.local_names[0]);
+	for (const char *const *glob = w->config.local_names; glob && *glob; glob++)
+		if (strcmp(*glob, WREP_DPKG_GLOB) != 0)
+			return true;
+	return w->config.all_local;
 }
 
 int wrep_locals_sync(struct wrep *w, const char *path)

@@ -115,6 +115,17 @@ def test_renames_of_small_directories_write_no_manifest_and_survive(workspace: W
         assert manifest.read_bytes() == before
 
 
+@pytest.mark.parametrize(("patterns", "writes"), [("*.dpkg-new", False), ("*.dpkg-new,*.log", True)])
+def test_only_local_data_makes_each_rename_write_a_manifest(workspace: Workspace, patterns, writes) -> None:
+    node = lead(Node(workspace, "n1", options=("--local", patterns)))
+    ok("sh", "-ec", "mkdir old; echo 0 >old/f", node=node)
+    put_all_into_the_manifest(node)
+    manifest = node.data / ".dqlitefs" / "raft" / "snapshot"
+    before = manifest.read_bytes()
+    node.path("old").rename(node.path("new"))
+    assert (manifest.read_bytes() != before) == writes
+
+
 def test_foreign_file_in_a_renamed_directory_survives_a_crash(workspace: Workspace) -> None:
     node = lead(Node(workspace, "n1"))
     ok("sh", "-ec", "mkdir old; echo 0 >old/f", node=node)
