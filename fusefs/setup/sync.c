@@ -254,7 +254,7 @@ static bool is_complete(const struct sync *s)
 
 static bool is_agreed(const char *question)
 {
-	const char *answer = fsd_setup_ask(question);
+	const char *answer = isatty(STDIN_FILENO) ? fsd_setup_ask(question) : "";
 
 	return !fsd_interrupt_is_pending() &&
 	       (!strcasecmp(answer, "y") || !strcasecmp(answer, "yes"));
@@ -291,7 +291,7 @@ static bool choose_source(struct sync *s, const json_t *status)
 static bool synchronize(struct sync *s)
 {
 	json_auto_t *status = fsd_job_status(s->job);
-	bool changes_leader;
+	const char *leader = fsd_text_at(status, "leader.node");
 
 	if (!status)
 		return fsd_setup_fail(
@@ -306,12 +306,13 @@ static bool synchronize(struct sync *s)
 		return is_complete(s);
 	}
 	/* On a new standby, a pasted remedy would replace the real keys. */
-	changes_leader = json_object_get(s->changes, fsd_text_at(status, "leader.node"));
-	if (changes_leader && !s->options->from && isatty(STDIN_FILENO) &&
-	    !is_agreed("This machine is a standby. Replace the leader's files with its own? [y/N]"))
-		return fsd_setup_fail("nothing was copied: name the right machine with --from");
+	if (json_object_size(s->changes) && !s->options->from &&
+	    !fsd_says_at(status, "node", leader) &&
+	    !is_agreed("This machine is a standby. Replace the others' files with its own? [y/N]"))
+		return fsd_setup_fail(
+			"this machine does not lead, so nothing was copied: name the machine that has the right files with --from");
 	copy_files(s);
-	if (changes_leader)
+	if (json_object_get(s->changes, leader))
 		fsd_setup_say("To use the new files, reload or restart the application on %s.",
 			      FSD_MEMBER_SHOWN(status, fsd_at(status, "leader")));
 	return is_complete(s);
