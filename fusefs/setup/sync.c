@@ -114,8 +114,10 @@ static bool differ_only_in_names(struct copy a, struct copy b)
 }
 
 /* The word for what happens to the copy `to`, or NULL if it is right. Sets `*why` if it stays although it may differ. */
-static const char *decide(const struct sync *s, struct copy from, struct copy to, const char **why)
+static const char *decide(const struct sync *s, const char *path, struct copy from, struct copy to,
+			  const char **why)
 {
+	json_auto_t *as_link = json_pack("{s:s}", "link", path);
 	const bool is_same = json_equal(fsd_at(from.file, "content"), fsd_at(to.file, "content")) ||
 			     json_equal(fsd_at(from.file, "link"), fsd_at(to.file, "link"));
 	const char *name;
@@ -132,6 +134,8 @@ static const char *decide(const struct sync *s, struct copy from, struct copy to
 	}
 	name = own_name(from, to);
 	name = name ? name : own_name(to, from);
+	if (!name && json_is_null(from.file)) /* a file that is left may refer to HOST.key */
+		name = own_name((struct copy){as_link, to.list}, from);
 	if (fsd_at(from.file, "obstacle"))
 		*why = fsd_setup_text("on %s, %s", s->source->name,
 				      fsd_text_at(from.file, "obstacle"));
@@ -177,7 +181,7 @@ static bool compare(struct sync *s, struct fsd_server *server)
 		if (!to.file ||
 		    (fsd_at(file, "content") && !fsd_array_has(fsd_at(s->list, "paths"), path)))
 			continue;
-		verb = decide(s, (struct copy){file, s->list}, to, &why);
+		verb = decide(s, path, (struct copy){file, s->list}, to, &why);
 		if (!verb)
 			continue;
 		if (!lines++)

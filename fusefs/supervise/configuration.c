@@ -20,9 +20,11 @@
 #define OF_THE_MACHINE                                                                            \
 	"/etc/systemd /etc/init.d /etc/containers/systemd /etc/dqlitefs /etc/ssh /etc/ssl/certs " \
 	"/etc/ssl/private/ssl-cert-snakeoil.key /etc/hostname /etc/hosts /etc/machine-id "        \
+	"/etc/fstab /etc/crypttab /etc/gshadow /etc/subuid /etc/subgid /etc/krb5.keytab "         \
 	"/etc/resolv.conf /etc/localtime /etc/timezone /etc/passwd /etc/group /etc/shadow /etc/os-release"
-/* No program reads these: copies of editors and of dpkg, locks, and what counts only through a link in a folder *-enabled. */
-#define UNREAD "*~ .*.sw? #*# *.bak *.orig *.old *.save *.dpkg-* *.ucf-* *-available .git .*.lock"
+/* No program reads these: copies of editors, dpkg and setup, locks, and what counts only through a link in a folder *-enabled. */
+#define UNREAD \
+	"*~ .*.sw? #*# *.bak *.orig *.old *.save *.dpkg-* *.ucf-* *.before-setup* *-available .git .*.lock"
 
 /* ---- what the packages have --------------------------------------------------------------------- */
 

@@ -130,6 +130,13 @@ def test_files_of_one_machine_stay(site):
     assert site.second.sh(f"cat {site.folder}/node") == "m2" and "own" not in site.tree(site.second)
 
 
+def test_own_key_and_originals_of_a_machine_are_not_removed(site):
+    site.edit("mkdir data.before-setup; touch m2.key data.before-setup/file", site.second)
+    before = site.tree(site.second)
+    assert site.listed(code=1) == {"m2.key": "skip"} and site.tree(site.second) == before
+    assert site.listed("--force") == {"m2.key": "remove"}
+
+
 def test_links_of_the_applications_user_are_not_followed(site):
     site.edit("chown app .; mkdir -p /etc/private; cat /proc/sys/kernel/random/uuid >/etc/private/file")
     site.edit(f"{AS_APP} sh -c 'ln -s /etc/private/file read; mkdir sub; touch sub/file write plain'", site.first)
@@ -185,5 +192,5 @@ def test_bad_input_is_refused(site):
     refused(site.first.run(f"dqlitefs app start {site.app.directory} --dry-run"), "usage", 2)
     command = f"dqlitefs app sync {site.app.directory} --stdio"
     refused(site.first.run(command, '{"write": {'), "no whole request")
-    for path in ("/srv/file", "/etc/../srv/file", "/etc//ssh/file", f"{site.folder}/own"):
+    for path in ("/srv/file", "/etc/../srv/file", "/etc//ssh/file", "/etc/gshadow", f"{site.folder}/own"):
         refused(site.first.run(command, json.dumps({"write": {path: None}})), "exempts it")
