@@ -69,6 +69,14 @@ def test_first_setup_offers_to_copy(machines, answer):
     stop_all(machines)
 
 
+@pytest.mark.soak
+def test_first_setup_promises_nothing_while_keys_differ(machines):
+    site = Site(machines)
+    said = site.first.sh(f"dqlitefs setup {site.app.directory} {site.options} 2>&1")
+    assert "No failover yet" in said and f"{site.folder}/key" in said and "may fail now" not in said
+    stop_all(machines)
+
+
 @pytest.fixture(scope="module")
 def running(machines):
     site = Site(machines)
