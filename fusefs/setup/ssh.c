@@ -99,12 +99,13 @@ static const char *safe_lines(const char *text)
 		abort();
 	for (char *rest = fsd_setup_text("%s", text); rest && *rest;) {
 		char *line = strsep(&rest, "\n"), *end = line + strlen(line);
-		AUTO_FREE char *shown = NULL;
+		char *shown;
 
 		while (end > line && end[-1] == '\r')
 			*--end = '\0';
 		shown = fsd_plan_is_text(line) ? strdup(line) : fsd_escaped(FSD_FOR_PEOPLE, line);
 		fprintf(out, "%s\n", shown ? shown : "");
+		free(shown);
 	}
 	if (fclose(out))
 		abort();
