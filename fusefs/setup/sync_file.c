@@ -93,6 +93,7 @@ void fsd_sync_file_trace(const char *path, const char ***paths)
 	}
 }
 
+// NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 /* Adds the content of the regular file that is open with O_PATH. Returns its obstacle, or NULL. */
 static const char *read_content(int path_fd, size_t size, json_t *file)
 {
@@ -225,6 +226,8 @@ static const char *write_draft(int folder, const json_t *file, const char *right
 	rv = fd < 0 ? -errno : rlog_write_all(fd, bytes, len, 0);
 	return rv ? strerror(-rv) : give_rights(fd, S_IFREG, rights);
 }
+
+// NOLINTEND(clang-analyzer-unix.Malloc)
 
 static const char *replace(const char *top, const char *path, const json_t *file)
 {
