@@ -621,9 +621,10 @@ bool wrep_current_manifest_takes_notes(const struct wrep *w, uint64_t id, size_t
 	const struct wrep_manifest_db *d = wrep_current_manifest_find(w, id);
 	const size_t most = NOTES_LEAST + c->last.count / FILES_PER_NOTE;
 
-	return !c->closed && !c->in_doubt && !c->notes.has_failed &&
+	/* A start without a manifest would leave the notes, and a later one would undo them on other files. */
+	return c->exists && !c->closed && !c->in_doubt && !c->notes.has_failed &&
 	       !(d && (d->wal_frames || d->backlog)) &&
-	       (c->drafting || (c->exists && c->notes.count + c->moved_dirs + count <= most)) &&
+	       (c->drafting || c->notes.count + c->moved_dirs + count <= most) &&
 	       rlog_format_needed(w->log) >= WREP_RENAME_NOTES_LEVEL;
 }
 

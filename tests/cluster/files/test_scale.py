@@ -5,6 +5,7 @@ import itertools
 import json
 import os
 import socket
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -168,6 +169,37 @@ def test_power_cut_in_every_operation_of_noted_directories(workspace: Workspace,
     cut_anywhere(node, steps, (first, last), 0 if soak else 3, lambda: tree(node))
 
 
+def block_a_snapshot(node: Node, hold: Path, syncs: Path) -> None:
+    hold.touch()
+    ok("sh", "-ec", "for name in synced held.bin drafted; do echo $name >$name; done", node=node)
+    for _ in range(5):  # more than a quarter of the Raft log
+        node.path("filler").write_bytes(os.urandom(1 << 19))
+        node.path("filler").unlink()
+    until("a snapshot is blocked", lambda: "fsync held.bin" in syncs.read_text())
+
+
+def test_crash_in_the_first_snapshot_leaves_no_note_for_a_later_one(
+    workspace: Workspace, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    node = Node(workspace, "n1", options=("--log-size", "8M"))
+    hold, syncs = node.dir / "hold", node.dir / "syncs"
+    node.prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_sync')}", f"HOLD={hold}", f"SYNCS={syncs}"]
+    lead(node)
+    ok("sh", "-ec", "mkdir d; echo new >d/new; echo old >d/old", node=node)
+    block_a_snapshot(node, hold, syncs)
+    entries = node.status()["commit_index"]
+    mover = subprocess.Popen(["mv", node.path("d/new"), node.path("d/old")])
+    workspace.children.append(mover)
+    until("the rename is committed", lambda: node.status()["commit_index"] > entries)
+    node.path("synced").chmod(0o600)  # the applier has met the rename before this
+    node.kill9()
+    mover.wait(30)
+    hold.unlink()
+    lead(node)
+    assert "new\n" in texts(node).values()
+    assert not (node.data / ".dqlitefs" / "renamed").exists()
+
+
 @pytest.mark.limit(600)
 def test_power_cut_in_every_operation_of_renames_beside_a_snapshot(
     workspace: Workspace, tmp_path_factory: pytest.TempPathFactory, soak: bool
@@ -180,12 +212,7 @@ def test_power_cut_in_every_operation_of_renames_beside_a_snapshot(
     ok("sh", "-ec", "mkdir d; echo old >old; echo replaced >d/replaced", node=node)
     put_all_into_the_manifest(node)
     manifests = points(node)
-    hold.touch()
-    ok("sh", "-ec", "for name in synced held.bin drafted; do echo $name >$name; done", node=node)
-    for _ in range(5):  # more than a quarter of the Raft log
-        node.path("filler").write_bytes(os.urandom(1 << 19))
-        node.path("filler").unlink()
-    until("a snapshot is blocked", lambda: "fsync held.bin" in syncs.read_text())
+    block_a_snapshot(node, hold, syncs)
     node.path("new").write_text("new")
     steps, first = [(0, 0, texts(node))], node.disk.ops()
     for names in ("old d/replaced", "synced old", "drafted synced", "new drafted"):
