@@ -149,8 +149,8 @@ bool fsd_engine_is_down(const json_t *c)
 	       has_status(c, "initialized");
 }
 
-/* The container's main process; 0 in another PID namespace. In ours, its parent (conmon or a shim) has the ID as an argument. */
-static pid_t main_process(const json_t *container)
+/* In our PID namespace, the process's parent (conmon or a shim) has the container's ID as an argument. */
+pid_t fsd_engine_pid(const json_t *container)
 {
 	const char *id = fsd_text_at(container, "Id");
 	const pid_t pid = number(container, "State.Pid");
@@ -261,7 +261,7 @@ static void judge(struct fsd_workload *w, const json_t *c, struct fsd_instance_s
 	const enum fsd_phase phase =
 		phase_of(w, c, observed->is_gone && c == last_to_change(fsd_engine_containers(w)));
 	const char *started = fsd_text_at(c, "State.StartedAt");
-	const pid_t pid = fsd_engine_is_down(c) ? 0 : main_process(c);
+	const pid_t pid = fsd_engine_is_down(c) ? 0 : fsd_engine_pid(c);
 
 	observed->instance += XXH64(started, strlen(started), 0);
 	observed->is_held &= fsd_policy_is_held(w, c);

@@ -31,6 +31,9 @@ const char *fsd_engine_label(const json_t *container, const char *name);
 /* Is no process of it running, or about to? */
 bool fsd_engine_is_down(const json_t *container);
 
+/* The container's main process; 0 if that has ended, or if the engine is in another PID namespace. */
+pid_t fsd_engine_pid(const json_t *container);
+
 /* Sets the engine to the one that has containers of the workload, and also `user`. Returns their number or -errno.
  * If no engine has any, the engine is one that answers. */
 int fsd_engine_find(struct fsd_workload *w, fsd_engine_lister *list);

@@ -45,8 +45,7 @@ const char **fsd_family_of(struct fsd_workload *w, pid_t command)
 		return pids;
 	}
 	FSD_EACH(container, fsd_engine_containers(w))
-		if (!fsd_engine_is_down(container))
-			fsd_family_add((pid_t)fsd_number_at(container, "State.Pid"), &pids);
+		fsd_family_add(fsd_engine_pid(container), &pids);
 	FSD_EACH_MEMBER(member, w) {
 		json_auto_t *units = NULL;
 
