@@ -22,12 +22,10 @@
 #include "setup/state.h"
 #include "setup/warnings.h"
 
-/* Is the option a mere detail of the plan? The machines get lines of their own, and the operator need not check two
- * defaults, or what the command line has just said. */
+/* Is the option a mere detail of the plan? The machines get lines of their own, and two defaults need no check by the operator. */
 static bool is_detail(const struct fsd_job *job, enum fsd_plan_key key)
 {
 	return fsd_plan_is(key, FSD_KEY_DETAIL) ||
-	       (fsd_plan_is(key, FSD_KEY_SERVERS) && job->request->given.of[key]) ||
 	       (key == FSD_PLAN_MODE && fsd_job_is_single(job)) ||
 	       (key == FSD_PLAN_ELECTION_TIMEOUT && !job->request->given.of[key]);
 }

@@ -86,7 +86,7 @@ def test_machine_whose_first_call_drops_is_not_taken_for_an_older_release(machin
 
 
 @pytest.mark.soak
-def test_command_of_the_guide_prints_at_most_20_lines(machines, app):
+def test_command_of_the_guide_prints_at_most_25_lines(machines, app):
     allow_ssh(machines)
     for machine in machines[1:]:
         App(machine, like=app).listen(8080)
@@ -96,7 +96,8 @@ def test_command_of_the_guide_prints_at_most_20_lines(machines, app):
     app.listen(8080)
     said = app.set_up(f"--machine m2 --machine m3 {options} 2>&1")
     print(said)
-    assert len(said.splitlines()) <= 20 and "Any one machine may fail now" in said
+    assert len(said.splitlines()) <= 25 and "Any one machine may fail now" in said
+    assert "\nhealth           true\n" in said
     assert f"m3 has joined as 10.0.0.3:7000. Its own files are in {app.directory}.before-setup" in said
     changed = json.loads(app.must("--archive-keep 20 --json"))
     assert [(m["name"], m["outcome"]) for m in changed["machines"]] == [("m2", "changed"), ("m3", "changed")]
