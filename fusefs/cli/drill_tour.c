@@ -260,20 +260,19 @@ static enum fsd_drill_result conclude(struct tour *t)
 	return FSD_DRILL_FAILED;
 }
 
-/* Stores the tour's result in the cluster, with each machine's last visit. If an operator has ended the tour, only its
- * visits count. */
+/* Stores the tour's result in the cluster, with each machine's last visit. If an operator has ended the tour, or if its
+ * only fault is an excused member, only its visits count. */
 static void record(struct tour *t, enum fsd_drill_result result)
 {
 	struct fsd_drill *d = t->drill;
 	struct fsd_visit visits[RLOG_MEMBERS_MAX];
 	struct fsd_tour_result all = {.visits = visits,
-				      .is_partial = json_array_size(t->excused),
 				      .reach = fsd_drill_reach_word(d),
 				      .is_tour =
 					      !fsd_drill_is_cancelled() && !is_in_maintenance(d)};
 	json_auto_t *counted = json_array();
 	char error[FSD_SHOWN_SIZE];
-	bool has_cause = all.is_partial;
+	bool has_cause = false;
 
 	for (size_t i = json_array_size(t->visits); i-- && all.visit_count < RLOG_MEMBERS_MAX;) {
 		json_t *visit = json_array_get(t->visits, i);
@@ -287,6 +286,8 @@ static void record(struct tour *t, enum fsd_drill_result result)
 		visits[all.visit_count++] = (struct fsd_visit){fsd_text_at(visit, "node"), failure};
 		has_cause |= failure != NULL;
 	}
+	all.is_partial = all.is_tour && !has_cause && json_array_size(t->excused);
+	all.is_tour &= !all.is_partial;
 	if (result == FSD_DRILL_FAILED && !has_cause && all.is_tour)
 		all.failure = d->move.reason;
 	if (!fsd_tours_record(&d->query, &all, error))

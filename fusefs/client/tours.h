@@ -15,7 +15,7 @@ struct fsd_tour_result {
 	const struct fsd_visit *visits; /* a machine that is not listed keeps its previous result */
 	size_t visit_count;
 	bool is_tour;	   /* false for a plain drill, which does not count for the schedule */
-	bool is_partial;   /* it has left out a machine, for a cause that has its own condition */
+	bool is_partial;   /* instead of `is_tour`: it has no result, but counts for the schedule */
 	bool depends;	   /* an instance was connected to another member's own address */
 	const char *reach; /* "tour.last.reach" in docs/reference/formats.md, or NULL */
 	const char

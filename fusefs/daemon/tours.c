@@ -27,7 +27,8 @@ static json_t *load(const struct fsd *fs, const struct rlog_status *status)
 
 		json_object_set(failed, node, json_object_get(fsd_at(stored, "failed"), node));
 	}
-	return json_pack("{s:O?, s:o}", "last", fsd_at(stored, "last"), "failed", failed);
+	return json_pack("{s:O?, s:o, s:O*}", "last", fsd_at(stored, "last"), "failed", failed,
+			 "partial_at", fsd_at(stored, "partial_at"));
 }
 
 /* ---- the status --------------------------------------------------------------------------------- */
@@ -63,6 +64,8 @@ static json_t *machines_json(const struct fsd *fs, const struct rlog_status *sta
 json_t *fsd_tours_json(const struct fsd *fs, const struct rlog_status *status, json_t *facts)
 {
 	json_auto_t *known = load(fs, status);
+	const uint64_t tried_at =
+		MAX(fsd_number_at(known, "last.at"), fsd_number_at(known, "partial_at"));
 	json_t *its, *schedule = NULL;
 	uint64_t due = 0;
 	bool is_under_way = false;
@@ -71,9 +74,8 @@ json_t *fsd_tours_json(const struct fsd *fs, const struct rlog_status *status, j
 	json_object_foreach(facts, node, its)
 	{
 		const json_t *drill = fsd_at(its, "options.drill");
-		const uint64_t its_due =
-			MAX(fsd_number_at(drill, "since"), fsd_number_at(known, "last.at")) +
-			fsd_number_at(drill, "within_s");
+		const uint64_t its_due = MAX(fsd_number_at(drill, "since"), tried_at) +
+					 fsd_number_at(drill, "within_s");
 
 		is_under_way |= fsd_flag_at(its, "tour.under_way");
 		if (fsd_number_at(drill, "within_s") && (!due || its_due < due)) {
@@ -126,7 +128,7 @@ json_t *fsd_tours_answer(struct fsd *fs, const json_t *request)
 {
 	const json_int_t now = time(NULL);
 	json_t *cause = fsd_at(request, "cause"), *its_cause;
-	bool has_passed = !json_is_string(cause) && !fsd_flag_at(request, "partial");
+	bool has_passed = !json_is_string(cause);
 	json_auto_t *known = NULL;
 	struct rlog_status status;
 	const char *node;
@@ -147,6 +149,8 @@ json_t *fsd_tours_answer(struct fsd *fs, const json_t *request)
 			fsd_run_history_note(node);
 		}
 	}
+	if (fsd_flag_at(request, "partial"))
+		json_object_set_new(known, "partial_at", json_integer(now));
 	if (fsd_flag_at(request, "is_tour"))
 		json_object_set_new(known, "last",
 				    json_pack("{s:I, s:b, s:O?, s:s?, s:b}", "at", now, "passed",

@@ -2,8 +2,9 @@
  * tour is due. The setting "tour" keeps the results, with times in Unix seconds:
  *
  *   {"last": {"at": TIME, "passed": BOOL, "cause": TEXT, "reach": WORD, "depends": BOOL},
- *    "failed": {NODE_ID: {"at": TIME, "cause": TEXT}, ...}}
+ *    "failed": {NODE_ID: {"at": TIME, "cause": TEXT}, ...}, "partial_at": TIME}
  *
+ * "partial_at" is the end of the last tour that had to leave out a machine, and found no other fault.
  * A failed visit stays until that machine passes one, or is removed. The schedule is a fact of each server
  * (daemon/shared_options.h), and so is a tour that is under way.
  */

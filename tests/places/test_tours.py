@@ -229,6 +229,7 @@ def test_standby_with_another_version_is_never_started(site):
         site.standby.import_image("docker", SERVICE["image"], ["/usr/bin/busybox"], ["/usr/bin/busybox", "true"])
         site.standby.sh("docker container prune -f")
     visit = site.tour()["visits"][0]
+    site.home.sh(f"systemctl start dqlitefs-drill@$(systemd-escape --path {DIRECTORY}).service")  # it must not fail
     if site.form == "unit":
         site.standby.sh(package, control.format(1))
     else:

@@ -392,13 +392,13 @@ def test_scheduled_tour_leaves_followers_and_an_impaired_cluster_alone(trio):
 
 
 def test_standby_that_cannot_be_visited_fails_the_tour_but_leaves_no_alarm(trio):
-    before = trio.failed_visits()
+    before, last = trio.failed_visits(), trio.home.status()["tour"]["last"]
     assert run([PROGRAM, "drain", trio.first.mnt]).code == 0
     answer = tour(trio.home)
     assert run([PROGRAM, "drain", trio.first.mnt, "--undo"]).code == 0
     assert (answer["result"], route(answer)[0]) == ("failed", (trio.first.address, "skipped"))
     assert trio.starts() == [trio.second, trio.home]
-    assert trio.failed_visits() <= before and not trio.home.status()["tour"]["last"]["passed"]
+    assert trio.failed_visits() <= before and trio.home.status()["tour"]["last"] == last
 
 
 def test_only_a_crash_finds_an_application_that_claims_its_data_for_one_machine(trio):

@@ -145,9 +145,15 @@ def test_tour_is_overdue_only_with_a_schedule(three):
     drill = {"schedule": "Sun 04:00", "since": int(time.time()) - 7200, "within_s": 3600}
     request(two, command="facts", topic="options", value={"drill": drill, "finished": True}, valid_ms=600_000)
     seen_everywhere(three, "tour-overdue")
+    request(one, command="record_tour", visits={}, partial=True)
+    wait_ready(three)
+    assert leader.status()["tour"]["last"] is None
     record(one, dict.fromkeys(three))
+    until("the leader knows it", lambda: leader.status()["tour"]["last"])
     wait_ready(three)
     assert re.search(r"^tour     passed \d+ s ago; scheduled for Sun 04:00$", leader.text_status(), re.M)
+    tour = leader.status()["tour"]
+    assert tour["due"] == tour["last"]["at"] + drill["within_s"]
 
 
 def test_failure_of_a_visit_and_its_record_give_one_notification(three, tmp_path):
