@@ -70,6 +70,23 @@ static void stored_hashes_are_loaded(void **state)
 	assert_int_equal(wrep_sumfile_remove(dir_fd, 7), 0);
 }
 
+static void marks_outlast_the_growth_of_their_bitmap(void **state)
+{
+	struct wrep_pagesum s = {0};
+
+	(void)state;
+	for (uint32_t pages = 1; pages <= 256 * WREP_SUM_BLOCK; pages *= 2) {
+		const struct wrep_page_change last = {pages, pages};
+
+		assert_int_equal(wrep_pagesum_apply(&s, 4096, pages, &last, 1), 0);
+	}
+	assert_true(s.dirty_bytes > sizeof s.short_dirty);
+	assert_int_equal(store(7, &s), 0);
+	expect(&s);
+	wrep_pagesum_close(&s);
+	assert_int_equal(wrep_sumfile_remove(dir_fd, 7), 0);
+}
+
 static void clean_blocks_are_not_written(void **state)
 {
 	struct wrep_pagesum s = {0};
@@ -136,6 +153,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(stored_hashes_are_loaded),
+		cmocka_unit_test(marks_outlast_the_growth_of_their_bitmap),
 		cmocka_unit_test(clean_blocks_are_not_written),
 		cmocka_unit_test(what_the_file_lacks_is_zero),
 		cmocka_unit_test(tidying_removes_what_nobody_knows),

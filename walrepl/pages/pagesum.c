@@ -47,19 +47,33 @@ uint64_t wrep_pagesum_preview(const struct wrep_pagesum *s, uint32_t page_size, 
 	return sum;
 }
 
+static uint8_t *dirty_of(struct wrep_pagesum *s)
+{
+	return s->dirty_bytes > sizeof s->short_dirty ? s->long_dirty : s->short_dirty;
+}
+
+static void dirty_free(struct wrep_pagesum *s)
+{
+	if (s->dirty_bytes > sizeof s->short_dirty)
+		free(s->long_dirty);
+}
+
 /* Grows the dirty bitmap to cover `capacity` hashes. 0 or -ENOMEM. */
 static int dirty_reserve(struct wrep_pagesum *s, uint64_t capacity)
 {
 	uint32_t bytes = (uint32_t)((capacity / WREP_SUM_BLOCK + 1 + 7) / 8);
-	uint8_t *dirty;
 
 	if (bytes <= s->dirty_bytes)
 		return 0;
-	dirty = realloc(s->dirty, bytes);
-	if (dirty == NULL)
-		return -ENOMEM;
-	memset(dirty + s->dirty_bytes, 0, bytes - s->dirty_bytes);
-	s->dirty = dirty;
+	if (bytes > sizeof s->short_dirty) {
+		uint8_t *dirty = calloc(bytes, 1);
+
+		if (dirty == NULL)
+			return -ENOMEM;
+		memcpy(dirty, dirty_of(s), s->dirty_bytes);
+		dirty_free(s);
+		s->long_dirty = dirty;
+	}
 	s->dirty_bytes = bytes;
 	return 0;
 }
@@ -68,7 +82,12 @@ void wrep_pagesum_mark(struct wrep_pagesum *s, uint32_t pgno)
 {
 	uint32_t block = (pgno - 1) / WREP_SUM_BLOCK;
 
-	s->dirty[block / 8] |= (uint8_t)(1u << block % 8);
+	dirty_of(s)[block / 8] |= (uint8_t)(1u << block % 8);
+}
+
+void wrep_pagesum_mark_all(struct wrep_pagesum *s)
+{
+	memset(dirty_of(s), 0xff, s->dirty_bytes);
 }
 
 /* Makes room for `page_count` hashes. Most files are small and written once, so the first allocation is exact. */
@@ -124,7 +143,7 @@ int wrep_pagesum_load(struct wrep_pagesum *s, uint32_t page_size, uint32_t page_
 	s->hash = hash;
 	s->page_size = page_size;
 	s->page_count = s->capacity = page_count;
-	memset(s->dirty, 0, s->dirty_bytes);
+	memset(dirty_of(s), 0, s->dirty_bytes);
 	s->sum = wrep_pagesum_total(s);
 	return 0;
 }
@@ -132,7 +151,7 @@ int wrep_pagesum_load(struct wrep_pagesum *s, uint32_t page_size, uint32_t page_
 void wrep_pagesum_close(struct wrep_pagesum *s)
 {
 	free(s->hash);
-	free(s->dirty);
+	dirty_free(s);
 	memset(s, 0, sizeof(*s));
 }
 
@@ -165,9 +184,9 @@ static uint32_t take_block(struct wrep_pagesum *sum, pthread_mutex_t *lock, uint
 	for (; *block < sum->dirty_bytes * 8 && !n; ++*block) {
 		uint32_t first = *block * WREP_SUM_BLOCK;
 
-		if (!(sum->dirty[*block / 8] & 1u << *block % 8))
+		if (!(dirty_of(sum)[*block / 8] & 1u << *block % 8))
 			continue;
-		sum->dirty[*block / 8] &= (uint8_t) ~(1u << *block % 8);
+		dirty_of(sum)[*block / 8] &= (uint8_t) ~(1u << *block % 8);
 		if (first >= sum->page_count)
 			continue; /* cut off since */
 		n = sum->page_count - first < WREP_SUM_BLOCK ? sum->page_count - first
@@ -213,8 +232,7 @@ int wrep_sumfile_sync(int fd, struct wrep_pagesum *sum, pthread_mutex_t *lock)
 		/* Which of them are on disk is unknown: all of them again. */
 		rc = -errno;
 		pthread_mutex_lock(lock);
-		if (sum->dirty)
-			memset(sum->dirty, 0xff, sum->dirty_bytes);
+		wrep_pagesum_mark_all(sum);
 		pthread_mutex_unlock(lock);
 	}
 	if (close(fd) < 0 && !rc)

@@ -21,8 +21,11 @@ struct wrep_pagesum {
 	uint64_t *hash;
 	uint64_t sum;
 	/* Which hashes have changed since somebody stored them: a bit per WREP_SUM_BLOCK of them; blocks
-	 * behind the bitmap are clean. The owner reads and clears it. */
-	uint8_t *dirty;
+	 * behind the bitmap are clean. */
+	union {
+		uint8_t short_dirty[8]; /* while `dirty_bytes` fit: no allocation */
+		uint8_t *long_dirty;
+	};
 	uint32_t dirty_bytes;
 };
 
@@ -52,6 +55,7 @@ int wrep_pagesum_load(struct wrep_pagesum *s, uint32_t page_size, uint32_t page_
 uint64_t wrep_pagesum_total(const struct wrep_pagesum *s);
 /* Mark the block of `pgno` as to be stored again. */
 void wrep_pagesum_mark(struct wrep_pagesum *s, uint32_t pgno);
+void wrep_pagesum_mark_all(struct wrep_pagesum *s);
 void wrep_pagesum_close(struct wrep_pagesum *s);
 
 /* ---- on disk ------------------------------------------------------------------------------------ */
@@ -65,7 +69,7 @@ void wrep_pagesum_close(struct wrep_pagesum *s);
  * An empty database needs no such file. From format level 6 on, neither does one with a single page (record/manifest.h).
  */
 
-/* Writes the hashes of database `id` that have changed (bits of `sum->dirty`, cleared). `lock` guards `sum` and is held
+/* Writes the hashes of database `id` that have changed (their marks are cleared). `lock` guards `sum` and is held
  * while a block is copied only. Returns a descriptor for wrep_sumfile_sync(), or -errno: what could not be written is
  * still marked. */
 int wrep_sumfile_write(int state_fd, uint64_t id, struct wrep_pagesum *sum, pthread_mutex_t *lock);

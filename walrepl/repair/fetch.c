@@ -533,7 +533,7 @@ static int write_sums(struct wrep_fetch *f, struct file *file)
 	if (rc)
 		return rc;
 	file->hash = NULL;
-	memset(sum.dirty, 0xff, sum.dirty_bytes);
+	wrep_pagesum_mark_all(&sum);
 	rc = wrep_sumfile_write(f->w->config.state_fd, d->id, &sum, &lock);
 	wrep_pagesum_close(&sum);
 	return rc < 0 ? rc : fetch_sync_add(&f->sync, rc);
