@@ -1203,6 +1203,10 @@ static int fetch_all(struct wrep_fetch *f)
 		     : wrep_stopping(f->w) ? -ECANCELED
 					   : rlog_install(w->log, image, ours);
 	}
+	/* Each is as large as the manifest, so they go before the files take their memory. */
+	rlog_buf_unref(image);
+	rlog_buf_unref(theirs);
+	rlog_buf_unref(ours);
 	if (!rc && !keeps)
 		rc = rlog_remove_file(w->config.state_fd, MARK);
 	if (!rc && !keeps)
@@ -1210,9 +1214,6 @@ static int fetch_all(struct wrep_fetch *f)
 	if (!rc)
 		rc = take_up(f, &m, index);
 	wrep_manifest_clear(&m);
-	rlog_buf_unref(image);
-	rlog_buf_unref(theirs);
-	rlog_buf_unref(ours);
 	return rc;
 }
 

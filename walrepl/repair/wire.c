@@ -14,6 +14,8 @@
 
 #define HEAD_BYTES 16
 #define VERDICTS_AT 16 /* in the answer to END */
+/* `body` shrinks if it has more unused room, as after a large snapshot. */
+#define SPARE_BYTES_MAX (4u << 20)
 #define LOOK_MS 1000
 #define PATIENCE 10 /* looks */
 #define BUFFER_BYTES (64u << 10)
@@ -174,7 +176,7 @@ int wrep_wire_receive(struct wrep_wire *s)
 	s->len = rlog_get32(head + 4);
 	if (s->len > s->most)
 		return -EBADMSG;
-	if (!s->body || s->len > s->room) {
+	if (!s->body || s->len > s->room || s->room - s->len > SPARE_BYTES_MAX) {
 		free(s->body);
 		s->room = 0;
 		s->body = malloc(s->len + 1); /* an empty body has an address too */
