@@ -1,4 +1,4 @@
-/* Another node's rename of a directory with a local file meets a full disk, or a crash. */
+/* Another node's rename of a file, or of a directory with a local file, meets a full disk, or a crash. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdatomic.h>
@@ -170,6 +170,24 @@ static void move_waits_for_space_in_each_tree(void **state)
 	assert_string_equal(failure, "");
 }
 
+/* The commit makes the file a database, so the open asks for a fence. */
+static void file_opens_while_its_rename_waits_for_space(void **state)
+{
+	const uint64_t id = deliver_name(WREP_ENTRY_CREATE, 0, "a.tmp");
+
+	AWAIT(has_file("a.tmp"));
+	refuses_rename_in = state_fd;
+	deliver_name(WREP_ENTRY_RENAME, id, "a.db");
+	AWAIT(refusals);
+	deliver_foreign(&(struct foreign){.db_id = id, .pages = 2, .content = 1}, 1);
+	close_database(open_file("a.tmp", O_RDONLY));
+	refuses_rename_in = -1;
+	AWAIT(has_file("a.db"));
+	wait_local_version("a.db", 1);
+	expect_content("a.db", 2, 1);
+	assert_string_equal(failure, "");
+}
+
 static void failure_of_the_move_itself_names_its_cause(void **state)
 {
 	const uint64_t id = make_directories();
@@ -218,6 +236,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(move_to_another_directory_waits_for_space, setup,
 						remove_directories),
 		cmocka_unit_test_setup_teardown(move_waits_for_space_in_each_tree, setup,
+						remove_directories),
+		cmocka_unit_test_setup_teardown(file_opens_while_its_rename_waits_for_space, setup,
 						remove_directories),
 		cmocka_unit_test_setup_teardown(failure_of_the_move_itself_names_its_cause, setup,
 						remove_directories),

@@ -317,12 +317,13 @@ static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *
 	const bool may_checkpoint = !o->work.amid;
 	struct wrep_db *db = o->work.db;
 	struct wrep_file *f;
-	bool damaged;
+	bool damaged, may_be_aside;
 	int rc = 0;
 
 	pthread_mutex_lock(&db->lock);
 	f = db->life != WREP_LIVE ? NULL : wrep_db_file(db, WREP_DB);
 	damaged = db->local.damaged;
+	may_be_aside = o->work.amid && db->names.renames_pending;
 	/* Before the fence is closed: its connection would make a -wal that hides the orphaned one from `rm` and `mv`. */
 	if (f && !wrep_db_is_plain(db) && wrep_orphans_wait(w, db->name))
 		rc = wrep_orphans_admit(db, o->flags);
@@ -339,8 +340,9 @@ static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *
 		wrep_last_close(db);
 	if (!rc) {
 		rc = wrep_fence_prepare(db);
-		/* A writer of before is still at it: it cannot commit, and readers are welcome. */
-		if (rc == -EBUSY)
+		/* A writer of before is still at it: it cannot commit, and readers are welcome. So they are while a rename
+		 * waits for space with the file aside, where the fence cannot find it. */
+		if (rc == -EBUSY || (rc == -ENOENT && may_be_aside))
 			rc = 0;
 		wrep_reader_bar(db, 0); /* if this open has overtaken a transaction */
 	}
