@@ -150,7 +150,8 @@ static bool may_still_come(const struct tree *t)
 		return false;
 	if (t->proposer->life != t->proposer_life || !t->proposer->wrep)
 		return sim_net_has_leftovers(t->proposer);
-	return sim_in_trouble() && wrep_delegating(t->proposer->wrep);
+	return (sim_in_trouble() || sim_net_resends(t->proposer)) &&
+	       wrep_delegating(t->proposer->wrep);
 }
 
 static int decide(struct tree *t)

@@ -403,6 +403,15 @@ bool sim_net_has_leftovers(const struct sim_node *node)
 	return false;
 }
 
+bool sim_net_resends(const struct sim_node *node)
+{
+	for (const struct sim_socket *s = newest; s; s = s->older)
+		if (s->machine->node == node && s->queued && s->retry_ns > RETRY_NS && s->peer &&
+		    s->peer->state == CONNECTED)
+			return true;
+	return false;
+}
+
 /* ---- system calls ---- */
 
 static struct sim_file *get(int fd)

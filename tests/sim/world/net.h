@@ -27,6 +27,8 @@ void sim_net_reset_one(const struct sim_machine *m);
 void sim_net_power_cut(const struct sim_machine *m);
 /* Has the node closed a connection whose other end is open, and has yet to read what the node sent? */
 bool sim_net_has_leftovers(const struct sim_node *node);
+/* Has the node yet to send lost data again, to an open end? That can be seconds after the last fault. */
+bool sim_net_resends(const struct sim_node *node);
 
 /* Does this seed's network carry less than 4 MB/s on a connection, even without a fault? */
 bool sim_net_is_slow(void);
