@@ -4,7 +4,9 @@
  * returns to the top of the trail, and continues. A machine to which a return fails leaves the trail.
  */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sysexits.h>
 #include "cli/drill.h"
 #include "client/conditions.h"
 #include "client/tours.h"
@@ -21,6 +23,7 @@ struct tour {
 	/* The members that the application could not visit or leave because of a condition. They get no recorded failure, which
 	 * would outlast that condition. */
 	json_t *excused;
+	bool is_partial; /* those are the only fault */
 };
 
 static json_t *last_of(const json_t *list)
@@ -288,6 +291,7 @@ static void record(struct tour *t, enum fsd_drill_result result)
 	}
 	all.is_partial = all.is_tour && !has_cause && json_array_size(t->excused);
 	all.is_tour &= !all.is_partial;
+	t->is_partial = all.is_partial;
 	if (result == FSD_DRILL_FAILED && !has_cause && all.is_tour)
 		all.failure = d->move.reason;
 	if (!fsd_tours_record(&d->query, &all, error))
@@ -315,5 +319,7 @@ int fsd_drill_tour(struct fsd_drill *d)
 	fsd_drill_print_tour(d, result, t.home, visits);
 	json_decref(t.home);
 	json_decref(t.standbys);
+	if (t.is_partial && getenv("DQLITEFS_DRILL_UNIT")) /* see dqlitefs-drill@.service */
+		return EX_TEMPFAIL;
 	return result == FSD_DRILL_PASSED || result == FSD_DRILL_SKIPPED ? 0 : FSD_EXIT_FAILED;
 }

@@ -401,6 +401,13 @@ def test_standby_that_cannot_be_visited_fails_the_tour_but_leaves_no_alarm(trio)
     assert trio.failed_visits() <= before and trio.home.status()["tour"]["last"] == last
 
 
+def test_timer_learns_that_a_skipped_standby_was_the_only_fault(trio):
+    assert run([PROGRAM, "drain", trio.first.mnt]).code == 0
+    result = run([PROGRAM, "drill", trio.home.mnt, "--all"], timeout=150, env={"DQLITEFS_DRILL_UNIT": "1"})
+    assert run([PROGRAM, "drain", trio.first.mnt, "--undo"]).code == 0
+    assert result.code == 75, result
+
+
 def test_only_a_crash_finds_an_application_that_claims_its_data_for_one_machine(trio):
     for node in trio.cluster.nodes:
         (node.dir / "claims").write_text(str(node.path("claim")))
