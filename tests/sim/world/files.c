@@ -178,11 +178,13 @@ SIM_WRAPS(sendfile64);
 ssize_t __wrap_sendfile64(int to, int from, off64_t *off, size_t len)
 {
 	uint8_t block[DISK_BLOCK];
-	const ssize_t n = off ? sim_result(-EINVAL)
-			      : read(from, block, len < sizeof block ? len : sizeof block);
+	const size_t most = len < sizeof block ? len : sizeof block;
+	const ssize_t n = off ? pread(from, block, most, *off) : read(from, block, most);
 	const ssize_t written = n > 0 ? write(to, block, (size_t)n) : n;
 
-	if (written >= 0 && written < n)
+	if (off && written > 0)
+		*off += written;
+	if (!off && written >= 0 && written < n)
 		lseek(from, written - n, SEEK_CUR);
 	return written;
 }
