@@ -207,6 +207,8 @@ def test_each_visit_must_answer_the_url_of_setup(site):
         assert (answer["result"], answer["visits"]) == ("failed", []) and cause in answer["reason"], answer
     site.change(f"--url https://user:{SECRET}@site.test/")
     try:
+        wrong = site.home.run(f"{DRILL} --all --timeout 1 --url 'https://user:{SECRET}@site.test:444/a?{SECRET}'")
+        assert wrong.code and "the URL is https://site.test:444/a; to change it" in wrong.err, wrong
         assert site.tour(site.standby)["result"] == "passed"
         serve_https(site.standby, -1)
         result = site.home.run(f"{DRILL} --to m2")
