@@ -22,6 +22,7 @@ struct fsd_server *fsd_servers_list(const char *mountpoint, const json_t *status
 		server->address = fsd_setup_text("%s", fsd_text_at(member, "address"));
 		server->name = fsd_setup_text("%s", FSD_MEMBER_SHOWN(status, member));
 		server->is_here = fsd_is_same_node(member, status);
+		server->is_present = fsd_member_is_present(status, member);
 		server->ssh.destination =
 			fsd_ssh_remembered(fsd_text_at(record, "machines"), server->address);
 		while (*at && !server->is_here)
@@ -53,6 +54,8 @@ bool fsd_server_reach(struct fsd_server *server, const char *mountpoint)
 	if (server->is_here || (fsd_ssh_open_member(&server->ssh, server->address) &&
 				is_the_member(server, mountpoint)))
 		return true;
+	if (!server->is_present)
+		server->ssh.errors = "it is not connected: start that machine, or its node";
 	fsd_server_show_errors(server);
 	return false;
 }

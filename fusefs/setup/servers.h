@@ -14,6 +14,7 @@ struct fsd_server {
 	const char *node, *address; /* as in the status */
 	const char *name;	    /* for messages: "10.0.0.2:7000 (m2)" */
 	bool is_here;		    /* it is this node, which needs no ssh */
+	bool is_present;	    /* this node is connected to it */
 	struct fsd_ssh ssh;
 };
 
