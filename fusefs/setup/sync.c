@@ -20,9 +20,10 @@ struct sync {
 	const struct fsd_job *job;
 	const struct fsd_sync_options *options;
 	struct fsd_server *servers, *source;
-	json_t *list;	     /* the source's answer to "list" */
-	json_t *changes;     /* by node ID: the files to write there, if any */
-	const char **missed; /* the names of the servers that have failed */
+	json_t *list;			/* the source's answer to "list" */
+	json_t *changes;		/* by node ID: the files to write there, if any */
+	const char **missed;		/* the names of the servers that have failed */
+	const struct fsd_server *newer; /* one that would lose an edit, or NULL */
 	bool has_skipped;
 };
 
@@ -160,11 +161,32 @@ static void show(const char *verb, const char *path, const char *why)
 	fsd_setup_say("  %-8s%s", verb, fsd_shown(line, shown));
 }
 
+/* Warns of the `paths` that were edited on `server` after its last sync, and later than on the source. False after an error message. */
+static bool find_newer(struct sync *s, struct fsd_server *server, json_t *paths)
+{
+	json_auto_t *ours = ask(s, s->source, json_pack("{s:O}", "times", paths));
+	json_auto_t *theirs = ours ? ask(s, server, json_pack("{s:O}", "times", paths)) : NULL;
+	char shown[FSD_SHOWN_SIZE];
+
+	FSD_EACH_TEXT(path, paths) {
+		const json_int_t edited_us = json_integer_value(json_object_get(theirs, path));
+
+		if (edited_us > json_integer_value(fsd_at(theirs, "synced")) &&
+		    edited_us > json_integer_value(json_object_get(ours, path))) {
+			fsd_complain("warning: %s has a newer %s", server->name,
+				     fsd_shown(path, shown));
+			s->newer = server;
+		}
+	}
+	return theirs;
+}
+
 /* Lists what differs on `server`, and notes its changes. False after an error message. */
 static bool compare(struct sync *s, struct fsd_server *server)
 {
 	json_auto_t *list = reach_and_list(s, server), *changes = json_object();
 	json_auto_t *paths = json_copy(fsd_at(s->list, "paths")), *wanted = NULL, *found = NULL;
+	json_auto_t *lost = json_array();
 	unsigned lines = 0;
 	const char *path;
 	json_t *file;
@@ -190,7 +212,11 @@ static bool compare(struct sync *s, struct fsd_server *server)
 		s->has_skipped |= !strcmp(verb, "skip");
 		if (!why)
 			json_object_set(changes, path, file);
+		if (!strcmp(verb, "replace") || !strcmp(verb, "remove"))
+			json_array_append_new(lost, json_string(path));
 	}
+	if (json_array_size(lost) && !find_newer(s, server, lost))
+		return false;
 	if (json_object_size(changes))
 		json_object_set(s->changes, server->node, changes);
 	return found;
@@ -315,6 +341,11 @@ static bool synchronize(struct sync *s)
 	    !is_agreed("This machine is a standby. Replace the others' files with its own? [y/N]"))
 		return fsd_setup_fail(
 			"this machine does not lead, so nothing was copied: name the machine that has the right files with --from");
+	if (s->newer && !s->options->from && !is_agreed("Discard those newer files? [y/N]"))
+		return fsd_setup_fail(
+			"nothing was copied: keep the newer files with '%s --from %s', or discard them with '--from %s'",
+			fsd_job_command(s->job, "app sync"), fsd_setup_word(s->newer->address),
+			fsd_setup_word(s->source->address));
 	copy_files(s);
 	if (json_object_get(s->changes, leader))
 		fsd_setup_say("To use the new files, reload or restart the application on %s.",
@@ -361,7 +392,7 @@ void fsd_sync_offer(struct fsd_job *job)
 	for (struct fsd_server *server = s.servers; server; server = server->next)
 		if (!server->is_here && !fsd_remote_machines_lend(server->address, &server->ssh))
 			return;
-	if (s.servers->next && plan(&s) && json_object_size(s.changes) &&
+	if (s.servers && s.servers->next && plan(&s) && json_object_size(s.changes) &&
 	    is_agreed(
 		    "A failover needs the same configuration and keys everywhere. Copy them? [y/N]"))
 		copy_files(&s);

@@ -4,6 +4,7 @@
  *
  *   {"list": true}             {"paths": [PATH], "unfollowed": [PATH], "names": [the machine's], "incomplete": WHY or nothing}
  *   {"read": [PATH]}           {PATH: FILE}, without the paths that are exempt there; sync_file.h describes a FILE
+ *   {"times": [PATH]}          {PATH: its last change, "synced": when the machine joined or last got files}, in Unix microseconds
  *   {"write": {PATH: FILE}}    {"kept": the folder with the previous files, or nothing}
  *
  * [main thread]

@@ -1,7 +1,9 @@
 /* One server's side of sync.h. */
 #include <fcntl.h>
+#include <libgen.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <time.h>
 #include "client/client.h"
 #include "scope.h"
@@ -85,6 +87,39 @@ static json_t *read_files(const struct fsd_job *job, const json_t *names)
 	return files;
 }
 
+/* An empty file, which is written after each complete copy to this machine. */
+static const char *stamp_path(const struct fsd_job *job)
+{
+	return fsd_setup_text("%s/" FSD_STATE_DIR "/synced", fsd_job_data(job));
+}
+
+/* The time of an entry's last change. An absent one has that of its folder, which the removal has changed. */
+static json_int_t changed_us(const char *path)
+{
+	char *at = fsd_setup_text("%s", path);
+	struct stat st = {0};
+
+	while (lstat(at, &st) && strlen(at) > 1)
+		at = dirname(at);
+	return (json_int_t)st.st_mtim.tv_sec * 1000000 + st.st_mtim.tv_nsec / 1000;
+}
+
+static json_t *read_times(const struct fsd_job *job, const json_t *names)
+{
+	/* Setup writes the secret when the machine joins. */
+	const char *stamp =
+		fsd_setup_exists(stamp_path(job)) ? stamp_path(job) : fsd_job_file(job, "secret");
+	json_t *times = json_pack("{s:I}", "synced", changed_us(stamp));
+
+	FSD_EACH_TEXT(name, names) {
+		const char *path = allowed_path(job, name);
+
+		if (path)
+			json_object_set_new(times, name, json_integer(changed_us(path)));
+	}
+	return times;
+}
+
 /* Creates a folder for previous files, which only root can enter. NULL after an error message. */
 static const char *make_kept(void)
 {
@@ -138,6 +173,7 @@ static json_t *write_files(const struct fsd_job *job, json_t *files)
 
 		are_written &= path && fsd_sync_file_write("/", path, file);
 	}
+	are_written = are_written && fsd_setup_file_write(stamp_path(job), "");
 	if (!are_written && kept)
 		fsd_complain("the previous files are in %s", kept);
 	return are_written ? json_pack("{s:s*}", "kept", kept) : NULL;
@@ -152,6 +188,8 @@ bool fsd_sync_answer(struct fsd_job *job)
 		answer = list_files(job);
 	else if (fsd_at(request, "read"))
 		answer = read_files(job, fsd_at(request, "read"));
+	else if (fsd_at(request, "times"))
+		answer = read_times(job, fsd_at(request, "times"));
 	else if (fsd_at(request, "write"))
 		answer = write_files(job, fsd_at(request, "write"));
 	else

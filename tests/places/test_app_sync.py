@@ -81,6 +81,7 @@ def test_first_setup_promises_nothing_while_keys_differ(machines):
 def running(machines):
     site = Site(machines)
     site.app.must(f"{site.options} --leave {site.folder}/own")
+    assert site.listed() == {"key": "replace"}, "keys from before the setup need no question"
     return site
 
 
@@ -122,6 +123,19 @@ def test_another_machine_is_the_source(site):
     assert site.is_equal() and "main" in site.tree(site.first)
 
 
+def test_newer_edit_is_replaced_only_on_request(site):
+    site.edit("echo old >main", site.first)
+    assert site.listed() == {"main": "add"}
+    site.edit("echo restored >main; touch -d yesterday main", site.first)
+    assert site.listed() == {"main": "replace"}
+    site.edit("echo edited | tee main >added", site.second)
+    before = site.tree(site.second)
+    for name in ("main", "added"):
+        refused(site.sync(), f"(m2) has a newer {site.folder}/{name}")
+    assert site.tree(site.second) == before
+    assert site.listed("--from m1") == {"main": "replace", "added": "remove"} and site.is_equal()
+
+
 def test_standby_gets_a_file_without_which_it_cannot_start(site):
     drop_in = f"/etc/systemd/system/{site.app.name}.service.d/test.conf"
     site.first.sh("echo A=1 >/etc/variables")
@@ -142,7 +156,7 @@ def test_own_key_and_originals_of_a_machine_are_not_removed(site):
     site.edit("mkdir data.before-setup; touch m2.key data.before-setup/file", site.second)
     before = site.tree(site.second)
     assert site.listed(code=1) == {"m2.key": "skip"} and site.tree(site.second) == before
-    assert site.listed("--force") == {"m2.key": "remove"}
+    assert site.listed("--force --from m1") == {"m2.key": "remove"}
 
 
 def test_links_of_the_applications_user_are_not_followed(site):
