@@ -8,6 +8,7 @@ import pytest
 
 from children import finish, python, start
 from harness import PROGRAM, Cluster, Node, Workspace, run, sql, until
+from preloads import preloaded
 from same_files import staging_files, wait_everywhere, wait_same_files
 
 REPLACE = """
@@ -34,6 +35,13 @@ def test_lock_file_renamed_while_leadership_moves_keeps_its_content(following):
         finish(writer)
     for node in following.nodes:
         wait_everywhere(following, f"HEAD-{node.name}", "content 11")
+
+
+def test_lock_file_is_not_outdated_by_the_rename_before_it(workspace, tmp_path_factory):
+    """Each rename returns before the thread that has delivered it looks at the lock files."""
+    node = Node(workspace, "n1", prefix=["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'late_loop')}"]).start()
+    finish(start(node, REPLACE, "HEAD", "20"))
+    assert node.path("HEAD").read_text() == "content 19"
 
 
 def test_lock_file_renamed_during_backups_keeps_its_content(node, tmp_path):
