@@ -224,7 +224,8 @@ struct wrep_dir *wrep_dirs_moving(struct wrep *w, const struct wrep_move *m) UNC
 	if (m->exchanges && (*end = find_shown(w, m->to, strlen(m->to))))
 		end = &(*end)->next;
 	for (struct wrep_dir **at = &first; at != end; at = &(*at)->next) {
-		struct wrep_child *c = wrep_children_of(w->tables->dirs_by_dir, (*at)->path, &count);
+		struct wrep_child *c =
+			wrep_children_of(w->tables->dirs_by_dir, (*at)->path, &count);
 
 		for (; c; c = c->next, end = &(*end)->next)
 			*end = WREP_CHILD_OWNER(c, struct wrep_dir, in_dir);

@@ -18,13 +18,13 @@ struct wrep_dir {
 	_Atomic unsigned refs;
 	struct wrep *w;
 	uint64_t id;
-	UT_hash_handle hh;	   /* w->lock: in w->tables->dirs */
-	struct wrep_child in_dir;  /* w->lock: in w->tables->dirs_by_dir */
-	bool shown;		   /* w->lock: it is there */
-	bool retired;		   /* w->lock: what the log says of it comes again, after a fetch */
-	bool changed;		   /* w->lock: the directory itself is not synced */
-	bool is_labelled;	   /* w->lock: its local files are (local/tree.h) */
-	struct wrep_dir *next;	   /* w->lock: in w->tables->retired_dirs; or see wrep_dirs_moving() */
+	UT_hash_handle hh;	  /* w->lock: in w->tables->dirs */
+	struct wrep_child in_dir; /* w->lock: in w->tables->dirs_by_dir */
+	bool shown;		  /* w->lock: it is there */
+	bool retired;		  /* w->lock: what the log says of it comes again, after a fetch */
+	bool changed;		  /* w->lock: the directory itself is not synced */
+	bool is_labelled;	  /* w->lock: its local files are (local/tree.h) */
+	struct wrep_dir *next; /* w->lock: in w->tables->retired_dirs; or see wrep_dirs_moving() */
 	struct wrep_xattr *xattrs; /* w->lock; owned */
 	struct stat *last;	   /* w->lock: owned, if it is removed; else NULL */
 	uint32_t mode, uid, gid;   /* w->lock: for wrep_dirs_remake() */

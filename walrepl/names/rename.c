@@ -638,7 +638,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 		rc = attempt(w, r, e.name);
 		wrep_namesakes_remove(w, e.name);
 	}
-	if (rc == -EBUSY || rc == -EAGAIN) { /* a transaction, or a snapshot: both end by themselves */
+	if (rc == -EBUSY ||
+	    rc == -EAGAIN) { /* a transaction, or a snapshot: both end by themselves */
 		wrep_work_put_off(work, SETTLE_MS);
 		return;
 	}

@@ -188,14 +188,14 @@ struct wrep_current_manifest {
 	uint64_t index;
 	bool exists; /* `last` says something */
 	bool closed;
-	bool in_doubt;		/* writing the next one failed, so the disk may have either */
-	bool drafting;		/* a snapshot is being taken */
-	bool storing;		/* it writes its manifest, and lends the lock to renames meanwhile */
-	bool awaited;		/* a rename has met a snapshot, and will try again */
-	pthread_cond_t changed; /* one of these three has become false */
+	bool in_doubt; /* writing the next one failed, so the disk may have either */
+	bool drafting; /* a snapshot is being taken */
+	bool storing;  /* it writes its manifest, and lends the lock to renames meanwhile */
+	bool awaited;  /* a rename has met a snapshot, and will try again */
+	pthread_cond_t changed;	      /* one of these three has become false */
 	_Atomic uint64_t draft_until; /* the draft has no file with a higher ID */
 	size_t moved_dirs;	      /* renames of directories that `last` does not show */
-	_Atomic bool has_vacancy;     /* one of its own directories has moved; read without the lock */
+	_Atomic bool has_vacancy; /* one of its own directories has moved; read without the lock */
 	unsigned generation;
 	struct wrep_rename_notes notes;
 	_Atomic bool has_backlog; /* read without the lock */

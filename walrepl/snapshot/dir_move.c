@@ -117,7 +117,8 @@ int wrep_dir_move_unmark(struct wrep *w)
 
 static int read_mark(struct wrep *w)
 {
-	AUTO_CLOSE const int fd = openat(w->config.state_fd, MARK, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	AUTO_CLOSE const int fd =
+		openat(w->config.state_fd, MARK, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	uint8_t bytes[sizeof(uint64_t)] = {0};
 	const int rc = fd < 0 ? -errno : rlog_read_stored(fd, bytes, sizeof bytes, 0);
 
@@ -152,7 +153,8 @@ bool wrep_dir_move_is_clean(struct wrep *w, const struct wrep_move *m, uint64_t 
 
 			if (snprintf(path, sizeof path, "%s/%s", d->path, name) > WREP_PATH_MAX)
 				return false;
-			if (strcmp(name, ".") != 0 && strcmp(name, "..") != 0 && !is_known(w, path) &&
+			if (strcmp(name, ".") != 0 && strcmp(name, "..") != 0 &&
+			    !is_known(w, path) &&
 			    (index > w->restart.moved_until || wrep_make_way(w, path, index)))
 				return false;
 		}
