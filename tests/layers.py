@@ -46,6 +46,11 @@ FLOORS = {
     "fusefs": ["node", "placement", "conditions mount", "core", "ops monitor daemon/leadership", "daemon", "client", "address backup notify", "supervise", "setup", "cli", "."],
 }
 
+# The order within a folder that has subfolders, lowest first. To all other folders they are one.
+ROOMS = {
+    "fusefs/setup": "base data units binds survey .",
+}
+
 # What is visible outside its file begins with one of these.
 PREFIXES = {"raftlog": ("rlog_",), "walrepl": ("wrep_", "walrepl_"), "fusefs": ("fsd_",)}
 
@@ -84,6 +89,11 @@ class Tree:
                 height += 1
                 for name in line.split():
                     self.floor[library if name == "." else f"{library}/{name}"] = height
+        self.room = {}  # folder: (the folder of ROOMS, height in it)
+        for top, line in ROOMS.items():
+            for height, name in enumerate(line.split()):
+                path = top if name == "." else f"{top}/{name}"
+                self.floor[path], self.room[path] = self.floor[top], (top, height)
         found = (path for library in FLOORS for path in sorted((TOP / library).rglob("*.[ch]")))
         self.text = {str(path.relative_to(TOP)): path.read_text() for path in found}
 
@@ -93,6 +103,8 @@ class Tree:
     def sees(self, one, other):
         """Whether a file of the first one's folder may know the second."""
         one, other = folder(one), folder(other)
+        if one in self.room and other in self.room and self.room[one][0] == self.room[other][0]:
+            return self.room[one] >= self.room[other]
         return one == other or self.floor.get(one, 0) > self.floor.get(other, 0)
 
     def public(self, file):

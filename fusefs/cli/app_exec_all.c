@@ -15,8 +15,8 @@
 #include "client/members.h"
 #include "client/move.h"
 #include "conditions/inquiry.h"
-#include "setup/interrupt.h"
-#include "setup/say.h"
+#include "setup/base/interrupt.h"
+#include "setup/base/say.h"
 #include "setup/servers.h"
 #include "supervise/replaced.h"
 

@@ -11,11 +11,11 @@
 #include "client/site.h"
 #include "node/paths.h"
 #include "node/text.h"
-#include "setup/application.h"
-#include "setup/places.h"
-#include "setup/say.h"
+#include "setup/base/say.h"
+#include "setup/base/ssh.h"
+#include "setup/data/places.h"
 #include "setup/setup.h"
-#include "setup/ssh.h"
+#include "setup/units/application.h"
 
 #define ADDRESSES_MAX 16
 #define BIND_TIMEOUT_S 10

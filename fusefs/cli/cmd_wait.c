@@ -15,7 +15,7 @@
 #include "node/paths.h"
 #include "node/process.h"
 #include "scope.h"
-#include "setup/machine.h"
+#include "setup/base/machine.h"
 
 /* ---- progress ----------------------------------------------------------------------------------- */
 

@@ -15,8 +15,8 @@
 #include "durable.h"
 #include "node/split.h"
 #include "scope.h"
-#include "setup/files.h"
-#include "setup/machine.h"
+#include "setup/base/files.h"
+#include "setup/base/machine.h"
 
 #define PROBE_MS 3000
 

@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include "node/instance.h"
 
-/* The record of `setup` (setup/job.h) as a new object. NULL if there is none, or the caller is not root. */
+/* The record of `setup` (setup/base/job.h) as a new object. NULL if there is none, or the caller is not root. */
 json_t *fsd_units_record(const char *path);
 
 /* Does `setup` manage this mount point? False also if the caller is not root. */

@@ -24,7 +24,7 @@
 struct fsd;
 struct rlog_status;
 
-/* The digest of a record or of an invitation's plan (setup/plan.h), as a new string; NULL without memory. It covers the options that
+/* The digest of a record or of an invitation's plan (setup/base/plan.h), as a new string; NULL without memory. It covers the options that
  * are set and can change. The plan's random ID, which only root knows, keeps others from guessing a value. */
 json_t *fsd_shared_options_digest(const json_t *plan);
 

@@ -1,4 +1,4 @@
-/* The keys of setup's record (setup/plan.h), and so its options: one row for each.
+/* The keys of setup's record (setup/base/plan.h), and so its options: one row for each.
  *
  * A row has the key, its name in JSON and on the command line, the option's parser in cli/cmd_setup.c, and up to five traits.
  * The plan is printed in the order of the rows. Invitations and configuration files follow it too, so moving a row rewrites them.
@@ -50,7 +50,7 @@ enum fsd_key_trait {
 	ROW(TIEBREAKER, "tiebreaker", machines, PENDING, VALUE, COMMAS, DETAIL) \
 	ROW(THEIR_DATA, "their-data", NULL, PENDING) \
 	ROW(NO_DRILL, "no-drill", as_it_is, PENDING, VALUE) \
-	/* Set until new shared options work here: setup/revision.h. */ \
+	/* Set until new shared options work here: setup/survey/revision.h. */ \
 	ROW(APPLYING, "applying", NULL, PENDING) \
 	/* The members that this machine has joined; none on the first machine. */ \
 	ROW(JOIN, "join", NULL, PROGRESS, SHOWN) \
@@ -94,10 +94,10 @@ enum fsd_key_trait {
 	ROW(DIRECTORIES, "directories", path, COMMON, VALUE, LINES) \
 	ROW(LEAVE, "leave", path_or_volume, COMMON, VALUE, LINES) \
 	ROW(MOUNT_OPTION, "mount-option", mount_option, COMMON, OR_EMPTY, LINES, SHOWN) \
-	/* setup/revision.h; how ssh reaches the members: setup/remote_machines.h. */ \
+	/* setup/survey/revision.h; how ssh reaches the members: setup/remote_machines.h. */ \
 	ROW(REVISION, "changed", NULL, CARRIED) \
 	ROW(MACHINES, "machines", NULL, CARRIED) \
-	/* The databases outside of the cluster: setup/closed_databases.h. */ \
+	/* The databases outside of the cluster: setup/survey/closed_databases.h. */ \
 	ROW(DATABASES, "databases", NULL, PROGRESS, LINES) \
 	ROW(STAGE, "stage", NULL, PROGRESS) \
 	/* Before setup, the application ran; or the machine had left a cluster, and still held it. */ \

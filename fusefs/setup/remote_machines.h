@@ -9,8 +9,8 @@
 #ifndef FUSEFS_SETUP_REMOTE_MACHINES_H
 #define FUSEFS_SETUP_REMOTE_MACHINES_H
 
-#include "setup/job.h"
-#include "setup/ssh.h"
+#include "setup/base/job.h"
+#include "setup/base/ssh.h"
 
 /* Before this machine's checks: logs in to the named machines. A new cluster needs all of them, and listens on the address that
  * leads to them. */

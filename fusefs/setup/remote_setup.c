@@ -6,9 +6,9 @@
 #include "node/escape.h"
 #include "node/json.h"
 #include "scope.h"
-#include "setup/plan.h"
-#include "setup/result.h"
-#include "setup/say.h"
+#include "setup/base/plan.h"
+#include "setup/base/result.h"
+#include "setup/base/say.h"
 
 /* ---- the output of release 0.6.0 ---------------------------------------------------------------- */
 

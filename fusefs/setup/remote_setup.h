@@ -7,7 +7,7 @@
 #define FUSEFS_SETUP_REMOTE_SETUP_H
 
 #include <jansson.h>
-#include "setup/ssh.h"
+#include "setup/base/ssh.h"
 
 struct fsd_remote_setup {
 	struct fsd_ssh ssh; /* the caller opens it; `errors` has those of the last command */

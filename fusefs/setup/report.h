@@ -2,7 +2,7 @@
 #ifndef FUSEFS_SETUP_REPORT_H
 #define FUSEFS_SETUP_REPORT_H
 
-#include "setup/job.h"
+#include "setup/base/job.h"
 
 /* Prints the plan, with every command that it will run as root. */
 void fsd_report_plan(const struct fsd_job *job);

@@ -5,10 +5,10 @@
 #include <libgen.h>
 #include <string.h>
 #include "client/cli.h"
-#include "setup/application.h"
-#include "setup/places.h"
-#include "setup/state.h"
-#include "setup/volumes.h"
+#include "setup/binds/state.h"
+#include "setup/binds/volumes.h"
+#include "setup/data/places.h"
+#include "setup/units/application.h"
 #include "supervise/engine.h"
 
 #define NO_MOUNTPOINT FSD_COMMON_MOUNTS "/.none"

@@ -4,9 +4,9 @@
 #include <glob.h>
 #include <string.h>
 #include "node/paths.h"
-#include "setup/application.h"
-#include "setup/files.h"
-#include "setup/places.h"
+#include "setup/base/files.h"
+#include "setup/data/places.h"
+#include "setup/units/application.h"
 
 bool fsd_retry_save(const struct fsd_job *job, const struct fsd_plan *plan)
 {

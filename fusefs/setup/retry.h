@@ -6,7 +6,7 @@
 #ifndef FUSEFS_SETUP_RETRY_H
 #define FUSEFS_SETUP_RETRY_H
 
-#include "setup/job.h"
+#include "setup/base/job.h"
 
 /* Writes the file. False after an error message. */
 bool fsd_retry_save(const struct fsd_job *job, const struct fsd_plan *plan);

@@ -10,7 +10,7 @@
 #ifndef FUSEFS_SETUP_ROLLBACK_H
 #define FUSEFS_SETUP_ROLLBACK_H
 
-#include "setup/job.h"
+#include "setup/base/job.h"
 
 /* Before the first step: notes what works now, also in `job->was_down`. */
 void fsd_rollback_prepare(struct fsd_job *job);

@@ -6,7 +6,7 @@
 #include "client/members.h"
 #include "client/units.h"
 #include "conditions/inquiry.h"
-#include "setup/say.h"
+#include "setup/base/say.h"
 
 struct fsd_server *fsd_servers_list(const char *mountpoint, const json_t *status)
 {

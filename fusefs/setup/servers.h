@@ -7,7 +7,7 @@
 #define FUSEFS_SETUP_SERVERS_H
 
 #include <jansson.h>
-#include "setup/ssh.h"
+#include "setup/base/ssh.h"
 
 struct fsd_server {
 	struct fsd_server *next;

@@ -10,7 +10,7 @@
 #ifndef FUSEFS_SETUP_SETUP_H
 #define FUSEFS_SETUP_SETUP_H
 
-#include "setup/job.h"
+#include "setup/base/job.h"
 
 /* Prints the plan and the result on stdout, and the cause of a failure on stderr. Completes `request`. Returns the exit code. */
 int fsd_setup(struct fsd_setup_request *request);

@@ -2,7 +2,7 @@
 #ifndef FUSEFS_SETUP_STEPS_H
 #define FUSEFS_SETUP_STEPS_H
 
-#include "setup/job.h"
+#include "setup/base/job.h"
 
 /* Walks all of them, for a plan that has passed its checks. */
 fsd_step_fn fsd_steps_build;

@@ -8,12 +8,12 @@
 #include "conditions/inquiry.h"
 #include "node/child.h"
 #include "scope.h"
-#include "setup/application.h"
-#include "setup/interrupt.h"
-#include "setup/places.h"
+#include "setup/base/interrupt.h"
+#include "setup/data/places.h"
 #include "setup/remote_machines.h"
 #include "setup/servers.h"
 #include "setup/sync_file.h"
+#include "setup/units/application.h"
 #include "supervise/digests.h"
 
 struct sync {

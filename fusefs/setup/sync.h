@@ -12,7 +12,7 @@
 #ifndef FUSEFS_SETUP_SYNC_H
 #define FUSEFS_SETUP_SYNC_H
 
-#include "setup/job.h"
+#include "setup/base/job.h"
 
 struct fsd_sync_options {
 	const char *from; /* a member, as client/members.h takes it; NULL: this machine */

@@ -7,10 +7,10 @@
 #include <time.h>
 #include "client/client.h"
 #include "scope.h"
-#include "setup/application.h"
-#include "setup/files.h"
+#include "setup/base/files.h"
 #include "setup/sync.h"
 #include "setup/sync_file.h"
+#include "setup/units/application.h"
 #include "supervise/configuration.h"
 #include "supervise/digests.h"
 #include "supervise/kind.h"

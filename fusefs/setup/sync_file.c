@@ -12,7 +12,7 @@
 #include "client/client.h"
 #include "node/paths.h"
 #include "scope.h"
-#include "setup/say.h"
+#include "setup/base/say.h"
 #include "supervise/accounts.h"
 #include "whole.h"
 

@@ -4,12 +4,12 @@
 #include <string.h>
 #include "client/client.h"
 #include "conditions/inquiry.h"
-#include "setup/application.h"
-#include "setup/await.h"
-#include "setup/interrupt.h"
-#include "setup/machine.h"
-#include "setup/result.h"
-#include "setup/state.h"
+#include "setup/base/interrupt.h"
+#include "setup/base/machine.h"
+#include "setup/base/result.h"
+#include "setup/binds/state.h"
+#include "setup/units/application.h"
+#include "setup/units/await.h"
 
 void fsd_setup_tour_plan(struct fsd_job *job)
 {

@@ -5,7 +5,7 @@
 #ifndef FUSEFS_SETUP_TOUR_H
 #define FUSEFS_SETUP_TOUR_H
 
-#include "setup/job.h"
+#include "setup/base/job.h"
 
 /* Before the plan is printed: sets the job's `tour` to FSD_TOUR_PLANNED if this run is to end with one. */
 void fsd_setup_tour_plan(struct fsd_job *job);

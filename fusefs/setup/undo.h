@@ -7,7 +7,7 @@
 #ifndef FUSEFS_SETUP_UNDO_H
 #define FUSEFS_SETUP_UNDO_H
 
-#include "setup/job.h"
+#include "setup/base/job.h"
 
 /* Chooses among these, does it or continues it, and prints where the application and its data are now. */
 fsd_step_fn fsd_undo;

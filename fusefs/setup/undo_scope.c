@@ -5,13 +5,13 @@
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
-#include "setup/application.h"
-#include "setup/files.h"
-#include "setup/machine.h"
-#include "setup/mount_only.h"
-#include "setup/places.h"
+#include "setup/base/files.h"
+#include "setup/base/machine.h"
+#include "setup/base/ssh.h"
+#include "setup/data/places.h"
 #include "setup/remote_machines.h"
-#include "setup/ssh.h"
+#include "setup/units/application.h"
+#include "setup/units/mount_only.h"
 
 #define INVITATION "/run/dqlitefs-setup.invitation"
 

@@ -2,7 +2,7 @@
 #ifndef FUSEFS_SETUP_UNDO_SCOPE_H
 #define FUSEFS_SETUP_UNDO_SCOPE_H
 
-#include "setup/job.h"
+#include "setup/base/job.h"
 
 /* Asks at a terminal, if the request names no machines. For the whole cluster, it adds the other members to `request`, which is
  * the job's. False after an error message if the answer is neither. */

@@ -1,0 +1,89 @@
+/* See php_sessions.h. All sites of a machine share Debian's directory, and only the leader could write to a replicated one. So it
+ * is offered only for a unit that all sites move with. The application's own unit gets the advice to use another directory. */
+#include "setup/survey/php_sessions.h"
+
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+#include <unistd.h>
+#include "node/open_files.h"
+#include "setup/base/files.h"
+#include "setup/base/machine.h"
+#include "setup/binds/bound.h"
+#include "setup/data/places.h"
+#include "setup/data/processes.h"
+#include "setup/survey/shared_units.h"
+#include "supervise/step.h"
+
+#define SETTING "session.save_path"
+
+/* Sets `*is_php` if the mapped file is PHP's program, or Apache's module of it. */
+static void note_php(const struct fsd_open_file *file, void *is_php)
+{
+	*(bool *)is_php |= strstr(file->path, "bin/php-") || strstr(file->path, "/libphp");
+}
+
+/* Is the member a unit whose first process has PHP loaded? */
+static bool runs_php(struct fsd_workload *member)
+{
+	const char *process = *fsd_processes_of(member);
+	bool is_php = false;
+
+	if (member->kind == &fsd_kind_unit && process)
+		fsd_process_files((pid_t)strtol(basename(process), NULL, 10), FSD_MAPPINGS,
+				  note_php, &is_php);
+	return is_php;
+}
+
+/* Looks at the unit's command, and at the files under /etc that the command names. */
+static bool sets_own_path(const struct fsd_workload *member)
+{
+	FSD_EACH_PART(word, fsd_machine_unit_property(member->service, "ExecStart"), " =\n") {
+		const char *text = strncmp(word, "/etc/", 5) ? word : fsd_setup_file_read(word);
+
+		if (text && strstr(text, SETTING))
+			return true;
+	}
+	return false;
+}
+
+static bool offer_directory(struct fsd_job *job)
+{
+	const char *answer = "";
+
+	if (!job->request->is_dry_run && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
+		answer = fsd_setup_ask("Replicate PHP's sessions in " FSD_PHP_SESSIONS
+				       ", so that a failover logs nobody out? [y/N]");
+	if (answer[0] && !strncasecmp(answer, "yes", strlen(answer))) {
+		fsd_plan_add(&job->plan, FSD_PLAN_DIRECTORIES, FSD_STRV(FSD_PHP_SESSIONS));
+		return fsd_bound_check(job);
+	}
+	if (!answer[0])
+		fsd_job_warn(
+			job,
+			"a failover ends PHP's sessions, which logs their users out. To replicate them, add: --directory " FSD_PHP_SESSIONS);
+	return true;
+}
+
+bool fsd_php_sessions_offer(struct fsd_job *job)
+{
+	if (!job->request->given.of[FSD_PLAN_SERVICE] || !job->application.kind ||
+	    job->request->invitation || job->stage == FSD_STAGE_MOVING ||
+	    !fsd_setup_exists(FSD_PHP_SESSIONS) || fsd_places_around(job, FSD_PHP_SESSIONS) ||
+	    fsd_plan_has(&job->plan, FSD_PLAN_LEAVE, FSD_PHP_SESSIONS))
+		return true;
+	FSD_EACH_MEMBER(member, &job->application) {
+		if (!runs_php(member) || sets_own_path(member))
+			continue;
+		if (fsd_shared_unit_is(job, member))
+			return offer_directory(job);
+		fsd_job_warn(
+			job,
+			fsd_setup_text(
+				"a failover ends PHP's sessions, which logs their users out. To replicate them, set " SETTING
+				"\nof %s to a folder in %s.",
+				member->service, *fsd_places_replicated(job)));
+		break;
+	}
+	return true;
+}

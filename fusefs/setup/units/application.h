@@ -1,0 +1,39 @@
+/* The plan's application as steps of setup (job.h), through supervise/workload.h. They do nothing on a tiebreaker. */
+#ifndef FUSEFS_SETUP_UNITS_APPLICATION_H
+#define FUSEFS_SETUP_UNITS_APPLICATION_H
+
+#include "setup/base/job.h"
+
+/* Which of FSD_PLAN_SERVICE, FSD_PLAN_CONTAINER and FSD_PLAN_COMPOSE is set; FSD_PLAN_KEYS if none. */
+enum fsd_plan_key fsd_setup_application_key(const struct fsd_plan *plan);
+
+/* The application's name for a message: "app.service", or "the container app". */
+const char *fsd_setup_application_name(const struct fsd_plan *plan);
+
+/* Finds it, and puts its full name and its engine into the plan. On a new first machine, also its user. */
+fsd_step_fn fsd_setup_application_find;
+/* Finds the application for an undo, which continues if that has been removed. */
+fsd_step_fn fsd_setup_application_find_if_any;
+
+/* Puts into the plan how its containers run, if the command line names the application. Refuses another user than on the first
+ * machine, and containers that would get other data than the directory's. */
+fsd_step_fn fsd_setup_application_check;
+
+/* A new tiebreaker moves the directory's files aside. Refuses that while the application runs on them. */
+fsd_step_fn fsd_setup_application_check_tiebreaker;
+
+/* Prints how the application's containers run, as lines of the plan. */
+void fsd_setup_application_show(const struct fsd_job *job);
+
+bool fsd_setup_application_runs(struct fsd_job *job);
+
+/* Runs the plan's health command once, as `dqlitefs run` would. Its output appears on stderr if it fails. */
+bool fsd_setup_application_is_healthy(const struct fsd_job *job);
+
+fsd_step_fn fsd_setup_application_hold, fsd_setup_application_stop;
+fsd_step_fn fsd_setup_application_release, fsd_setup_application_start;
+
+/* Watches the application for a moment after its start. Returns why it has ended, or NULL. */
+const char *fsd_setup_application_early_end(struct fsd_job *job);
+
+#endif
