@@ -24,9 +24,9 @@
 #include "node/child.h"
 #include "node/identity.h"
 #include "scope.h"
-#include "supervise/replaced.h"
-#include "supervise/replicated_volumes.h"
-#include "supervise/schemas.h"
+#include "supervise/containers/replicated_volumes.h"
+#include "supervise/run/replaced.h"
+#include "supervise/run/schemas.h"
 
 #define RECORD FSD_STATE_DIR "/exec.json" /* in the data directory */
 #define LOOK_US 50000

@@ -18,7 +18,7 @@
 #include "setup/base/interrupt.h"
 #include "setup/base/say.h"
 #include "setup/servers.h"
-#include "supervise/replaced.h"
+#include "supervise/run/replaced.h"
 
 #define LOOK_US 50000
 #define NEWS_MS 30000 /* for a node to hear of the previous step */

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include "address/floating.h"
 #include "client/cli.h"
-#include "supervise/address_report.h"
+#include "supervise/run/address_report.h"
 
 /* Parses the `dqlitefs address` that `run` supervises, and sets the addresses and the file of `out`. After an error message,
  * it sets no address. It restarts getopt. */

@@ -2,7 +2,7 @@
 #include "cli/command.h"
 #include "client/client.h"
 #include "conditions/inquiry.h"
-#include "supervise/replaced.h"
+#include "supervise/run/replaced.h"
 
 /* Is this machine's version of the application current, so that `run` would start it? False after an error message. */
 static bool has_current_version(struct fsd_query *q, const char *outdated)

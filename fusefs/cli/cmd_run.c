@@ -1,4 +1,4 @@
-/* dqlitefs run: the command line and the configuration file. supervise/run.c does the work. */
+/* dqlitefs run: the command line and the configuration file. supervise/run/run.c does the work. */
 #include <jansson.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -14,8 +14,8 @@
 #include "node/strv.h"
 #include "node/text.h"
 #include "scope.h"
-#include "supervise/proxy.h"
-#include "supervise/run.h"
+#include "supervise/run/proxy.h"
+#include "supervise/run/run.h"
 
 #define COUNT_MAX 1000
 #define BLANKS " \t\r\n"

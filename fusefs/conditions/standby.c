@@ -1,4 +1,4 @@
-/* The predicates about the proofs that each `run` reports: supervise/prover.h. */
+/* The predicates about the proofs that each `run` reports: supervise/run/prover.h. */
 #include <stdio.h>
 #include <string.h>
 #include "conditions/predicates.h"

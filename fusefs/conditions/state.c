@@ -1,4 +1,4 @@
-/* The predicate about the application's data outside of the cluster: supervise/state.h. */
+/* The predicate about the application's data outside of the cluster: supervise/base/state.h. */
 #include <stdio.h>
 #include <string.h>
 #include "conditions/predicates.h"

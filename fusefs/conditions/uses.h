@@ -1,4 +1,4 @@
-/* Reads what each member's `run` has observed of its application. supervise/uses.h describes those facts. [any thread] */
+/* Reads what each member's `run` has observed of its application. supervise/run/uses.h describes those facts. [any thread] */
 #ifndef FUSEFS_CONDITIONS_USES_H
 #define FUSEFS_CONDITIONS_USES_H
 

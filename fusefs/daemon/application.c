@@ -565,7 +565,7 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 	struct source source;
 	bool hands_over;
 
-	/* The mount point's owner may not set facts, so it gets one topic for what its `run` observes: supervise/uses.h. */
+	/* The mount point's owner may not set facts, so it gets one topic for what its `run` observes: supervise/run/uses.h. */
 	if (json_is_object(json_object_get(request, "uses"))) {
 		fsd_facts_put("uses-of-owner", json_object_get(request, "uses"), FSD_USES_VALID_MS);
 		return json_object();

@@ -1,4 +1,4 @@
-/* The proofs that a machine is fit to start the application (supervise/prover.h): this node publishes its own as the fact
+/* The proofs that a machine is fit to start the application (supervise/run/prover.h): this node publishes its own as the fact
  * "application", and can order new ones from all members. conditions/takeover.h judges them. [any thread]
  */
 #ifndef FUSEFS_DAEMON_FITNESS_H

@@ -1,4 +1,4 @@
-/* The request "timers": the cluster keeps one text for `run`, which says when the application's jobs last ran (supervise/timers.h). */
+/* The request "timers": the cluster keeps one text for `run`, which says when the application's jobs last ran (supervise/systemd/timers.h). */
 #ifndef FUSEFS_DAEMON_TIMERS_H
 #define FUSEFS_DAEMON_TIMERS_H
 

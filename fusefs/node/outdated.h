@@ -1,6 +1,6 @@
 /* The versions of the application that must not start, as the cluster stores them (daemon/outdated.h).
  *
- * A proof (supervise/prover.h) spells its version twice. "version" is the spelling of release 0.6.0, and never changes. "release" names
+ * A proof (supervise/run/prover.h) spells its version twice. "version" is the spelling of release 0.6.0, and never changes. "release" names
  * images by their content, and adds the packages that own the directories. Both are *parts* with commas between, such as
  * "nginx 1.22, kanboard 1.2" or "web image 0123456789ab". An installed package, as "NAME VERSION", is a part too.
  *

@@ -69,7 +69,7 @@ enum fsd_key_trait {
 	ROW(CONTAINER, "container", as_it_is, CLUSTER, VALUE, LINES, FIXED, APPLICATION) \
 	ROW(COMPOSE, "compose", project, CLUSTER, VALUE, FIXED, APPLICATION) \
 	ROW(ENGINE, "engine", engine, CLUSTER, VALUE, FIXED) \
-	/* supervise/traits.h as NAME=VALUE; the application's numeric user; supervise/accounts.h. */ \
+	/* supervise/base/traits.h as NAME=VALUE; the application's numeric user; supervise/systemd/accounts.h. */ \
 	ROW(TRAITS, "traits", NULL, CLUSTER, LINES) \
 	ROW(USER, "user", NULL, CLUSTER) \
 	ROW(OWNERS, "owners", NULL, CLUSTER, LINES) \

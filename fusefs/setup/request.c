@@ -9,7 +9,7 @@
 #include "setup/binds/volumes.h"
 #include "setup/data/places.h"
 #include "setup/units/application.h"
-#include "supervise/engine.h"
+#include "supervise/containers/engine.h"
 
 #define NO_MOUNTPOINT FSD_COMMON_MOUNTS "/.none"
 

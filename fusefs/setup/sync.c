@@ -14,7 +14,7 @@
 #include "setup/servers.h"
 #include "setup/sync_file.h"
 #include "setup/units/application.h"
-#include "supervise/digests.h"
+#include "supervise/systemd/digests.h"
 
 struct sync {
 	const struct fsd_job *job;

@@ -1,4 +1,4 @@
-/* `dqlitefs app sync`: copies the files that the standbys compare (supervise/configuration.h) from one server to the others.
+/* `dqlitefs app sync`: copies the files that the standbys compare (supervise/systemd/configuration.h) from one server to the others.
  *
  * The command runs `app sync --stdio` on each server, through ssh or as its own child, once for each of these JSON requests:
  *

@@ -11,9 +11,9 @@
 #include "setup/sync.h"
 #include "setup/sync_file.h"
 #include "setup/units/application.h"
-#include "supervise/configuration.h"
-#include "supervise/digests.h"
-#include "supervise/kind.h"
+#include "supervise/base/kind.h"
+#include "supervise/systemd/configuration.h"
+#include "supervise/systemd/digests.h"
 
 #define KEPT "/var/backups/dqlitefs/"
 #define LOCK "/run/dqlitefs-sync.lock"

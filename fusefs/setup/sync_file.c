@@ -13,7 +13,7 @@
 #include "node/paths.h"
 #include "scope.h"
 #include "setup/base/say.h"
-#include "supervise/accounts.h"
+#include "supervise/systemd/accounts.h"
 #include "whole.h"
 
 #define FILE_MAX_BYTES (8 << 20)

@@ -28,7 +28,7 @@
 #include "setup/units/mount_only.h"
 #include "setup/units/schedule.h"
 #include "setup/units/services.h"
-#include "supervise/kind.h"
+#include "supervise/base/kind.h"
 
 #define SETTLE_MS 10000 /* for an election, and for the members' reports */
 #define LOOK_US 100000

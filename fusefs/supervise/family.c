@@ -4,8 +4,8 @@
 #include <signal.h>
 #include "conditions/inquiry.h"
 #include "node/open_files.h"
-#include "supervise/engine.h"
-#include "supervise/unit.h"
+#include "supervise/containers/engine.h"
+#include "supervise/systemd/unit.h"
 
 #define GENERATIONS_MAX 64
 

@@ -3,7 +3,7 @@
 #ifndef FUSEFS_SUPERVISE_FAMILY_H
 #define FUSEFS_SUPERVISE_FAMILY_H
 
-#include "supervise/workload.h"
+#include "supervise/base/workload.h"
 
 /* Appends the process `root` and its descendants to `pids`; nothing if `root` is 0. */
 void fsd_family_add(pid_t root, const char ***pids);

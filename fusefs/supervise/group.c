@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <string.h>
 #include "scope.h"
-#include "supervise/engine.h"
-#include "supervise/step.h"
-#include "supervise/unit.h"
+#include "supervise/base/step.h"
+#include "supervise/containers/engine.h"
+#include "supervise/systemd/unit.h"
 
 #define MEMBERS_MAX FSD_INSTANCE_PIDS
 

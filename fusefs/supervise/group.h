@@ -6,7 +6,7 @@
 #ifndef FUSEFS_SUPERVISE_GROUP_H
 #define FUSEFS_SUPERVISE_GROUP_H
 
-#include "supervise/kind.h"
+#include "supervise/base/kind.h"
 
 /* The kind that a workload of this `kind` and `name` really has: that of a group for several names or a target. */
 const struct fsd_workload_kind *fsd_group_kind_for(const struct fsd_workload *w);

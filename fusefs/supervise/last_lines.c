@@ -6,8 +6,8 @@
 #include "client/client.h"
 #include "conditions/inquiry.h"
 #include "scope.h"
-#include "supervise/engine.h"
-#include "supervise/step.h"
+#include "supervise/base/step.h"
+#include "supervise/containers/engine.h"
 
 #define LINES "12"     /* of each unit or container */
 #define LINE_SIZE 300  /* a longer line is cut */

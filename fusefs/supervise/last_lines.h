@@ -2,7 +2,7 @@
 #ifndef FUSEFS_SUPERVISE_LAST_LINES_H
 #define FUSEFS_SUPERVISE_LAST_LINES_H
 
-#include "supervise/workload.h"
+#include "supervise/base/workload.h"
 
 /* Reads the application's last lines of output from the journal or the engine, and delivers them to the node, if that has an
  * order for them. It waits for both, and may change the workload's `error`. [the child of a proof] */

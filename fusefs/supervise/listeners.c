@@ -14,11 +14,11 @@
 #include "node/text.h"
 #include "node/values.h"
 #include "scope.h"
-#include "supervise/engine.h"
+#include "supervise/base/proof.h"
+#include "supervise/base/step.h"
+#include "supervise/containers/engine.h"
 #include "supervise/family.h"
-#include "supervise/proof.h"
-#include "supervise/step.h"
-#include "supervise/unit.h"
+#include "supervise/systemd/unit.h"
 
 #define RANDOM_RANGE "/proc/sys/net/ipv4/ip_local_port_range"
 #define PORT_SSDP 1900

@@ -5,7 +5,7 @@
 #ifndef FUSEFS_SUPERVISE_LISTENERS_H
 #define FUSEFS_SUPERVISE_LISTENERS_H
 
-#include "supervise/workload.h"
+#include "supervise/base/workload.h"
 
 /* Adds to `ports` those of a workload that runs, as of its last look. A port that the kernel could have chosen counts only if its
  * number is a key of `numbers`, to which this adds those in the unit's settings. 0, or -errno with a line in the `error`. */

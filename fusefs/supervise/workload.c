@@ -1,13 +1,13 @@
-#include "supervise/workload.h"
+#include "supervise/base/workload.h"
 
 #include <errno.h>
 #include <string.h>
 #include "client/bindings.h"
-#include "supervise/dynamic_user.h"
+#include "supervise/base/proof.h"
+#include "supervise/base/step.h"
+#include "supervise/containers/replicated_volumes.h"
 #include "supervise/group.h"
-#include "supervise/proof.h"
-#include "supervise/replicated_volumes.h"
-#include "supervise/step.h"
+#include "supervise/systemd/dynamic_user.h"
 
 int fsd_workload_find(struct fsd_workload *w)
 {

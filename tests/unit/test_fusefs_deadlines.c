@@ -12,7 +12,7 @@
 #include <cmocka.h>
 
 #include "raftlog.h"
-#include "supervise/proxy.h"
+#include "supervise/run/proxy.h"
 
 #define SLOW_STOP_CALLS 3
 

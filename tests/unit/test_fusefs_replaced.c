@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "supervise/replaced.h"
+#include "supervise/run/replaced.h"
 
 static char list[FSD_REPLACED_SIZE];
 static uint32_t schemas;

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "supervise/health.h"
+#include "supervise/run/health.h"
 
 enum { MINUTE = 60000, HOUR = 60 * MINUTE };
 

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "scope.h"
-#include "supervise/unit_state.h"
+#include "supervise/systemd/unit_state.h"
 
 #define ACTIVE "ActiveState=active\nMainPID=7\n"
 #define CLEAN "ActiveState=inactive\nResult=success\n"

@@ -8,7 +8,7 @@
 
 #include <string.h>
 #include "scope.h"
-#include "supervise/yaml.h"
+#include "supervise/containers/yaml.h"
 
 /* Also reads every beginning of the text, for the sanitizers. */
 static void expect(const char *yaml, const char *json)

@@ -15,7 +15,7 @@
 #include "node/identity.h"
 #include "setup/base/invitation.h"
 #include "setup/base/say.h"
-#include "supervise/workload.h"
+#include "supervise/base/workload.h"
 
 #define FSD_SETUP_ETC "/etc/dqlitefs"
 #define FSD_SETUP_SPOOL "/var/spool/dqlitefs" /* holds the archives that are only uploaded */

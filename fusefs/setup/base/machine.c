@@ -11,8 +11,8 @@
 #include "scope.h"
 #include "setup/base/interrupt.h"
 #include "setup/base/say.h"
-#include "supervise/step.h"
-#include "supervise/unit.h"
+#include "supervise/base/step.h"
+#include "supervise/systemd/unit.h"
 
 /* systemd and dqlitefs limit their own waits, and a node may need hours to catch up. This ends only what hangs. */
 #define CHANGE_TIMEOUT_MS FSD_DAY_MS

@@ -15,8 +15,8 @@
 #include "setup/data/directory.h"
 #include "setup/data/places.h"
 #include "setup/units/application.h"
-#include "supervise/state.h"
-#include "supervise/step.h"
+#include "supervise/base/state.h"
+#include "supervise/base/step.h"
 
 enum fate { UNDECIDED, REPLICATED, LEFT };
 

@@ -1,4 +1,4 @@
-/* The operator's choice for each place where the application keeps data (supervise/state.h): replicate it, or leave it. */
+/* The operator's choice for each place where the application keeps data (supervise/base/state.h): replicate it, or leave it. */
 #ifndef FUSEFS_SETUP_BINDS_STATE_H
 #define FUSEFS_SETUP_BINDS_STATE_H
 

@@ -8,9 +8,9 @@
 #include "setup/binds/state.h"
 #include "setup/data/places.h"
 #include "setup/units/application.h"
-#include "supervise/replicated_volumes.h"
-#include "supervise/state.h"
-#include "supervise/volumes.h"
+#include "supervise/base/state.h"
+#include "supervise/containers/replicated_volumes.h"
+#include "supervise/containers/volumes.h"
 
 static json_t *replicated; /* the places that the check has seen */
 

@@ -10,9 +10,9 @@
 #include "node/json.h"
 #include "scope.h"
 #include "setup/data/places.h"
-#include "supervise/accounts.h"
-#include "supervise/step.h"
-#include "supervise/unit.h"
+#include "supervise/base/step.h"
+#include "supervise/systemd/accounts.h"
+#include "supervise/systemd/unit.h"
 
 #define PROPERTIES \
 	"User,Group,SupplementaryGroups,ExecStart,Requires,BindsTo,RootDirectory,RootImage"

@@ -6,8 +6,8 @@
 #include "node/open_files.h"
 #include "setup/base/files.h"
 #include "setup/data/places.h"
-#include "supervise/engine.h"
-#include "supervise/step.h"
+#include "supervise/base/step.h"
+#include "supervise/containers/engine.h"
 
 struct search {
 	struct fsd_workload *workload;

@@ -9,8 +9,8 @@
 #include "setup/data/directory.h"
 #include "setup/data/places.h"
 #include "setup/data/processes.h"
-#include "supervise/state.h"
-#include "supervise/step.h"
+#include "supervise/base/state.h"
+#include "supervise/base/step.h"
 
 #define SKIPPED                                                                             \
 	"-path /var/lib/dqlitefs -o -path /var/lib/docker -o -path /var/lib/containers -o " \

@@ -17,9 +17,9 @@
 #include "setup/units/application.h"
 #include "setup/units/members.h"
 #include "setup/units/services.h"
-#include "supervise/engine.h"
-#include "supervise/step.h"
-#include "supervise/unit_state.h"
+#include "supervise/base/step.h"
+#include "supervise/containers/engine.h"
+#include "supervise/systemd/unit_state.h"
 
 #define DEPENDENTS "RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo"
 #define SIGNS_OF_WRAPPER "ExecStop,ExecStopPost,PAMName,PIDFile"

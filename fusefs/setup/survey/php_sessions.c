@@ -13,7 +13,7 @@
 #include "setup/data/places.h"
 #include "setup/data/processes.h"
 #include "setup/survey/shared_units.h"
-#include "supervise/step.h"
+#include "supervise/base/step.h"
 
 #define SETTING "session.save_path"
 

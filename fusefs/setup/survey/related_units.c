@@ -11,8 +11,8 @@
 #include "setup/survey/ties.h"
 #include "setup/units/application.h"
 #include "setup/units/members.h"
-#include "supervise/step.h"
-#include "supervise/unit.h"
+#include "supervise/base/step.h"
+#include "supervise/systemd/unit.h"
 
 #define PROPERTIES                                                                                \
 	"Id,ActiveState,FragmentPath,WantedBy,RequiredBy,TriggeredBy,Requires,Requisite,BindsTo," \

@@ -6,8 +6,8 @@
 #include "node/json.h"
 #include "setup/data/places.h"
 #include "setup/survey/ties.h"
-#include "supervise/step.h"
-#include "supervise/unit.h"
+#include "supervise/base/step.h"
+#include "supervise/systemd/unit.h"
 
 #define PROPERTIES "FragmentPath," FSD_TIES_PROPERTIES
 

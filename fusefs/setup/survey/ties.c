@@ -7,8 +7,8 @@
 #include "scope.h"
 #include "setup/data/directory.h"
 #include "setup/data/places.h"
-#include "supervise/step.h"
-#include "supervise/unit_state.h"
+#include "supervise/base/step.h"
+#include "supervise/systemd/unit_state.h"
 
 /* These say nothing about the application that is in them, or has them. */
 #define COMMON_NAMES "www html srv opt private data db sessions files uploads cache log"

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include "supervise/traits.h"
+#include "supervise/base/traits.h"
 
 /* Can a user other than root change `path`? In a sticky directory, only the owner can replace a file. */
 static bool is_open_to_others(const char *path)

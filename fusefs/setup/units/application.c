@@ -17,12 +17,12 @@
 #include "setup/base/result.h"
 #include "setup/data/directory.h"
 #include "setup/data/owners.h"
-#include "supervise/binds.h"
-#include "supervise/engine.h"
+#include "supervise/base/proof.h"
+#include "supervise/base/step.h"
+#include "supervise/containers/binds.h"
+#include "supervise/containers/engine.h"
 #include "supervise/group.h"
-#include "supervise/health.h"
-#include "supervise/proof.h"
-#include "supervise/step.h"
+#include "supervise/run/health.h"
 
 /* Runs its arguments in the directory and with the variables that systemd gives to `run`. systemctl quotes those for bash. */
 #define AS_IN_UNIT \

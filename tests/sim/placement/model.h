@@ -9,7 +9,7 @@
 
 #include "placement/leader.h"
 #include "placement/turn.h"
-#include "supervise/kind.h"
+#include "supervise/base/kind.h"
 
 #define MEMBERS_MAX 5
 #define TICK_MS 500
@@ -22,7 +22,7 @@
 /* What the application does on one machine. One that CRASHES looks healthy for CRASH_MS. One that HANGS also ignores its stop. */
 enum behaviour { WORKS, EXITS, CRASHES, HANGS, BEHAVIOURS };
 
-/* The states of supervise/run.c that the policy can tell apart. */
+/* The states of supervise/run/run.c that the policy can tell apart. */
 enum run_state { WAITING, FAILED, STOPPING, STARTING, RUNNING, PAUSED };
 
 /* The memory of a `run`. */

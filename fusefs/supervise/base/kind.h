@@ -1,0 +1,72 @@
+/* The table that each kind of workload fills in. The functions return 0, or -errno with a line in the workload's `error`. */
+#ifndef FUSEFS_SUPERVISE_BASE_KIND_H
+#define FUSEFS_SUPERVISE_BASE_KIND_H
+
+#include <stdint.h>
+#include "node/application.h"
+#include "node/marks.h"
+#include "supervise/base/workload.h"
+
+/* A held unit starts only while this directory has a living link of its name: node/marks.h. */
+#define FSD_PERMITS FSD_RUNTIME_DIR "/permits"
+#define FSD_INSTANCE_PIDS 64
+
+/* The deadlines of a workload that has no timeout of its own. */
+#define FSD_STOP_MS 90000   /* for the stop of a failed instance, as systemd's default */
+#define FSD_STALL_MS 300000 /* without progress, for a start or a planned stop */
+
+/* Of several containers, the highest counts. */
+enum fsd_phase {
+	FSD_PHASE_UP,
+	FSD_PHASE_STARTING,
+	FSD_PHASE_STOPPING,
+	FSD_PHASE_STOPPED, /* somebody has told the manager to stop it */
+	FSD_PHASE_ENDED,   /* by itself, also if the manager has restarted it since */
+};
+
+/* What the manager says about a workload. */
+struct fsd_instance_state {
+	enum fsd_phase phase;
+	bool is_gone; /* nothing of it runs, or is about to */
+	bool is_held;
+	bool is_timed;	   /* the manager is starting or stopping it, and has a timeout for that */
+	uint64_t instance; /* differs after each start */
+	char cause[FSD_APP_CAUSE_SIZE]; /* of FSD_PHASE_ENDED */
+	pid_t pids[FSD_INSTANCE_PIDS];	/* main processes, whose end is worth another look */
+	unsigned pid_count;
+};
+
+struct fsd_workload_kind {
+	bool is_container; /* or several; unlike a unit, it can be started by hand while it is held */
+	bool is_project;   /* its containers belong to services of Compose */
+	int (*find)(struct fsd_workload *w);
+	int (*survey)(struct fsd_workload *w); /* may be NULL; `traits` is NULL */
+	int (*check)(struct fsd_workload *w);  /* may be NULL */
+	int (*prove)(struct fsd_workload *w, struct fsd_fingerprint *f); /* includes `check` */
+	int (*look)(struct fsd_workload *w,
+		    struct fsd_instance_state *out);	      /* `out` is all zeros */
+	int (*places)(struct fsd_workload *w, json_t *state); /* state.h */
+	int (*start)(struct fsd_workload *w);
+	/* The success of these two is no proof that the workload has ended. Only a look is.
+	 * `stop` gives -EINPROGRESS if it has ceased to wait before any timeout of the workload, and can then be repeated. */
+	int (*stop)(struct fsd_workload *w);
+	int (*kill)(struct fsd_workload *w);
+	int (*hold)(struct fsd_workload *w);
+	int (*release)(struct fsd_workload *w);
+};
+
+/* As fsd_workload_find(), but the workload keeps its kind. */
+int fsd_kind_find(struct fsd_workload *w);
+/* Frees what fsd_kind_find() has allocated, except for a group's members. */
+void fsd_kind_forget(struct fsd_workload *w);
+
+/* Asks the manager for the workload's state. */
+int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out);
+
+/* Asks for `is_timed`. False if the manager does not answer. */
+bool fsd_workload_is_timed(struct fsd_workload *w);
+
+/* Does the manager say that it stops `instance`, has stopped it, or runs another one? False if it does not answer. */
+bool fsd_workload_is_replacing(struct fsd_workload *w, uint64_t instance);
+
+#endif
