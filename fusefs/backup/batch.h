@@ -3,7 +3,7 @@
 #define FUSEFS_BACKUP_BATCH_H
 
 #include <jansson.h>
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 #include "mount/mountinfo.h"
 
 struct fsd_batch;

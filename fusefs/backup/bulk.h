@@ -3,7 +3,7 @@
 #define FUSEFS_BACKUP_BULK_H
 
 #include <jansson.h>
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 #include "mount/mountinfo.h"
 
 /* Gets an entry with only its path and attributes. `content` has the bytes of a regular file. With the mode 0, the entry has to

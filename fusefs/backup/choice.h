@@ -5,9 +5,9 @@
 #ifndef FUSEFS_BACKUP_CHOICE_H
 #define FUSEFS_BACKUP_CHOICE_H
 
+#include "backup/archive/lines.h"
+#include "backup/archive/times.h"
 #include "backup/backup.h"
-#include "backup/lines.h"
-#include "backup/times.h"
 
 struct fsd_choice {
 	const struct fsd_catalog *catalog;

@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include "backup/tar.h"
+#include "backup/tree/tar.h"
 #include "client/cli.h"
 #include "feed.h"
 #include "scope.h"

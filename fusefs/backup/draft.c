@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "backup/backup.h"
-#include "backup/holes.h"
+#include "backup/tree/holes.h"
 #include "node/identity.h"
 #include "scope.h"
 

@@ -7,7 +7,7 @@
 #ifndef FUSEFS_BACKUP_DRAFT_H
 #define FUSEFS_BACKUP_DRAFT_H
 
-#include "backup/sink.h"
+#include "backup/tree/sink.h"
 
 struct fsd_draft {
 	struct fsd_sink

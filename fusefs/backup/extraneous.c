@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 #include "backup/backup.h"
-#include "backup/sink.h"
-#include "backup/tar.h"
+#include "backup/tree/sink.h"
+#include "backup/tree/tar.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/layout.h"

@@ -5,7 +5,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include "backup/tar.h"
+#include "backup/tree/tar.h"
 #include "client/layout.h"
 #include "copies.h"
 #include "node/identity.h"

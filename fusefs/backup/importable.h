@@ -3,7 +3,7 @@
 #ifndef FUSEFS_BACKUP_IMPORTABLE_H
 #define FUSEFS_BACKUP_IMPORTABLE_H
 
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 
 /* What follows the path of a file that wrep_is_unfit_encrypted_at() finds. */
 #define FSD_UNFIT_ENCRYPTED \

@@ -21,9 +21,9 @@
 #include <unistd.h>
 #include "backup/divergence.h"
 #include "backup/replay.h"
-#include "backup/room.h"
-#include "backup/sink.h"
-#include "backup/tar.h"
+#include "backup/tree/room.h"
+#include "backup/tree/sink.h"
+#include "backup/tree/tar.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "feed.h"

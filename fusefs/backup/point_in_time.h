@@ -3,8 +3,8 @@
 #define FUSEFS_BACKUP_POINT_IN_TIME_H
 
 #include "backup/backup.h"
-#include "backup/staging.h"
-#include "backup/top.h"
+#include "backup/tree/staging.h"
+#include "backup/tree/top.h"
 #include "node/origin.h"
 
 /* Ends the error message if --only names a directory. */

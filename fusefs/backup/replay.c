@@ -7,8 +7,8 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/xattr.h>
-#include "backup/room.h"
-#include "backup/sink.h"
+#include "backup/tree/room.h"
+#include "backup/tree/sink.h"
 #include "client/cli.h"
 #include "daemon/maintenance.h"
 #include "daemon/mountless.h"

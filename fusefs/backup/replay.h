@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-#include "backup/top.h"
+#include "backup/tree/top.h"
 #include "client/progress.h"
 
 struct fsd_replay {

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
-#include "backup/sink.h"
+#include "backup/tree/sink.h"
 #include "client/cli.h"
 #include "feed.h"
 

@@ -6,8 +6,8 @@
 #ifndef FUSEFS_BACKUP_SOURCE_H
 #define FUSEFS_BACKUP_SOURCE_H
 
+#include "backup/archive/remote.h"
 #include "backup/backup.h"
-#include "backup/remote.h"
 
 struct fsd_source {
 	struct fsd_catalog catalog;

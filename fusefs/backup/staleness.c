@@ -3,7 +3,7 @@
 
 #include <fcntl.h>
 #include <string.h>
-#include "backup/tar.h"
+#include "backup/tree/tar.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"

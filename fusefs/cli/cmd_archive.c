@@ -4,7 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "backup/backup.h"
-#include "backup/libarchive.h"
+#include "backup/tree/libarchive.h"
 #include "cli/command.h"
 #include "cli/config.h"
 #include "client/cli.h"

@@ -16,7 +16,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include "backup/archive.h"
+#include "backup/archive/archive.h"
 #include "cli/command.h"
 #include "cli/stopped.h"
 #include "client/cli.h"

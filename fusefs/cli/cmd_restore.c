@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "backup/backup.h"
-#include "backup/libarchive.h"
+#include "backup/tree/libarchive.h"
 #include "cli/command.h"
 #include "client/cli.h"
 

@@ -11,7 +11,7 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include "backup/destination.h"
+#include "backup/tree/destination.h"
 #include "cli/command.h"
 #include "client/cli.h"
 #include "node/identity.h"

@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "backup/destination.h"
-#include "backup/walk.h"
+#include "backup/tree/destination.h"
+#include "backup/tree/walk.h"
 #include "cli/command.h"
 #include "client/cli.h"
 #include "client/client.h"

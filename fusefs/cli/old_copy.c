@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 #include "client/cli.h"
 #include "mount/beneath.h"
 #include "node/paths.h"

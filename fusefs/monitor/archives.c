@@ -1,4 +1,4 @@
-/* The archives that `dqlitefs archive` writes from this node, as their archivers report them (backup/report.h).
+/* The archives that `dqlitefs archive` writes from this node, as their archivers report them (backup/archive/report.h).
  *
  * The daemon remembers each one in DATA/.dqlitefs/archives until any node is told to forget it. An archiver that stops, or that does
  * not return after a reboot, therefore shows as a growing lag. `state_fd` is that directory, and the same in all calls of

@@ -1,6 +1,6 @@
 /* The state from which a restored or recovered cluster began: DATA/.dqlitefs/origin, on the node where that command ran.
  *
- * An archiver asks all members for it, and records it in the archive (backup/lines.h). Without it, a restore takes the cluster for
+ * An archiver asks all members for it, and records it in the archive (backup/archive/lines.h). Without it, a restore takes the cluster for
  * an unrelated one, and refuses to choose.
  */
 #ifndef FUSEFS_NODE_ORIGIN_H
@@ -13,7 +13,7 @@
 struct fsd_origin {
 	uint32_t parent; /* a line of an archive */
 	uint64_t fork;	 /* the parent's entry; 0: the origin is not known */
-	uint64_t serial; /* the parent's last sign of life by then (backup/stamp.h) */
+	uint64_t serial; /* the parent's last sign of life by then (backup/archive/stamp.h) */
 	uint64_t index;	 /* by this entry of its own, the cluster had all of that state */
 };
 

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "backup/archive.h"
-#include "backup/tar.h"
+#include "backup/archive/archive.h"
+#include "backup/tree/tar.h"
 #include "bytes.h"
 #include "feed.h"
 #include "fuzz.h"

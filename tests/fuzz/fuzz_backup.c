@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-#include "backup/tar.h"
+#include "backup/tree/tar.h"
 #include "fuzz.h"
 
 #define BLOCK 512

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "backup/tar.h"
+#include "backup/tree/tar.h"
 #include "fuzz.h"
 #include "sqlite/names.h"
 

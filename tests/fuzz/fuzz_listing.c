@@ -3,8 +3,8 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include "backup/archive/expiry.h"
 #include "backup/choice.h"
-#include "backup/expiry.h"
 #include "fuzz.h"
 
 #define NOW_MS 100000

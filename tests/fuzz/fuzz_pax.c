@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-#include "backup/pax.h"
+#include "backup/tree/pax.h"
 #include "fuzz.h"
 
 #define BLOCK 512

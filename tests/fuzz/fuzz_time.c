@@ -2,7 +2,7 @@
  * the same value again, and a refusal names its cause. */
 #include <stdlib.h>
 #include <time.h>
-#include "backup/archive.h"
+#include "backup/archive/archive.h"
 #include "backup/point_in_time.h"
 #include "fuzz.h"
 #include "node/parse.h"

@@ -17,8 +17,8 @@
 #include <sys/param.h>
 
 #include "../rig/soak.h"
+#include "backup/archive/expiry.h"
 #include "backup/choice.h"
-#include "backup/expiry.h"
 #include "bytes.h"
 
 enum { SECONDS = 120, CLUSTERS = 4, INDEXES = 4 * SECONDS, OBJECTS = 4096, KEEP_SECONDS = 40 };

@@ -5,7 +5,7 @@
 #include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
-#include "backup/acl.h"
+#include "backup/tree/acl.h"
 #include "client/cli.h"
 #include "setup/base/files.h"
 #include "setup/data/processes.h"

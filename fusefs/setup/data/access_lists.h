@@ -1,8 +1,8 @@
-/* Can the application do without the access control lists of its files? The import drops them (backup/acl.h). */
+/* Can the application do without the access control lists of its files? The import drops them (backup/tree/acl.h). */
 #ifndef FUSEFS_SETUP_DATA_ACCESS_LISTS_H
 #define FUSEFS_SETUP_DATA_ACCESS_LISTS_H
 
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 #include "setup/base/job.h"
 
 /* Refuses the entry of the directory `top` if a user of the application would lose access. If setup knows no user but root,

@@ -3,8 +3,8 @@
 
 #include <fcntl.h>
 #include <inttypes.h>
-#include "backup/destination.h"
-#include "backup/walk.h"
+#include "backup/tree/destination.h"
+#include "backup/tree/walk.h"
 #include "node/parse.h"
 #include "raftlog.h"
 #include "scope.h"

@@ -11,8 +11,8 @@
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/statfs.h>
-#include "backup/acl.h"
-#include "backup/holes.h"
+#include "backup/tree/acl.h"
+#include "backup/tree/holes.h"
 #include "client/cli.h"
 #include "client/safe_path.h"
 #include "copies.h"

@@ -4,7 +4,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 #include "node/identity.h"
 #include "node/paths.h"
 #include "scope.h"

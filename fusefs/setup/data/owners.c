@@ -6,7 +6,7 @@
 #include <pwd.h>
 #include <stdio.h>
 #include <string.h>
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 #include "node/json.h"
 #include "scope.h"
 #include "setup/data/places.h"

@@ -3,7 +3,7 @@
 
 #include <fcntl.h>
 #include <string.h>
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 #include "client/cli.h"
 #include "node/paths.h"
 #include "scope.h"

@@ -4,8 +4,8 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <string.h>
-#include "backup/tar.h"
-#include "backup/walk.h"
+#include "backup/tree/tar.h"
+#include "backup/tree/walk.h"
 #include "client/cli.h"
 #include "client/sources.h"
 #include "node/paths.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <sys/xattr.h>
 #include "backup/importable.h"
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 #include "copies.h"
 #include "node/paths.h"
 #include "scope.h"

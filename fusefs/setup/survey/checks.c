@@ -5,7 +5,7 @@
 #include <libgen.h>
 #include <string.h>
 #include <unistd.h>
-#include "backup/lines.h"
+#include "backup/archive/lines.h"
 #include "daemon/data_disk.h"
 #include "mount/mountinfo.h"
 #include "node/paths.h"

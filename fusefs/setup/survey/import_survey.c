@@ -5,9 +5,9 @@
 #include <inttypes.h>
 #include <string.h>
 #include <sys/param.h>
-#include "backup/holes.h"
 #include "backup/importable.h"
-#include "backup/staging.h"
+#include "backup/tree/holes.h"
+#include "backup/tree/staging.h"
 #include "client/cli.h"
 #include "copies.h"
 #include "node/parse.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <xxhash.h>
-#include "backup/walk.h"
+#include "backup/tree/walk.h"
 #include "copies.h"
 #include "node/escape.h"
 #include "node/paths.h"
