@@ -1,7 +1,7 @@
 /* Whether a drill may move the application, and to which member. Nothing here changes the cluster. See drill.h. */
 #include <unistd.h>
 #include "cli/cmd_address.h"
-#include "cli/drill.h"
+#include "cli/drill/drill.h"
 #include "node/application.h"
 #include "node/instance.h"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-#include "cli/drill.h"
+#include "cli/drill/drill.h"
 #include "client/tours.h"
 #include "client/units.h"
 #include "node/identity.h"

@@ -6,7 +6,7 @@
 #include <unistd.h>
 #include "address/address.h"
 #include "cli/cmd_address.h"
-#include "cli/drill.h"
+#include "cli/drill/drill.h"
 #include "node/application.h"
 #include "scope.h"
 

@@ -10,7 +10,7 @@
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
-#include "cli/drill.h"
+#include "cli/drill/drill.h"
 
 /* The stop signals that are not ignored. SIGTERM is always among them, because it tells the child of its parent's end. */
 static sigset_t stop_signals(void)

@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "cli/command.h"
-#include "cli/drill.h"
+#include "cli/drill/drill.h"
 #include "client/conditions.h"
 #include "client/tours.h"
 

@@ -13,8 +13,8 @@
  * A function that returns false or NULL has appended the cause to the move's `reason`, unless its comment says otherwise.
  * A member, the leader and a report of `run` all have the keys "node" and "address", so each can stand for a `node`.
  */
-#ifndef FUSEFS_CLI_DRILL_H
-#define FUSEFS_CLI_DRILL_H
+#ifndef FUSEFS_CLI_DRILL_DRILL_H
+#define FUSEFS_CLI_DRILL_DRILL_H
 
 #include "address/floating.h"
 #include "client/client.h"

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sysexits.h>
-#include "cli/drill.h"
+#include "cli/drill/drill.h"
 #include "client/conditions.h"
 #include "client/tours.h"
 #include "node/json.h"

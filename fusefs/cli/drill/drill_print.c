@@ -1,7 +1,7 @@
 /* The output of a drill and of a tour, as text or JSON. See drill.h. */
 #include <stdarg.h>
 #include <stdio.h>
-#include "cli/drill.h"
+#include "cli/drill/drill.h"
 #include "conditions/labels.h"
 #include "scope.h"
 

@@ -6,7 +6,7 @@
  */
 #include <sys/param.h>
 #include <unistd.h>
-#include "cli/drill.h"
+#include "cli/drill/drill.h"
 #include "conditions/uses.h"
 #include "node/addr.h"
 #include "node/reach.h"

@@ -1,6 +1,6 @@
 /* One stop of a tour: the application must start there, be healthy, be reached, and have all its data. See drill.h. */
 #include <unistd.h>
-#include "cli/drill.h"
+#include "cli/drill/drill.h"
 #include "conditions/uses.h"
 #include "node/application.h"
 #include "node/outdated.h"
