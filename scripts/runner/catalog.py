@@ -227,7 +227,7 @@ class Catalog:
         return Suite(name, command, count_summary, self.limit, guess, needs, env, self.core)
 
     def pytest_folder(self, folder: str, guess: int) -> Iterator[Suite]:
-        for source in sorted(TOP.glob(f"tests/{folder}/test_*.py")):
+        for source in sorted(TOP.glob(f"tests/{folder}/**/test_*.py")):
             suite = self.pytest(f"{folder}/{source.stem}", [source])
             suite.guess = guess
             yield suite
@@ -474,6 +474,6 @@ class Catalog:
             if name in PLACES_BUILD and self.soak and not self.options.k:  # with -k, the test builds it if it runs
                 module = PLACES_BUILD[name]
                 command = [*PYTHON, "-c", f"import {module}; {module}.build()"]
-                path = "tests/places:tests/cluster/support"
+                path = "tests/places:tests/places/software:tests/cluster/support"
                 suite.needs = [self.step(f"build/{module}", command, 300, PYTHONPATH=path)]
             yield suite

@@ -1,6 +1,6 @@
 """mount.dqlitefs: the contract of mount(8) for its helpers, and the restart after a crash.
 
-tests/places/test_systemd.py runs it under mount(8) and systemd themselves.
+tests/places/hosts/test_systemd.py runs it under mount(8) and systemd themselves.
 """
 
 import os

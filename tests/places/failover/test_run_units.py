@@ -11,7 +11,7 @@ from supervision import ADDRESSES, MOUNT, NODE, PEER, RUN, Site, wait
 COMMAND = f"/bin/sh /srv/beats/app.sh {MOUNT}"
 SANDBOX = f"User=app\nProtectSystem=strict\nPrivateTmp=yes\nReadWritePaths={MOUNT} /srv/beats\n"
 UNITS = "/etc/systemd/system"
-PRERM = Path(__file__).parents[2] / "packaging/debian/prerm"
+PRERM = Path(__file__).parents[3] / "packaging/debian/prerm"
 
 
 @pytest.fixture(scope="module")
@@ -19,7 +19,7 @@ def machine(module_directory):
     with Systemd(module_directory) as machine:
         for directory in (module_directory / "usr/sbin", module_directory / "usr/local/sbin"):  # before any real client
             directory.mkdir(parents=True, exist_ok=True)
-            shutil.copy(Path(__file__).with_name("fake-engine.sh"), directory / "docker")
+            shutil.copy(Path(__file__).parent.with_name("fake-engine.sh"), directory / "docker")
         machine.boot()
         yield Site(machine)
 
