@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 from figures import Run
-from harness import PROGRAM, Cluster, Node, run
+from harness import PROGRAM, Cluster, Node, run, until
 from jobs import FILE_BYTES
 from scale import FACTOR, PATIENCE_S, peak_mib
 from stage import BASELINE, Session, Stage, figures_of
@@ -43,7 +43,15 @@ def compare(stage: Stage, words: str, sides: tuple[float, float], unit: str, at_
 
 
 def start(node: Node, join: str | None = None) -> None:
-    node.start(join, PATIENCE_S)
+    """Waits by the daemon log, because a node answers no request while it loads its files."""
+
+    def mounts() -> int:
+        return node.stderr_path.read_text().count(" I mounted ") if node.stderr_path.exists() else 0
+
+    earlier = mounts()
+    node.launch(join)
+    until(f"{node} has loaded its files", lambda: not node.running or mounts() > earlier, PATIENCE_S)
+    node.wait_mounted(PATIENCE_S)
     seconds_of(node.program, "wait", node.mnt, "--timeout", PATIENCE_S)
 
 
