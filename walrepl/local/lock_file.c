@@ -346,8 +346,8 @@ void wrep_lock_files_before(struct wrep *w, const struct wrep_entry *e,
 /* Updates a lock file whose NAME has changed from the file `was` to `now`. Another node's change outdates it. */
 static void follow(struct lock_file *f, uint64_t was, const struct seen *now, bool is_own)
 {
-	/* The applier can be ahead of this call, so a new lock file may have seen the change already. */
-	if (!f || was == ANY_CHANGE || f->record.seen.id == now->id)
+	/* The applier can be ahead of this call, so a new lock file may have seen this node's change already. */
+	if (!f || was == ANY_CHANGE || (is_own && f->record.seen.id == now->id))
 		return;
 	if (!is_own || f->record.seen.id != was) {
 		f->record.is_outdated = true;
