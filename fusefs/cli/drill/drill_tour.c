@@ -233,6 +233,12 @@ static bool is_complete(const struct tour *t)
 	return !t->interrupted;
 }
 
+static bool runs_at_home(const struct tour *t)
+{
+	return fsd_is_same_node(fsd_drill_leader(t->drill), t->home) &&
+	       fsd_drill_is_in_state(t->drill, t->home, "running");
+}
+
 /* Judges the whole tour, and leaves its reason in the move. */
 static enum fsd_drill_result conclude(struct tour *t)
 {
@@ -253,8 +259,7 @@ static enum fsd_drill_result conclude(struct tour *t)
 		fsd_drill_explain(d, "%s%s", d->move.reason[0] ? "; " : "",
 				  fsd_drill_is_cancelled() ? "it was interrupted"
 							   : "it has not visited every standby");
-	if (!d->move.reason[0] && !(fsd_is_same_node(fsd_drill_leader(d), t->home) &&
-				    fsd_drill_is_in_state(d, t->home, "running")))
+	if (!d->move.reason[0] && !runs_at_home(t))
 		fsd_drill_explain(d, "the application did not keep running on %s",
 				  FSD_DRILL_LABEL(d, t->home));
 	if (!d->move.reason[0])
@@ -289,7 +294,8 @@ static void record(struct tour *t, enum fsd_drill_result result)
 		visits[all.visit_count++] = (struct fsd_visit){fsd_text_at(visit, "node"), failure};
 		has_cause |= failure != NULL;
 	}
-	all.is_partial = all.is_tour && !has_cause && json_array_size(t->excused);
+	all.is_partial = all.is_tour && !has_cause && json_array_size(t->excused) &&
+			 (runs_at_home(t) || fsd_entry_about(t->excused, t->home));
 	all.is_tour &= !all.is_partial;
 	t->is_partial = all.is_partial;
 	if (result == FSD_DRILL_FAILED && !has_cause && all.is_tour)
