@@ -55,7 +55,9 @@ bool fsd_server_reach(struct fsd_server *server, const char *mountpoint)
 				is_the_member(server, mountpoint)))
 		return true;
 	if (!server->is_present)
-		server->ssh.errors = "it is not connected: start that machine, or its node";
+		server->ssh.errors =
+			fsd_setup_text("it is not connected: start that machine, or its node\n%s",
+				       server->ssh.errors);
 	fsd_server_show_errors(server);
 	return false;
 }

@@ -1,6 +1,5 @@
 /* One server's side of sync.h. */
 #include <fcntl.h>
-#include <libgen.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
@@ -93,14 +92,13 @@ static const char *stamp_path(const struct fsd_job *job)
 	return fsd_setup_text("%s/" FSD_STATE_DIR "/synced", fsd_job_data(job));
 }
 
-/* The time of an entry's last change. An absent one has that of its folder, which the removal has changed. */
+/* The time of an entry's last change, or 0 if it is absent. */
 static json_int_t changed_us(const char *path)
 {
-	char *at = fsd_setup_text("%s", path);
-	struct stat st = {0};
+	struct stat st;
 
-	while (lstat(at, &st) && strlen(at) > 1)
-		at = dirname(at);
+	if (lstat(path, &st))
+		return 0;
 	return (json_int_t)st.st_mtim.tv_sec * 1000000 + st.st_mtim.tv_nsec / 1000;
 }
 
@@ -173,7 +171,8 @@ static json_t *write_files(const struct fsd_job *job, json_t *files)
 
 		are_written &= path && fsd_sync_file_write("/", path, file);
 	}
-	are_written = are_written && fsd_setup_file_write(stamp_path(job), "");
+	if (are_written) /* without it, the next sync may only ask needlessly */
+		fsd_setup_file_write(stamp_path(job), "");
 	if (!are_written && kept)
 		fsd_complain("the previous files are in %s", kept);
 	return are_written ? json_pack("{s:s*}", "kept", kept) : NULL;

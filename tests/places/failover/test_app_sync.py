@@ -106,7 +106,7 @@ def test_edits_arrive_and_end_the_alarm(site):
     expected |= dict.fromkeys(["émp\\\\ty", "sites-available/new", "sites-enabled/new", "keys/key"], "add")
     before = site.tree(site.second)
     assert site.listed("--dry-run") == expected and site.tree(site.second) == before
-    assert site.listed() == expected and site.is_equal()
+    assert site.listed("--from m1") == expected and site.is_equal()
     kept = site.second.sh(f"cd /var/backups/dqlitefs/*; stat -c %a .; cd .{site.folder}; cat main gone")
     assert kept.split() == ["700", "old", "old"]
     wait("the alarm has ended", lambda: not site.alarms())
@@ -129,6 +129,7 @@ def test_newer_edit_is_replaced_only_on_request(site):
     site.edit("echo restored >main; touch -d yesterday main", site.first)
     assert site.listed() == {"main": "replace"}
     site.edit("echo edited | tee main >added", site.second)
+    site.edit("touch .", site.first)
     before = site.tree(site.second)
     for name in ("main", "added"):
         refused(site.sync(), f"(m2) has a newer {site.folder}/{name}")
