@@ -19,9 +19,8 @@ struct wrep_tables {
 	struct wrep_namesakes *namesakes;		  /* has its own lock */
 	struct wrep_saved_copiers *saved_copiers;	  /* by file ID (users.h) */
 	struct wrep_dir_times top_times;
-	bool owes_announcement;	   /* announce.h */
-	_Atomic bool expects_bulk; /* sync.c's alone, like the next */
-	bool has_syncfs_failed;	   /* [snapshotter] */
+	bool owes_announcement;		      /* announce.h */
+	bool expects_bulk, has_syncfs_failed; /* sync.c */
 };
 
 #endif

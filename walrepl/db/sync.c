@@ -125,9 +125,11 @@ bool wrep_syncfs_is_trusted(int dir_fd)
  * has used up may concern a file whose turn comes later. */
 static bool sync_file_system(struct wrep *w)
 {
-	if (syncfs(w->config.data_fd) < 0)
-		w->tables->has_syncfs_failed = true;
-	return !w->tables->has_syncfs_failed;
+	const bool has_failed = syncfs(w->config.data_fd) < 0;
+	LOCK_SCOPE(w->lock);
+
+	w->tables->has_syncfs_failed |= has_failed;
+	return !has_failed;
 }
 
 /* What is to be synced of an idle database; false: it is in use again, and comes back at its next rest. */
@@ -184,15 +186,27 @@ static bool trim_some(struct wrep *w, struct idle *some, size_t room)
 
 void wrep_unsynced_expect_bulk(struct wrep *w)
 {
+	LOCK_SCOPE(w->lock);
+
 	w->tables->expects_bulk = true;
+}
+
+/* Has an import asked for a shared sync since the last call, and has none failed? */
+static bool take_bulk_request(struct wrep *w)
+{
+	LOCK_SCOPE(w->lock);
+	const bool is_wanted = w->tables->expects_bulk && !w->tables->has_syncfs_failed;
+
+	w->tables->expects_bulk = false;
+	return is_wanted;
 }
 
 /* Only the files of an import share a syncfs(), because commits may wait while it writes other programs' data. */
 void wrep_unsynced_trim(struct wrep *w)
 {
 	const unsigned count = wrep_unsynced_count(w);
-	const bool is_bulk = atomic_exchange(&w->tables->expects_bulk, false) && count >= BULK_FILES &&
-			     !w->tables->has_syncfs_failed && wrep_syncfs_is_trusted(w->config.data_fd);
+	const bool is_bulk = take_bulk_request(w) && count >= BULK_FILES &&
+			     wrep_syncfs_is_trusted(w->config.data_fd);
 	AUTO_FREE struct idle *all = is_bulk ? calloc(count, sizeof *all) : NULL;
 
 	if (all)
