@@ -157,12 +157,12 @@ def test_idle_connection_allows_a_migration_and_cannot_harm_the_new_database(her
         shutil.copyfile(tmp_path / "new.db", path)
         with connect(path) as new:
             new.executescript("INSERT INTO t VALUES(4); BEGIN; INSERT INTO t VALUES(5)")
-            names = os.listdir(path.parent)
+            names = sorted(os.listdir(path.parent))
             for statement in (ROWS, "DELETE FROM t", "PRAGMA wal_checkpoint; PRAGMA journal_mode=OFF; VACUUM"):
                 with pytest.raises(sqlite3.OperationalError):
                     old.executescript(statement)
             old.close()
-            assert os.listdir(path.parent) == names
+            assert sorted(os.listdir(path.parent)) == names
             new.execute("COMMIT")
     assert rows(path) == rows(here / "in/a.db") == "3,4,5"
 
