@@ -117,7 +117,7 @@ def test_edits_arrive_and_end_the_alarm(site):
 def test_another_machine_is_the_source(site):
     site.edit("echo right >main", site.second)
     refused(site.second.run(f"dqlitefs app sync {site.app.directory}", "y\n"), "does not lead")
-    assert ["main" in site.tree(machine) for machine in site.machines] == [False, True, False]
+    assert [machine for machine in site.machines if "main" in site.tree(machine)] == [site.second]
     result = site.sync("--from m2")
     assert result.code == 0 and "restart the application" in result.out, result
     assert site.is_equal() and "main" in site.tree(site.first)
