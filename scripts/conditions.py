@@ -8,7 +8,10 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parents[1]
 STRING = r'"(?:[^"\\]|\\.)*"'
 CHECKS = {"FSD_CHECK_CLUSTER": "--check=cluster", "FSD_CHECK_APPLICATION": "--check=application"}
-EFFECTS = {"FSD_DISABLES_NODE": "That node cannot take over.", "FSD_BLOCKS_FAILOVER": "No failover is ready."}
+EFFECTS = {
+    "FSD_DISABLES_NODE": "That node is not ready to take over.",
+    "FSD_BLOCKS_FAILOVER": "No failover is ready.",
+}
 HEAD = """# Conditions
 
 <!-- scripts/conditions.py generates this page from fusefs/conditions/table.c. -->
