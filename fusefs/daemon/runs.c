@@ -16,6 +16,7 @@
 #include "node/application.h"
 #include "node/json.h"
 #include "node/parse.h"
+#include "node/process.h"
 #include "node/stop.h"
 #include "node/values.h"
 #include "rest.h"
@@ -117,10 +118,12 @@ json_t *fsd_runs_arm_crash(const json_t *call)
 	return json_pack("{s:b}", "can_crash", (int)can_crash);
 }
 
+/* A killed `run` can stay a zombie for ever, as in a container whose first process collects none. */
 static bool may_have_instance(struct run *r, uint64_t now_ms) REQUIRES(lock)
 {
 	return r->moves && r->may_run &&
-	       (is_connected(r, now_ms) || (r->until_ms && (r->pid || r->fd >= 0)));
+	       (is_connected(r, now_ms) ||
+		(r->until_ms && (r->pid ? fsd_process_state(r->pid) != 'Z' : r->fd >= 0)));
 }
 
 bool fsd_runs_may_have_instance(void)

@@ -209,6 +209,14 @@ def test_deposed_instance_cannot_write_after_its_frozen_run_has_expired(workspac
     until("the node admits writers", lambda: site.old.status()["can_write"], PATIENCE)
 
 
+def test_killed_run_that_stays_a_zombie_keeps_no_writer_out(workspace):
+    site = Site(workspace, options=["--grace=0"])
+    site.runs[site.old].kill()
+    until("the standby leads", lambda: site.new.status()["leads"], PATIENCE)
+    site.begin("transfer", site.new, "--to", site.old.address, "--keep=600")
+    until("the node admits writers", lambda: site.old.status()["can_write"], PATIENCE)
+
+
 def test_node_that_was_drained_a_moment_ago_is_no_target(site):
     (site.old.dir / "slow").unlink()
     assert run([PROGRAM, "drain", site.new.mnt, "--force"]).code == 0
