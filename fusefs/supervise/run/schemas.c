@@ -72,21 +72,23 @@ bool fsd_schemas_find_ban(const char *mountpoint, const char *list, bool runs, c
 	json_auto_t *status = NULL;
 	struct fsd_query q;
 	uint32_t schemas;
-	bool is_known;
 
 	fsd_query_prepare(&q, mountpoint, PATIENCE_MS);
 	if (fsd_query_finds_node(&q))
 		status = fsd_query_ask(&q, fsd_client_brief_status());
 	node = fsd_string_at(status, "node");
-	is_known = node;
-	if (node && fsd_replaced_find_ban(replaced, here.packages, node, NULL)) {
-		if (runs)
-			note_run(&q, list, node);
-		else if ((is_known = fsd_schemas_hash(&q, &schemas)))
+	if (node)
+		ban = fsd_replaced_find_ban(replaced, here.packages, node, NULL);
+	if (ban && runs) {
+		note_run(&q, list, node);
+		ban = NULL;
+	} else if (ban) {
+		snprintf(out, size, "%s", ban); /* the proof's time limit may end the hashing */
+		if (fsd_schemas_hash(&q, &schemas))
 			ban = fsd_replaced_find_ban(replaced, here.packages, node, &schemas);
 	}
 	snprintf(out, size, "%s", ban ? ban : "");
 	fsd_software_close(&here);
 	fsd_query_close(&q);
-	return is_known;
+	return node;
 }

@@ -113,6 +113,23 @@ def test_other_package_never_bans_a_machine_that_has_run_with_it(pair):
     assert second.pid()
 
 
+@pytest.mark.soak
+def test_schemas_that_outlast_the_proof_name_the_package_and_the_remedy(pair):
+    first, second = pair
+    slow, leased = f"{second.quoted}/slow.db", f"/run/{second.name}.leased"
+    first.machine.sh(f"sqlite3 {slow} 'CREATE TABLE t(x)'")
+    wait("the standby has it", lambda: second.machine.run(f"test -s {slow}").code == 0)
+    # A lease holds an open up for 45 seconds, and a proof may take 40.
+    lease = "from fcntl import *; import time; fcntl(0, F_SETSIG, 23); fcntl(0, F_SETLEASE, F_RDLCK); time.sleep(200)"
+    second.machine.sh(f"""touch {leased}; mount --bind {leased} {slow}
+        systemd-run -p StandardInput=file:{leased} python3 -c '{lease}'""")
+    wait("the lease is held", lambda: "LEASE" in second.machine.sh("cat /proc/locks"))
+    must_install(first, "-lib_2")
+    unfit = wait("the proof ends", lambda: conditions(second).get("standby-unfit"))
+    second.machine.sh(f"umount -l {slow}")
+    assert f"({first.name}-lib 1)" in unfit["message"] and "--force" in unfit["message"], unfit
+
+
 def test_failed_proof_of_the_new_version_is_no_ban(pair):
     first, second = pair
     script, unit = f"/srv/{first.name}.sh", f"/etc/systemd/system/{first.name}.service"
