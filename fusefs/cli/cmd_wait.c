@@ -1,7 +1,9 @@
 /* dqlitefs wait: waits until the node serves, leads, or has a version of a database. */
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include "cli/command.h"
 #include "client/cli.h"
@@ -204,6 +206,20 @@ static int wait_until(const struct wish *w, struct fsd_query *q, uint64_t until_
 	return time_out(w, line);
 }
 
+/* Does the control socket stay silent until `until_ms`? A tiebreaker, or the successor of a killed daemon, looks started while it
+ * still opens its files. Any daemon gets TIMEOUT_MS. */
+static bool stays_silent(const struct wish *w, struct fsd_query *q, uint64_t until_ms)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+
+	if (!q->uses_control)
+		return false;
+	until_ms = MAX(until_ms, now_ms + TIMEOUT_MS);
+	fsd_query_set_patience(q, (unsigned)MIN(until_ms - now_ms, UINT_MAX));
+	json_decref(fsd_query_ask(q, status_request(w, true)));
+	return fsd_query_is_overdue(q);
+}
+
 static int wait_for(const struct wish *w, const char *mountpoint, uint64_t until_ms)
 {
 	struct fsd_query query;
@@ -213,7 +229,10 @@ static int wait_for(const struct wish *w, const char *mountpoint, uint64_t until
 		return time_out(w, "the node is still starting: see the daemon log");
 	if (fsd_query_open(&query, mountpoint))
 		return FSD_EXIT_FAILED;
-	code = wait_until(w, &query, until_ms);
+	if (stays_silent(w, &query, until_ms))
+		code = time_out(w, "the node is still starting, or hangs: see the daemon log");
+	else
+		code = wait_until(w, &query, until_ms);
 	fsd_query_close(&query);
 	return code;
 }

@@ -45,6 +45,7 @@
 #include "node/process.h"
 #include "node/split.h"
 #include "node/stop.h"
+#include "node/systemd.h"
 #include "node/task.h"
 #include "node/version.h"
 #include "tls.h"
@@ -386,8 +387,10 @@ static bool follows_writer(const struct fsd_start *st)
 	return st->fs->daemon->identity.lead_follows && st->options->lead != FSD_LEAD_STAYS;
 }
 
-static int open_replica(struct fsd_start *st)
+/* Opens every file, which takes minutes with many files on a slow disk. */
+static int open_replica(void *arg)
 {
+	struct fsd_start *st = arg;
 	struct fsd *fs = st->fs;
 	char policy_file[PATH_MAX + 32];
 	const struct wrep_config config = {
@@ -483,7 +486,7 @@ static int start_replication(struct fsd_start *st)
 		fs->daemon->identity.listen[0] ? " listen=" : "", fs->daemon->identity.listen,
 		st->options->replica.commit_interval_ms ? st->options->replica.commit_interval_ms
 							: WREP_COMMIT_INTERVAL_DEFAULT_MS);
-	rv = open_replica(st);
+	rv = fsd_systemd_extend_during(open_replica, st);
 	if (!rv && fs->daemon->drained)
 		wrep_leads_last(fs->wrep, true);
 	if (!rv)

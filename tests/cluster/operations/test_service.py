@@ -1,14 +1,57 @@
 """A node as a service of systemd, and as a line of /etc/fstab."""
 
+import contextlib
+import fcntl
 import os
 import re
+import signal
 import socket
 import subprocess
 from pathlib import Path
 
 import pytest
 from harness import PROGRAM, TOP, Node, free_port, is_mounted, run, sql, until
+from tiebreakers import Tiebreaker
 
+EXTENSION = b"EXTEND_TIMEOUT_USEC=120000000"
+
+
+def next_state(told):
+    while (message := told.recv(100)) == EXTENSION:
+        pass
+    return message
+
+
+@contextlib.contextmanager
+def slow_restart(node):
+    """A lease on a file of the Raft log holds the start up until the block ends, or for 45 seconds."""
+    node.stop()
+    with open(node.data / ".dqlitefs/raft/meta") as file:
+        fcntl.fcntl(file, fcntl.F_SETSIG, signal.SIGURG)
+        fcntl.fcntl(file, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        node.launch()
+        until("it opens the file", lambda: fcntl.fcntl(file, fcntl.F_GETLEASE) != fcntl.F_WRLCK)
+        yield
+
+
+def test_slow_start_extends_the_timeout_of_its_unit(workspace):
+    node, path = Node(workspace, "n1").start(), workspace.base / "notify"
+    node.prefix = ["env", f"NOTIFY_SOCKET={path}"]
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as told:
+        told.bind(str(path))
+        told.settimeout(20)
+        with slow_restart(node):
+            assert told.recv(100) == EXTENSION
+        assert next_state(told) == b"READY=1"
+
+
+@pytest.mark.soak
+def test_wait_keeps_its_timeout_while_a_tiebreaker_starts(workspace):
+    first = Node(workspace, "n1").start()
+    tiebreaker = Tiebreaker(workspace, "t").start(first.address)
+    with slow_restart(tiebreaker):
+        result = run([PROGRAM, "wait", tiebreaker.mnt, "--timeout=200"], 220)
+    assert result.code == 0, result
 
 
 def test_service_manager_is_told_when_the_node_is_there_and_when_it_ends(workspace):
@@ -18,7 +61,7 @@ def test_service_manager_is_told_when_the_node_is_there_and_when_it_ends(workspa
         told.settimeout(20)
         node = Node(workspace, "n1", prefix=("env", f"NOTIFY_SOCKET={path}"))
         node.launch()
-        assert told.recv(100) == b"READY=1"
+        assert next_state(told) == b"READY=1"
         assert is_mounted(node.mnt)
         node.process.terminate()
         assert told.recv(100) == b"STOPPING=1"
