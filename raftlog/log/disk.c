@@ -96,6 +96,14 @@ static int64_t real_size(struct rlog_disk *d, int handle)
 	return fstat(handle, &st) < 0 ? -errno : (int64_t)st.st_size;
 }
 
+static uint64_t real_inode(struct rlog_disk *d, int handle)
+{
+	struct stat st;
+
+	(void)d;
+	return fstat(handle, &st) < 0 ? 0 : st.st_ino;
+}
+
 static int64_t real_pread(struct rlog_disk *d, int handle, void *buf, size_t len, uint64_t off)
 {
 	size_t done = 0;
@@ -302,6 +310,7 @@ int rlog_disk_open(struct rlog_disk **out, const char *path)
 		.open = real_open,
 		.close = real_close,
 		.size = real_size,
+		.inode = real_inode,
 		.pread = real_pread,
 		.pwritev = real_pwritev,
 		.write_zeros = real_write_zeros,

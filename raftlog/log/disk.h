@@ -14,6 +14,8 @@ struct rlog_disk {
 	int (*open)(struct rlog_disk *d, const char *name, bool create);
 	int (*close)(struct rlog_disk *d, int handle);
 	int64_t (*size)(struct rlog_disk *d, int handle);
+	/* The inode number, which tells a file from its copy; 0: unknown. */
+	uint64_t (*inode)(struct rlog_disk *d, int handle);
 	/* Buffers, offsets and lengths are multiples of RLOG_BLOCK. Short counts only at end of file
 	 * (pread); pwritev is all or -errno, and durable when it returns. */
 	int64_t (*pread)(struct rlog_disk *d, int handle, void *buf, size_t len, uint64_t off);

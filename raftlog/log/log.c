@@ -47,6 +47,7 @@ struct rlog_log {
 
 	struct rlog_meta meta;
 	int meta_handle;
+	uint64_t meta_inode;
 	unsigned meta_owed; /* slots that still lack `meta`, because the disk was full */
 
 	struct rlog_snapshot snapshot;
@@ -579,11 +580,11 @@ static int segments_reserve(struct rlog_log *l)
 }
 
 /* Appends a segment to l->segments. Returns 0 or -ENOMEM. */
-static int note_segment(struct rlog_log *l, uint64_t seq, uint64_t bytes)
+static int note_segment(struct rlog_log *l, uint64_t seq, uint64_t bytes, uint64_t inode)
 {
 	if (segments_reserve(l) < 0)
 		return -ENOMEM;
-	l->segments[l->segment_count++] = (struct rlog_log_segment){seq, bytes};
+	l->segments[l->segment_count++] = (struct rlog_log_segment){seq, bytes, inode};
 	return 0;
 }
 
@@ -633,10 +634,12 @@ void rlog_log_segment_make(struct rlog_disk *d, struct rlog_log_next *next)
 			next->handle = segment_install(d, next->file.name, &next->header,
 						       &next->is_renamed);
 	}
-	if (next->handle >= 0)
+	if (next->handle >= 0) {
+		next->inode = d->inode(d, next->handle);
 		rlog_meta_note_tail(d, next->header.epoch, next->header.seq);
-	else if (!next->is_renamed)
+	} else if (!next->is_renamed) {
 		d->unlink(d, next->file.name);
+	}
 }
 
 int rlog_log_segment_end(struct rlog_log *l, const struct rlog_log_next *next)
@@ -662,7 +665,7 @@ int rlog_log_segment_end(struct rlog_log *l, const struct rlog_log_next *next)
 	l->tail.bytes = h->bytes;
 	l->tail.offset = l->tail.durable_offset = RLOG_BLOCK;
 	l->tail.handle = next->handle;
-	return note_segment(l, h->seq, h->bytes); /* the plan has made room */
+	return note_segment(l, h->seq, h->bytes, next->inode); /* the plan has made room */
 }
 
 /* Continues in a new segment, and waits for it. Returns as rlog_log_segment_end(). */
@@ -1601,6 +1604,7 @@ int rlog_log_check_begin(struct rlog_log *l, struct rlog_log_check *c)
 		.segment_count = l->segment_count,
 		.written_seq = UINT64_MAX,
 		.meta_counter = l->meta.counter,
+		.meta_inode = l->meta_inode,
 		.tail_seq = l->tail.seq,
 		.batch = l->batch - (l->write.bytes > 0),
 		.has_snapshot = l->snapshot.image != NULL,
@@ -1636,6 +1640,7 @@ static int renew_meta(struct rlog_log *l)
 	}
 	l->d->close(l->d, l->meta_handle);
 	l->meta_handle = rv;
+	l->meta_inode = l->d->inode(l->d, rv);
 	l->meta.counter = stored.counter;
 	rlog_meta_note_tail(l->d, l->meta.epoch, l->tail.seq);
 	log_line(l, 'W', "wrote a lost file again file=" RLOG_META_NAME);
@@ -1793,7 +1798,7 @@ static int open_segment(void *arg, const struct rlog_segment_header *h, bool voi
 
 	if (void_before)
 		begin_at(o->l, h->first_index);
-	return note_segment(o->l, h->seq, h->bytes);
+	return note_segment(o->l, h->seq, h->bytes, 0);
 }
 
 static int open_record(void *arg, const struct rlog_record_header *r, const uint8_t *payload,
@@ -1837,6 +1842,7 @@ static int open_tail(struct rlog_log *l, const struct rlog_scan_end *end)
 	if (rv < 0)
 		return (int)rv;
 	l->tail.handle = (int)rv;
+	l->segments[l->segment_count - 1].inode = l->d->inode(l->d, l->tail.handle);
 	l->tail.seq = end->segment.seq;
 	l->tail.bytes = end->segment.bytes;
 	l->tail.offset = l->tail.durable_offset = end->offset;
@@ -1988,6 +1994,7 @@ static int open_meta(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
 	l->meta_handle = rlog_meta_open(l->d, &l->meta, &bad_slots, errmsg);
 	if (l->meta_handle < 0)
 		return l->meta_handle;
+	l->meta_inode = l->d->inode(l->d, l->meta_handle);
 	err = rlog_meta_readable(&l->meta, l->opt.format_reads, errmsg);
 	if (err < 0)
 		return err;

@@ -151,6 +151,7 @@ struct rlog_log_next {
 	bool is_spare;	 /* the file is the one that was made ahead */
 	bool is_renamed; /* it may have the segment's name */
 	int handle;	 /* or -errno */
+	uint64_t inode;
 };
 bool rlog_log_segment_begin(struct rlog_log *l, struct rlog_log_next *next);
 void rlog_log_segment_make(struct rlog_disk *d, struct rlog_log_next *next);
@@ -246,6 +247,7 @@ static inline bool rlog_log_is_loss(int err)
 
 struct rlog_log_segment {
 	uint64_t seq, bytes;
+	uint64_t inode; /* of the file that this process has opened for writing, or 0 */
 };
 
 /* Checks the files in three calls, one check at a time. The first returns 0 or -ENOMEM. Any thread may make the second, while
@@ -256,7 +258,7 @@ struct rlog_log_check {
 	size_t segment_count;
 	uint64_t written_seq;	 /* the first segment that was written since the last check */
 	struct rlog_places last; /* the last entry that was written since then, if any */
-	uint64_t meta_counter, tail_seq, batch;
+	uint64_t meta_counter, meta_inode, tail_seq, batch;
 	bool has_snapshot;
 	bool syncs; /* lost segments were compacted, and a crash must not bring a part of them back */
 	/* What it lacks. */

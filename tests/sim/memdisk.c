@@ -301,6 +301,13 @@ static int64_t mem_size(struct rlog_disk *d, int handle)
 	return f ? (int64_t)f->size : err;
 }
 
+static uint64_t mem_inode(struct rlog_disk *d, int handle)
+{
+	int err;
+
+	return file_of(of(d), handle, &err) ? of(d)->handles[handle].file + 1 : 0;
+}
+
 static void check_direct(const void *buf, size_t len, uint64_t off)
 {
 	assert((uintptr_t)buf % RLOG_BLOCK == 0 && len % RLOG_BLOCK == 0 && off % RLOG_BLOCK == 0);
@@ -461,6 +468,7 @@ struct memdisk *memdisk_new(uint64_t seed)
 		.open = mem_open,
 		.close = mem_close,
 		.size = mem_size,
+		.inode = mem_inode,
 		.pread = mem_pread,
 		.pwritev = mem_pwritev,
 		.settle = mem_settle,

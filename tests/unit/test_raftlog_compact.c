@@ -902,6 +902,47 @@ static void lost_segment_stays_until_a_snapshot_covers_it(void **state)
 	memdisk_free(m);
 }
 
+/* Gives the name to a copy of its file, as rsync does. */
+static void replace_by_copy(struct memdisk *m, const char *name)
+{
+	struct rlog_disk *d = memdisk_disk(m);
+
+	assert_int_equal(d->rename(d, name, "aside"), 0);
+	memdisk_file_copy(m, "aside", name);
+}
+
+static void file_replaced_by_its_copy_costs_no_later_entry_or_vote(void **state)
+{
+	static const struct {
+		const char *name;
+		unsigned before, after; /* entries around the replacement */
+	} cases[] = {{"meta", 0, 0}, {SEGMENT_2, 0, 0}, {SEGMENT_2, 0, 20}, {SEGMENT_3, 20, 0}};
+
+	for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+		const uint64_t last = 20 + cases[i].before + cases[i].after;
+		struct memdisk *m = disk_with(1, 20);
+		struct rlog_log *l = open_log(m);
+		uint64_t term, vote;
+
+		append_many(m, l, 1, cases[i].before);
+		assert_false(check_files(m, l));
+		replace_by_copy(m, cases[i].name);
+		append_many(m, l, 1, cases[i].after);
+		assert_true(check_files(m, l));
+		assert_int_equal(take_snapshot(m, l, last, 1), 0);
+		rlog_log_compact(l, UINT64_MAX);
+		assert_false(check_files(m, l));
+		assert_int_equal(rlog_log_set_meta(l, 10, 5), 0);
+		append_many(m, l, 1, 1);
+		l = crash(m, l);
+		rlog_log_meta(l, &term, &vote);
+		assert_true(term == 10 && vote == 5);
+		assert_entries(l, last + 1, last + 1, 1);
+		rlog_log_close(l);
+		memdisk_free(m);
+	}
+}
+
 static void log_without_its_newest_segment_does_not_open(void **state)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];
@@ -974,6 +1015,7 @@ int main(void)
 		cmocka_unit_test(orderly_end_in_a_used_file_is_no_torn_write),
 		cmocka_unit_test(repair_cut_short_at_each_call_forgets_no_entry_and_no_vote),
 		cmocka_unit_test(lost_segment_stays_until_a_snapshot_covers_it),
+		cmocka_unit_test(file_replaced_by_its_copy_costs_no_later_entry_or_vote),
 		cmocka_unit_test(log_without_its_newest_segment_does_not_open),
 		cmocka_unit_test(check_after_a_failed_write_leaves_a_log_that_opens),
 	};

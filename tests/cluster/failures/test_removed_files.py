@@ -193,6 +193,21 @@ def test_idle_node_repairs_its_log_without_a_newer_snapshot(node, db):
     assert int(sql(node.start(), db, "SELECT a FROM t")) == 8
 
 
+def test_commit_outlasts_a_crash_after_copies_have_replaced_the_log(node, db):
+    def replace(path):
+        shutil.copy(path, path.with_name(".copy")).replace(path)
+
+    sql(node, db, "CREATE TABLE t(a)")
+    for kind in [".dqlitefs/raft/meta", SEGMENTS]:
+        repairs = node.log_text().count("has all its files again")
+        hit([node], kind, replace)
+        until("verify passes", lambda: succeeds("verify", node.mnt), 60)
+        assert node.log_text().count("has all its files again") > repairs
+    sql(node, db, "INSERT INTO t VALUES(8)")
+    node.kill9()
+    assert int(sql(node.start(), db, "SELECT a FROM t")) == 8
+
+
 @provokes("own-file-lost")
 def test_loss_fails_verify_and_the_strict_check_until_it_is_repaired(workspace):
     cluster = Cluster(workspace).start()
