@@ -156,6 +156,7 @@ struct wrep_page_server {
 	struct wrep_wire stream;
 	uint64_t delivered; /* when last looked at: have there been commits? */
 	bool holds;	    /* the snapshot: it was asked for */
+	bool is_complete;   /* the peer has got the answer to END */
 	bool image_only;    /* it got an image before this node had caught up, and gets no pages */
 	size_t unpaused_bytes; /* of pages, since the last pause */
 	uint8_t *answer;
@@ -516,6 +517,9 @@ static void log_end(struct wrep_page_server *o, int error)
 {
 	struct wrep *w = o->w;
 
+	/* A peer is silent while it loads the files that it has got. So is a mender, while it compares its pages. */
+	if (error == -ETIMEDOUT && (o->is_complete || !o->holds))
+		return;
 	if (rlog_allowance_take(&w->repair->broken_lines, rlog_clock_ms(), LINES_A_MINUTE,
 				RLOG_MINUTE_MS))
 		wrep_logf(w, 'W',
@@ -550,6 +554,7 @@ static void *offer_main(void *arg)
 			break;
 		case WREP_STREAM_END:
 			rc = send_end(o);
+			o->is_complete = !rc;
 			break;
 		case WREP_STREAM_VERIFY:
 			rc = wrep_verify_answer(w, &o->stream);
