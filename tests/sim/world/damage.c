@@ -48,6 +48,16 @@ static uint64_t inode_of(const struct disk *disk, const char *path)
 	return ino;
 }
 
+/* May the block at `off` be a hole? That is not on a real disk, and has no checksum (docs/guarantees.md). */
+static bool is_blank(struct disk *disk, uint64_t ino, uint64_t off)
+{
+	static const uint8_t zeros[DISK_BLOCK];
+	uint8_t block[DISK_BLOCK];
+	const size_t len = disk_read(disk, ino, block, DISK_BLOCK, off / DISK_BLOCK * DISK_BLOCK);
+
+	return !memcmp(block, zeros, len);
+}
+
 static bool flip_bit(struct sim_node *node, const char *dir, const char *name)
 {
 	struct disk *disk = sim_machines[node->index].data.disk;
@@ -61,6 +71,10 @@ static bool flip_bit(struct sim_node *node, const char *dir, const char *name)
 	if (disk_stat(disk, inode_of(disk, path), &st) || !st.st_size)
 		return false;
 	off = sim_below((uint64_t)st.st_size);
+	if (!strcmp(dir, SIM_DATA_DIR) && is_blank(disk, st.st_ino, off)) {
+		sim_count("known limit: no bit flips in a hole");
+		return false;
+	}
 	sim_uncounted_begin();
 	rv = disk_flip(disk, st.st_ino, off, bit);
 	sim_uncounted_end();
