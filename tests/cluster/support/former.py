@@ -142,6 +142,12 @@ def program(level=NEWEST):
         return pytest.skip(str(error))
 
 
+def level_of(release):
+    """The format level that a release reads. `release` is a key of RELEASES."""
+    keys = list(RELEASES)
+    return max(key for key in keys[: keys.index(release) + 1] if isinstance(key, int))
+
+
 def levels(*wanted):
     """Parameters for the releases that read these levels."""
     return [pytest.param(level, marks=() if level == NEWEST else pytest.mark.soak) for level in wanted]

@@ -52,8 +52,9 @@ def check_all(cluster, folders, contents):
         assert in_each(node, contents, DIGEST) == [line for digest in contents.values() for line in (digest, "ok")]
 
 
-@pytest.mark.parametrize("level", former.levels(6, 7, 8, 9))
+@pytest.mark.parametrize("level", former.levels(6, 7, 8, 9, "0.7.0"))
 def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release, level, soak):
+    level = former.level_of(level)
     cluster = Cluster(workspace)
     old, new, _ = cluster.nodes
     old.program = release
