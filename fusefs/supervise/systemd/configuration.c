@@ -25,6 +25,8 @@
 /* No program reads these: copies of editors, dpkg and setup, locks, and what counts only through a link in a folder *-enabled. */
 #define UNREAD \
 	"*~ .*.sw? #*# *.bak *.orig *.old *.save *.dpkg-* *.ucf-* *.before-setup* *-available .git .*.lock"
+/* Goes into the key. Change it with the choice of files or digests, so that machines with different rules are not compared. */
+#define RULES_OF_RELEASE "0.8.0"
 
 /* ---- what the packages have --------------------------------------------------------------------- */
 
@@ -243,7 +245,7 @@ json_t *fsd_configuration_read(struct fsd_workload *w, json_t *numbers)
 		json_object_set_new(files, json_string_value(name),
 				    digests_of(&s, &digester, path, numbers));
 	}
-	key = fsd_digests_of(&digester, "", "", 0);
+	key = fsd_digests_of(&digester, RULES_OF_RELEASE, "", 0);
 	fsd_digester_close(&digester);
 	return json_pack("{s:o, s:o}", "key", key, "files", files);
 }

@@ -22,8 +22,8 @@ const char **fsd_configuration_files(const struct fsd_workload *w);
 bool fsd_configuration_allows(const char *mountpoint, const char *path);
 
 /* After a proof that has passed and filled the workload's `mentions`: a new object {"key": TEXT, "files": {PATH: DIGESTS}}, in the
- * order of the paths. "key" differs with the secret. NULL: there is no setup, whose record and secret this needs.
- * Adds the files' numbers to `numbers`: listeners.h. */
+ * order of the paths. "key" differs with the secret, and between releases that choose other files.
+ * NULL: there is no setup, whose record and secret this needs. Adds the files' numbers to `numbers`: listeners.h. */
 json_t *fsd_configuration_read(struct fsd_workload *w, json_t *numbers);
 
 /* For a service's proof: adds to the `mentions` what the packages of its unit's `file`, its `program` and its directories have under
