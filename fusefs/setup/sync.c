@@ -181,6 +181,36 @@ static bool find_newer(struct sync *s, struct fsd_server *server, json_t *paths)
 	return theirs;
 }
 
+/* Lists the folders of `server` that get another owner or mode with the `changes`. No copy keeps the previous ones, so the list
+ * has them. False after an error message. */
+static bool show_folders(const struct sync *s, struct fsd_server *server, json_t *changes)
+{
+	json_auto_t *wanted = json_object(), *paths = json_array(), *found = NULL;
+	const char *path;
+	json_t *file;
+
+	json_object_foreach(changes, path, file)
+	{
+		size_t depth = 0;
+
+		for (const char *end = path; (end = strchr(end + 1, '/'));)
+			json_object_set(wanted, fsd_setup_text("%.*s", (int)(end - path), path),
+					json_array_get(fsd_at(file, "rights"), depth++));
+	}
+	json_object_foreach(wanted, path, file) json_array_append_new(paths, json_string(path));
+	found = ask(s, server, json_pack("{s:O}", "read", paths));
+	json_object_foreach(found, path, file)
+	{
+		const json_t *rights = fsd_at(file, "rights");
+		const char *old = fsd_array_text(rights, json_array_size(rights) - 1);
+		const char *next = json_string_value(json_object_get(wanted, path));
+
+		if (rights && next && strcmp(old, next) != 0)
+			show("adjust", path, fsd_setup_text("a folder: from %s to %s", old, next));
+	}
+	return found;
+}
+
 /* Lists what differs on `server`, and notes its changes. False after an error message. */
 static bool compare(struct sync *s, struct fsd_server *server)
 {
@@ -215,6 +245,8 @@ static bool compare(struct sync *s, struct fsd_server *server)
 		if (!strcmp(verb, "replace") || !strcmp(verb, "remove"))
 			json_array_append_new(lost, json_string(path));
 	}
+	if (json_object_size(changes) && !show_folders(s, server, changes))
+		return false;
 	if (json_array_size(lost) && !find_newer(s, server, lost))
 		return false;
 	if (json_object_size(changes))
@@ -282,9 +314,15 @@ static bool is_complete(const struct sync *s)
 	return !s->has_skipped && !s->missed;
 }
 
+/* A question goes to stderr, where a script's log would hide it. */
+static bool can_ask(void)
+{
+	return isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
+}
+
 static bool is_agreed(const char *question)
 {
-	const char *answer = isatty(STDIN_FILENO) ? fsd_setup_ask(question) : "";
+	const char *answer = can_ask() ? fsd_setup_ask(question) : "";
 
 	return !fsd_interrupt_is_pending() &&
 	       (!strcasecmp(answer, "y") || !strcasecmp(answer, "yes"));
@@ -385,7 +423,7 @@ void fsd_sync_offer(struct fsd_job *job)
 	json_auto_t *status = fsd_job_status(job);
 	struct sync s = {.job = job, .options = &(struct fsd_sync_options){0}};
 
-	if (!isatty(STDIN_FILENO) || job->request->is_dry_run || job->request->is_json ||
+	if (!can_ask() || job->request->is_dry_run || job->request->is_json ||
 	    !job->application.kind || fsd_interrupt_is_pending() || !status ||
 	    !choose_source(&s, status))
 		return;

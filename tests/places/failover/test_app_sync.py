@@ -69,6 +69,13 @@ def test_first_setup_offers_to_copy(machines, answer):
     stop_all(machines)
 
 
+def test_first_setup_asks_nothing_into_a_log(machines):
+    site = Site(machines)
+    said = typed(site.first, f"{site.app.directory} --no-drill {site.options} 2>&1 | cat", ("Copy them?", "\n"))
+    stop_all(machines)
+    assert "Copy them?" not in said and "is set up" in said and not site.is_equal(), said
+
+
 @pytest.mark.soak
 def test_first_setup_promises_nothing_while_keys_differ(machines):
     site = Site(machines)
@@ -112,6 +119,15 @@ def test_edits_arrive_and_end_the_alarm(site):
     wait("the alarm has ended", lambda: not site.alarms())
     site.edit("touch .certbot.lock", site.first)
     assert not site.listed()
+
+
+def test_folder_that_gets_other_rights_is_listed(site):
+    site.edit("mkdir -m 700 keys")
+    site.edit("chmod 750 keys; chgrp web keys; touch keys/one keys/two", site.first)
+    line = f"adjust  {site.folder}/keys (a folder: from root:root:700 to root:web:750)"
+    said = site.sync("--dry-run").out
+    assert said.count(line) == said.count("adjust") == len(site.machines) - 1, said
+    assert line in site.sync().out and site.is_equal()
 
 
 def test_another_machine_is_the_source(site):
