@@ -29,9 +29,13 @@ bool fsd_url_parse(const char *text, struct fsd_url *out)
 		abort();
 	if (strlen(text) < sizeof(out->text) && !strpbrk(text, " \t\r\n\"\\") &&
 	    !regexec(&regex, text, PARTS, parts, 0)) {
+		const char *host = text + parts[HOST].rm_so;
+
 		strcpy(out->text, text);
+		snprintf(out->shown, sizeof(out->shown), "%.*s//%.*s", (int)strcspn(text, "/"),
+			 text, (int)strcspn(host, "?#"), host);
 		snprintf(out->host, sizeof(out->host), "%.*s",
-			 (int)(parts[HOST].rm_eo - parts[HOST].rm_so), text + parts[HOST].rm_so);
+			 (int)(parts[HOST].rm_eo - parts[HOST].rm_so), host);
 		out->port = parts[SECURE].rm_so < 0 ? FSD_HTTP_PORT : FSD_HTTPS_PORT;
 		if (parts[PORT].rm_so >= 0)
 			out->port = (unsigned)strtoul(text + parts[PORT].rm_so, NULL, 10);
@@ -40,8 +44,7 @@ bool fsd_url_parse(const char *text, struct fsd_url *out)
 	if (out->port && out->port <= UINT16_MAX)
 		return true;
 	fsd_complain(
-		"--url %s: give a URL such as https://app.example.org/login, with the host's name in ASCII",
-		text);
+		"--url: give a URL such as https://app.example.org/login, with the host's name in ASCII");
 	return false;
 }
 

@@ -9,9 +9,10 @@
 #define FSD_HTTPS_PORT 443
 
 struct fsd_url {
-	char text[2048]; /* may hold a password */
-	char host[256];	 /* an IPv6 address has its brackets */
-	unsigned port;	 /* 0: there is no URL */
+	char text[2048];  /* may hold a password */
+	char shown[2048]; /* without the login and the query, which may be secret */
+	char host[256];	  /* an IPv6 address has its brackets */
+	unsigned port;	  /* 0: there is no URL */
 };
 
 /* Parses the value of --url. Returns false after an error message. */

@@ -5,6 +5,7 @@
 #include <string.h>
 #include "client/client.h"
 #include "client/health.h"
+#include "client/site.h"
 #include "conditions/inquiry.h"
 #include "conditions/uses.h"
 #include "node/reach.h"
@@ -33,6 +34,7 @@ static bool is_detail(const struct fsd_job *job, enum fsd_plan_key key)
 void fsd_report_plan(const struct fsd_job *job)
 {
 	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
+	struct fsd_url url;
 
 	FSD_EACH_STRING(path, fsd_places_replicated(job))
 		fsd_setup_say("%-16s %s", "directory", path);
@@ -50,7 +52,9 @@ void fsd_report_plan(const struct fsd_job *job)
 		if (is_detail(job, key) && !fsd_setup_is_verbose())
 			continue;
 		FSD_EACH_PART(line, job->plan.of[key], "\n")
-			fsd_setup_say("%-16s %s", fsd_plan_name(key), line);
+			fsd_setup_say("%-16s %s", fsd_plan_name(key),
+				      key == FSD_PLAN_URL && fsd_url_parse(line, &url) ? url.shown
+										       : line);
 	}
 	fsd_archive_space_report(job);
 	if (job->downtime)

@@ -273,16 +273,12 @@ static json_t *await_open_port(struct fsd_drill *d, const json_t *leader)
 	}
 }
 
-/* Names the URL without its login and query, which may be secret. It stays out of the move's reason, which every user can read. */
+/* Names the URL. It stays out of the move's reason, which every user can read. */
 static void advise_on_url(const struct fsd_drill *d)
 {
-	const char *text = d->url.text, *start = strstr(text, "//") + 2;
-	const char *end = start + strcspn(start, "@/?#"), *host = *end == '@' ? end + 1 : start;
-
 	fsd_complain(
-		"the URL is %.*s%.*s; to change it, run 'dqlitefs setup %s --url URL', or give 'drill' another --url",
-		(int)(start - text), text, (int)strcspn(host, "?#"), host,
-		FSD_SHELL_WORD(d->query.mount.mountpoint));
+		"the URL is %s; to change it, run 'dqlitefs setup %s --url URL', or give 'drill' another --url",
+		d->url.shown, FSD_SHELL_WORD(d->query.mount.mountpoint));
 }
 
 bool fsd_drill_find_targets(struct fsd_drill *d)

@@ -457,6 +457,11 @@ def test_bad_url_is_refused(url):
         assert result.code == 2 and "give a URL such as" in result.err, result
 
 
+def test_refusal_of_a_url_does_not_repeat_its_password():
+    result = run([PROGRAM, "drill", "/nowhere", "--url", "user:swordfish@app.test"])
+    assert result.code == 2 and "swordfish" not in result.err, result
+
+
 @pytest.mark.parametrize("options", [["--scheduled"], ["--all", "--to=m2"]], ids=["scheduled", "to"])
 def test_options_that_do_not_fit_are_refused(options):
     result = run([PROGRAM, "drill", "/nowhere", *options])
