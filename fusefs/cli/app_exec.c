@@ -48,7 +48,7 @@ struct exec {
 	bool was_current; /* this machine had a known version, and the list allowed it */
 	char replaced[FSD_REPLACED_SIZE]; /* after the command */
 	struct fsd_replacement change;
-	bool is_quiet, has_claim, has_run;
+	bool is_turn, has_claim, has_run, was_interrupted;
 	bool was_killed; /* the command alone, so its children may continue */
 	bool has_same_packages;
 	bool is_harmless; /* the command has changed neither a version nor the data */
@@ -378,11 +378,15 @@ static int await_command(struct exec *e, struct fsd_child *child, const sigset_t
 		siginfo_t info;
 		const int number = sigtimedwait(signals, &info, &(struct timespec){.tv_sec = 1});
 
+		e->was_interrupted |= number == SIGINT || number == SIGTERM;
 		if (number == SIGTERM || (number == SIGINT && info.si_code != SI_KERNEL))
 			kill(child->pid, number);
 		claim(e);
 		json_decref(fsd_query_ask(&e->query, transfer_request(e, CLAIM_MS)));
 	}
+	/* A signal that has come during the last requests would end this process when it is unblocked. */
+	for (int number; (number = sigtimedwait(signals, NULL, &(struct timespec){0})) > 0;)
+		e->was_interrupted |= number == SIGINT || number == SIGTERM;
 	return rv;
 }
 
@@ -534,7 +538,7 @@ static int work(struct exec *e, char *const *command)
 		return code;
 	if (!is_recorded || (!e->is_harmless && !may_start(e, has_led)))
 		return FSD_EXIT_FAILED;
-	if (!e->is_quiet)
+	if (!e->is_turn)
 		describe_change(e);
 	return 0;
 }
@@ -554,7 +558,7 @@ static int stop_and_work(struct exec *e, char *const *command, bool *resumes)
 	code = is_still_alone(e) && lead(e) ? work(e, command) : FSD_EXIT_FAILED;
 	*resumes =
 		!(previous & FSD_MAINTENANCE_OPERATOR) && (!code || !e->has_run || e->is_harmless);
-	if (!*resumes && !e->is_quiet)
+	if (!*resumes && !e->is_turn)
 		fsd_complain(
 			"the application stays stopped%s; resume it with: dqlitefs app start %s",
 			code ? " on all machines until you have checked that"
@@ -615,9 +619,9 @@ bool fsd_app_exec_lead(const char *mountpoint)
 	return leads;
 }
 
-int fsd_app_exec(const char *mountpoint, char *const *command, bool is_quiet, bool *resumes)
+int fsd_app_exec(const char *mountpoint, char *const *command, bool is_turn, bool *resumes)
 {
-	struct exec e = {.path = mountpoint, .is_quiet = is_quiet};
+	struct exec e = {.path = mountpoint, .is_turn = is_turn};
 	int code = FSD_EXIT_FAILED;
 
 	*resumes = false;
@@ -628,5 +632,7 @@ int fsd_app_exec(const char *mountpoint, char *const *command, bool is_quiet, bo
 	if (*resumes && e.is_harmless && stays_different(&e))
 		hand_back(&e);
 	close_exec(&e);
-	return code;
+	if (is_turn && code == FSD_EXEC_DONE_BUT_INTERRUPTED) /* the command's own failure */
+		return FSD_EXIT_FAILED;
+	return is_turn && !code && e.was_interrupted ? FSD_EXEC_DONE_BUT_INTERRUPTED : code;
 }

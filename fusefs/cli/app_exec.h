@@ -4,9 +4,12 @@
 
 #include <stdbool.h>
 
+/* The code of a turn whose command has succeeded in spite of an interrupt, as apt does. No signal gives this code. */
+#define FSD_EXEC_DONE_BUT_INTERRUPTED 199
+
 /* Returns the command's exit code as a shell would, or FSD_EXIT_FAILED. It never ends maintenance: `*resumes` tells whether the
- * caller should. Otherwise it has printed how to go on, unless `is_quiet`, which omits all advice on the next steps. Needs root. */
-int fsd_app_exec(const char *mountpoint, char *const *command, bool is_quiet, bool *resumes);
+ * caller should. Otherwise it has printed how to go on, unless `is_turn`: one server's part of --all. Needs root. */
+int fsd_app_exec(const char *mountpoint, char *const *command, bool is_turn, bool *resumes);
 
 /* Makes this node the leader during maintenance, and waits until it has every change. False after an error message. */
 bool fsd_app_exec_lead(const char *mountpoint);

@@ -5,6 +5,7 @@
  */
 #include "cli/app_exec_all.h"
 
+#include <errno.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -15,6 +16,7 @@
 #include "client/members.h"
 #include "client/move.h"
 #include "conditions/inquiry.h"
+#include "scope.h"
 #include "setup/base/interrupt.h"
 #include "setup/base/say.h"
 #include "setup/servers.h"
@@ -32,6 +34,7 @@ struct round {
 	struct fsd_server
 		*unfinished;  /* the first one where the command has not succeeded, or NULL */
 	uint64_t last_change; /* of the data, before the latest server's turn */
+	bool is_interrupted;  /* during a turn that has succeeded */
 };
 
 /* ---- the cluster -------------------------------------------------------------------------------- */
@@ -114,11 +117,11 @@ static bool is_current_here(struct round *r)
 }
 
 /* Has the operator interrupted, or gone? A command could then get no answer, or die halfway at a line of output. */
-static bool is_abandoned(void)
+static bool is_abandoned(const struct round *r)
 {
 	struct pollfd outputs[] = {{.fd = STDOUT_FILENO}, {.fd = STDERR_FILENO}};
 
-	return fsd_interrupt_is_pending() || poll(outputs, 2, 0) > 0;
+	return r->is_interrupted || fsd_interrupt_is_pending() || poll(outputs, 2, 0) > 0;
 }
 
 /* Waits until the server's node knows of the maintenance, and of the end of the previous turn. False after an error message. */
@@ -127,7 +130,7 @@ static bool await_turn(const struct round *r, struct fsd_server *server)
 	const char *ask = fsd_setup_text("status %s --json", r->directory);
 	const uint64_t until_ms = rlog_clock_ms() + NEWS_MS;
 
-	for (; !is_abandoned() && rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
+	for (; !is_abandoned(r) && rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
 		json_auto_t *status = NULL;
 
 		fsd_ssh_run(&server->ssh, ask, "");
@@ -140,7 +143,7 @@ static bool await_turn(const struct round *r, struct fsd_server *server)
 	fsd_server_show_errors(server);
 	fsd_complain(
 		"the command has not begun on %s: %s", server->name,
-		is_abandoned()
+		is_abandoned(r)
 			? "interrupted"
 			: "its node does not answer, or another 'dqlitefs app' has intervened");
 	return false;
@@ -156,14 +159,23 @@ static const char *quoted(const char *word)
 	return fsd_setup_text("'%s'", text);
 }
 
+/* Notes an interrupt in the exit code of a turn, and returns the code without it. */
+static int take_interrupt(struct round *r, int code)
+{
+	r->is_interrupted = code == FSD_EXEC_DONE_BUT_INTERRUPTED;
+	return r->is_interrupted ? 0 : code;
+}
+
 /* Returns the exit code of `app exec` on another server. */
 static int run_there(struct round *r, struct fsd_server *server, char *const *command)
 {
 	struct fsd_ssh *ssh = &server->ssh;
 	/* Release 0.7.0 lacks this option. */
-	const bool has_quiet = fsd_ssh_run(ssh, "app --help", "") && strstr(ssh->output, "--quiet");
+	const bool has_turn = fsd_ssh_run(ssh, "app --help", "") && strstr(ssh->output, "--turn");
+	AUTO_FREE char *here = getcwd(NULL, 0);
 	const char *words =
-		fsd_setup_text("app exec %s%s --", r->directory, has_quiet ? " --quiet" : "");
+		fsd_setup_text(has_turn ? "app exec %s --turn %s --" : "app exec %s -- env -C %s",
+			       r->directory, quoted(here ? here : "/nonexistent"));
 	json_auto_t *known = ask_maintenance(r);
 
 	r->last_change = fsd_number_at(known, "last_change");
@@ -174,7 +186,9 @@ static int run_there(struct round *r, struct fsd_server *server, char *const *co
 	fsd_complain("on %s:", server->name);
 	fsd_ssh_attend(ssh, words);
 	fsd_server_show_errors(server);
-	return ssh->code < 0 ? FSD_EXIT_FAILED : ssh->code;
+	if (ssh->code < 0)
+		return FSD_EXIT_FAILED;
+	return has_turn ? take_interrupt(r, ssh->code) : ssh->code;
 }
 
 static int run_on_others(struct round *r, char *const *command)
@@ -256,7 +270,7 @@ static int run_everywhere(struct round *r, char *const *command, bool *resumes)
 
 	r->unfinished = r->servers;
 	fsd_complain("on %s:", r->servers->name);
-	code = fsd_app_exec(r->query.mount.mountpoint, command, true, resumes);
+	code = take_interrupt(r, fsd_app_exec(r->query.mount.mountpoint, command, true, resumes));
 	if (!code && !is_current_here(r))
 		code = FSD_EXIT_FAILED;
 	if (!code) {
@@ -294,5 +308,29 @@ int fsd_app_exec_all(const char *mountpoint, char *const *command, bool *resumes
 	fsd_servers_close(r.servers);
 	fsd_query_close(&r.query);
 	json_decref(r.status);
+	return code;
+}
+
+int fsd_app_exec_turn(const char *mountpoint, char *const *command, const char *directory,
+		      bool *resumes)
+{
+	char empty[] = "/run/dqlitefs-exec.XXXXXX";
+	int code;
+
+	*resumes = false;
+	if (chdir(directory)) {
+		fsd_complain(
+			"warning: cannot enter %s (%s), so the command runs in an empty directory",
+			directory, strerror(errno));
+		directory = mkdtemp(empty);
+		if (!directory || chdir(directory)) {
+			fsd_complain("cannot write in /run: %s", strerror(errno));
+			return FSD_EXIT_FAILED;
+		}
+	}
+	setenv("PWD", directory, 1);
+	code = fsd_app_exec(mountpoint, command, true, resumes);
+	if (directory == empty)
+		rmdir(empty);
 	return code;
 }

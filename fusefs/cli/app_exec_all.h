@@ -8,4 +8,9 @@
  * end are a failure too. Prints each server's result and version on stderr. Changes nothing unless it reaches all servers. */
 int fsd_app_exec_all(const char *mountpoint, char *const *command, bool *resumes);
 
+/* Another server's side of that: fsd_app_exec() in `directory`. If this machine lacks it, the command runs in an empty one, where
+ * a relative path can harm nothing. */
+int fsd_app_exec_turn(const char *mountpoint, char *const *command, const char *directory,
+		      bool *resumes);
+
 #endif

@@ -126,12 +126,13 @@ static int forget(const char *mountpoint)
 	return 0;
 }
 
-static int exec(const char *mountpoint, char *const *command, bool is_for_all, bool is_quiet,
+static int exec(const char *mountpoint, char *const *command, bool is_for_all, const char *turn,
 		uint64_t timeout_ms)
 {
 	bool resumes;
 	const int code = is_for_all ? fsd_app_exec_all(mountpoint, command, &resumes)
-				    : fsd_app_exec(mountpoint, command, is_quiet, &resumes);
+			 : turn	    ? fsd_app_exec_turn(mountpoint, command, turn, &resumes)
+				    : fsd_app_exec(mountpoint, command, false, &resumes);
 	int started;
 
 	dup2(STDERR_FILENO, STDOUT_FILENO); /* the output is the command's alone */
@@ -168,8 +169,9 @@ int fsd_cmd_app(int argc, char **argv)
 	const int words = words_after_dashes(argc, argv);
 	uint64_t timeout_ms = FSD_ARRIVAL_TIMEOUT_MS;
 	struct fsd_sync_options sync = {0};
+	const char *turn = NULL;
 	bool fits_sync = true;
-	bool is_forced = false, is_for_all = false, is_quiet = false, has_options = false;
+	bool is_forced = false, is_for_all = false, has_options = false;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
@@ -177,7 +179,7 @@ int fsd_cmd_app(int argc, char **argv)
 			return FSD_EXIT_USAGE;
 		is_forced |= c == FSD_OPT_FORCE;
 		is_for_all |= c == FSD_OPT_ALL;
-		is_quiet |= c == FSD_OPT_QUIET;
+		turn = c == FSD_OPT_TURN ? optarg : turn;
 		has_options = true;
 		fits_sync &= take_sync_option(c, &sync);
 	}
@@ -187,10 +189,10 @@ int fsd_cmd_app(int argc, char **argv)
 		return fsd_sync(argv[1], &sync) ? 0 : FSD_EXIT_FAILED;
 	if (sync.from || sync.is_dry_run || sync.is_stdio)
 		return fsd_subcommand_misused("app", argv[0]);
-	if (argc == 2 && !is_for_all && !is_quiet && !strcmp(argv[0], "start"))
+	if (argc == 2 && !is_for_all && !turn && !strcmp(argv[0], "start"))
 		return start(argv[1], is_forced, timeout_ms, fsd_arrival_explain);
 	if (words && argc == 2 + words && !is_forced && !strcmp(argv[0], "exec"))
-		return exec(argv[1], argv + 2, is_for_all, is_quiet, timeout_ms);
+		return exec(argv[1], argv + 2, is_for_all, turn, timeout_ms);
 	if (argc == 2 && !has_options && !strcmp(argv[0], "stop"))
 		return stop(argv[1]);
 	if (argc == 2 && !has_options && !strcmp(argv[0], "forget"))

@@ -194,10 +194,8 @@ bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input)
 
 bool fsd_ssh_attend(struct fsd_ssh *ssh, const char *arguments)
 {
-	AUTO_FREE char *directory = getcwd(NULL, 0);
-	const char *command = fsd_setup_text("cd %s 2>/dev/null; exec %sdqlitefs %s",
-					     fsd_setup_word(directory ? directory : "."),
-					     ssh->sudo[0] ? "sudo " : "", arguments);
+	const char *command =
+		fsd_setup_text("exec %sdqlitefs %s", ssh->sudo[0] ? "sudo " : "", arguments);
 	bool has_succeeded;
 
 	ssh->is_attended = true;

@@ -48,8 +48,8 @@ bool fsd_ssh_open_member(struct fsd_ssh *ssh, const char *address);
  * exited with 0. */
 bool fsd_ssh_run(struct fsd_ssh *ssh, const char *arguments, const char *input);
 
-/* As fsd_ssh_run(), but as if the operator had typed it: the command prints to stdout and stderr, and runs in this process's working
- * directory if it can. It gets the terminal on standard input, where sudo asks for its password again; otherwise it gets no input. */
+/* As fsd_ssh_run(), but as if the operator had typed it: the command prints to stdout and stderr.
+ * It gets the terminal on standard input, where sudo asks for its password again; otherwise it gets no input. */
 bool fsd_ssh_attend(struct fsd_ssh *ssh, const char *arguments);
 
 /* The JSON object in the last command's output, after any lines of a login script. A new reference, or NULL. */

@@ -137,6 +137,29 @@ def test_terminal_answers_and_interrupts_each_command(apps):
     assert first.pid() and set(versions(apps)) == {2}
 
 
+def test_interrupt_that_the_command_survives_begins_no_other(apps):
+    first = apps[0]
+    for done, name in enumerate(["m1", "m2"], 1):
+        waits = f"! grep -q {name} /etc/hostname || {{ echo waits; read line; }}"
+        script = f"trap '' INT; {waits}; INSTALL2.deb; echo >{first.quoted}/migrated"
+        terminal = Terminal(first.machine, command(first, script))
+        terminal.answer("waits", "\x03")
+        wait("it has ended", lambda terminal=terminal: terminal.shows("\nexit "))
+        terminal.hang_up()
+        assert versions(apps) == [2] * done + [1] * len(apps[done:]), terminal.shown
+        assert f"exit {int(done < len(apps))}" in terminal.shown and first.pid(), terminal.shown
+    refused(everywhere(first, f"! {ON_M2} || exit 199"), "(m2): FAILED")
+
+
+def test_missing_working_directory_does_not_become_the_logins_home(apps):
+    first, second = apps[:2]
+    second.machine.sh("touch ~root/notes.old")
+    result = first.machine.run(f"mkdir /srv/release; cd /srv/release; {command(first, 'rm -f notes.old')}")
+    assert second.machine.run("test -e ~root/notes.old").code == 0
+    refused(result, "cannot enter /srv/release", code=0)
+    assert "dqlitefs-exec" not in second.machine.sh("ls /run")
+
+
 def test_lost_terminal_lets_the_command_end_and_begins_no_other(apps):
     first = apps[0]
     for name, expected in ("m1", [2, 1]), ("m2", [2, 2]):
