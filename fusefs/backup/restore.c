@@ -82,6 +82,7 @@ struct restore {
 	char node[FSD_SHOWN_SIZE];
 	struct fsd_owners owners; /* of that node */
 	int mount_fd;
+	char below[PATH_MAX]; /* if the mount is the bind of a folder: its path and a slash */
 	bool force, is_exact;
 	bool is_early; /* the application has not been stopped yet, so an open database is no obstacle */
 	const char *only;      /* or NULL */
@@ -458,6 +459,26 @@ static bool is_in_new_directory(const struct restore *r, const struct member *m)
 	return directory && directory->is_new;
 }
 
+/* The daemon's name for `path`. It lasts until the next call. */
+static const char *in_mount(const struct restore *r, const char *path)
+{
+	static char whole[PATH_MAX + SIDE_SIZE];
+
+	snprintf(whole, sizeof(whole), "%s%s", r->below, path);
+	return whole;
+}
+
+static bool is_unreplicated(const struct restore *r, const char *path)
+{
+	return fsd_client_is_unreplicated(r->mount.source, r->node, in_mount(r, path));
+}
+
+/* 1, 0 or -errno. */
+static int is_regular(const struct restore *r, const char *path)
+{
+	return fsd_client_is_regular(r->mount.source, r->node, in_mount(r, path));
+}
+
 /* Does the mount have a copied side file `i` that SQLite would play into the restored member? `path` gets its path. 1, 0 or
  * -errno. */
 static int meets_side(const struct restore *r, const struct member *m, int i, char path[SIDE_SIZE])
@@ -470,7 +491,7 @@ static int meets_side(const struct restore *r, const struct member *m, int i, ch
 	rv = look_up(r, &(struct member){.path = path}, &st);
 	if (rv)
 		return rv == -ENOENT || rv == -ENAMETOOLONG ? 0 : rv;
-	return S_ISREG(st.st_mode) && !fsd_client_is_unreplicated(r->mount.source, r->node, path);
+	return S_ISREG(st.st_mode) && !is_unreplicated(r, path);
 }
 
 static void note_sides(struct restore *r, const struct member *m)
@@ -593,8 +614,7 @@ static bool overwrites_database(const struct restore *r, const struct member *m,
 
 	if (fd < 0 || st.st_nlink > 1 || !fsd_file_is_database(fd))
 		return false;
-	return !is_at_top(r) || (!fsd_client_is_regular(r->mount.source, r->node, m->path) &&
-				 !fsd_client_is_unreplicated(r->mount.source, r->node, m->path));
+	return !is_regular(r, m->path) && !is_unreplicated(r, m->path);
 }
 
 /* Adds a member that replaces the file `st` at `place` to the demand for room. The early judgement compares no content, so it takes
@@ -1154,7 +1174,7 @@ static int replicate(struct restore *r, const struct fsd_sink *to, const char *p
 	struct fsd_draft draft;
 	int rv;
 
-	if (!fsd_client_is_unreplicated(r->mount.source, r->node, path))
+	if (!is_unreplicated(r, path))
 		return 0;
 	rv = fsd_draft_begin(&draft, r->mount_fd, path, !is_public(to->dir_fd, path));
 	if (!rv && renameat(to->dir_fd, to->name, draft.file.dir_fd, draft.file.name)) {
@@ -1167,7 +1187,7 @@ static int replicate(struct restore *r, const struct fsd_sink *to, const char *p
 	fsd_draft_end(&draft); /* it may be the mount's only copy */
 	if (rv && !stays_local)
 		return rv;
-	if (fsd_client_is_unreplicated(r->mount.source, r->node, path) && r->local_files++ < SHOWN)
+	if (is_unreplicated(r, path) && r->local_files++ < SHOWN)
 		fsd_complain("%s was restored as a local file, on this node only: to replicate it, "
 			     "use --files=replicate, copy it to another name and rename the copy",
 			     path);
@@ -1216,8 +1236,7 @@ static int store_entry(struct restore *r, const struct member *m, struct fsd_ent
 		fsd_complain("cannot restore %s: %s", m->path, fsd_sink_why_not(rv, is_database));
 		return FSD_WALK_STOP;
 	}
-	if (is_database && m->is_torn &&
-	    fsd_client_is_regular(r->mount.source, r->node, m->path) > 0) {
+	if (is_database && m->is_torn && is_regular(r, m->path) > 0) {
 		fsd_complain(
 			"%s was restored unchanged, as a regular file: it is no complete database; "
 			"use another backup, or try the .recover command of sqlite3; if it is "
@@ -2036,6 +2055,25 @@ static bool ask_owners(struct restore *r)
 	return status;
 }
 
+/* Sets r->below, for the bind of a folder. False after an error message. */
+static bool find_folder(struct restore *r)
+{
+	FILE *table = fopen("/proc/self/mountinfo", "re");
+	AUTO_FREE char *line = NULL;
+	struct fsd_mount_line m;
+	size_t size = 0;
+
+	while (table && getline(&line, &size, table) > 0)
+		if (fsd_mountinfo_split(line, &m) && strtol(m.id, NULL, 10) == r->mount.id)
+			snprintf(r->below, sizeof(r->below), "%s/", m.root + 1);
+	if (table)
+		fclose(table);
+	if (!r->below[0])
+		fsd_complain("cannot tell which folder %s shows: give the node's own mount point",
+			     r->mount.mountpoint);
+	return r->below[0];
+}
+
 /* The attributes of the source `file`; zeros if there is none. */
 static struct stat stat_source(const char *file)
 {
@@ -2056,7 +2094,7 @@ static int restore_into_mount(struct restore *r, struct fsd_restore_options *a, 
 	    (!if_empty && fsd_access_check(&r->mount, "restore")))
 		return FSD_EXIT_FAILED;
 	r->mount_fd = mount_fd = fsd_mount_root_open(&r->mount);
-	if (mount_fd < 0 || !ask_owners(r))
+	if (mount_fd < 0 || !ask_owners(r) || (!r->mount.is_whole && !find_folder(r)))
 		return FSD_EXIT_FAILED;
 	a->request.target_data = r->mount.source;
 	r->extraneous =

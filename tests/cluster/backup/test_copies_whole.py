@@ -3,6 +3,8 @@
 import itertools
 import os
 import shutil
+import sqlite3
+from contextlib import closing
 
 import pytest
 
@@ -208,3 +210,22 @@ def test_restore_replaces_files_where_regular_files_are_not_replicated(workspace
     new = {"a.txt": b"new", "emptied.db": b"", "filled.db": image}
     result = dqlitefs("restore", pack(tmp_path / "a.tar", new), node.mnt, "--force")
     assert result.code == 0 and contents(node.mnt) == new, result.err
+
+
+def database_with_wal(folder):
+    """The files of a database whose only row is in its -wal."""
+    with closing(sqlite3.connect(folder / "a.db")) as connection:
+        connection.executescript("CREATE TABLE t(x); PRAGMA journal_mode=wal; INSERT INTO t VALUES(1)")
+        return {name: (folder / name).read_bytes() for name in ("a.db", "a.db-wal")}
+
+
+def test_restore_into_the_bind_of_a_folder_removes_a_copied_wal(node, tmp_path):
+    pair, view = database_with_wal(tmp_path), tmp_path / "view"
+    view.mkdir()
+    ok("mount", "--bind", put(node.path("a folder"), pair), view)
+    try:
+        result = dqlitefs("restore", pack(tmp_path / "a.tar", {"a.db": pair["a.db"], "b": b"b"}), view, "--force")
+    finally:
+        ok("umount", view)
+    assert sql(node, "a folder/a.db", "SELECT count(*) FROM t") == "0"
+    assert result.code == 0 and "local file" not in result.err, result
