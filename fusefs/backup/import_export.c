@@ -1002,6 +1002,26 @@ static int store_whole(struct copy *c, struct fsd_entry *e, bool replaces)
 	return fsd_draft_finish(&c->draft, &to, rv);
 }
 
+/* Leaves a database out if the mount has a copied side file that SQLite would play into it. Returns whether it did. */
+static bool leave_out_beside_side_file(struct copy *c, const struct fsd_entry *e)
+{
+	static const char *const sides[] = {"-wal", "-journal"};
+	char path[PATH_MAX + 16];
+	struct stat st;
+
+	for (int i = 0; i < 2; i++) {
+		snprintf(path, sizeof(path), "%s%s", e->path, sides[i]);
+		if (fstatat(c->place.dir_fd, basename(path), &st, AT_SYMLINK_NOFOLLOW) ||
+		    !S_ISREG(st.st_mode) || !st.st_size ||
+		    fsd_client_is_unreplicated(c->own_data, c->node, in_mount(c, path)))
+			continue;
+		leave_out(c, e->path, "the mount has %s, which would damage it: move that away",
+			  path);
+		return true;
+	}
+	return false;
+}
+
 static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_image *image)
 {
 	struct image_reader reader = {.image = image};
@@ -1020,6 +1040,8 @@ static void import_image(struct copy *c, const struct fsd_entry *e, struct wrep_
 				  rv ? ": " : "", rv ? strerror(-rv) : "");
 		return;
 	}
+	if (wrep_image_is_database(image) && leave_out_beside_side_file(c, e))
+		return;
 	if (exists || rv == -ENOENT)
 		rv = is_refused ? -EIO : wrep_image_stat(image, &opened.st);
 	if (!rv)

@@ -229,3 +229,14 @@ def test_restore_into_the_bind_of_a_folder_removes_a_copied_wal(node, tmp_path):
         ok("umount", view)
     assert sql(node, "a folder/a.db", "SELECT count(*) FROM t") == "0"
     assert result.code == 0 and "local file" not in result.err, result
+
+
+def test_import_puts_no_database_beside_a_copied_wal(node, tmp_path):
+    pair = database_with_wal(tmp_path)
+    source = put(tmp_path / "source/folder", {"a.db": pair.pop("a.db")}).parent
+    put(node.path("folder"), pair)
+    fails("the mount has folder/a.db-wal", "import", source, node.mnt)
+    assert contents(node.path("folder")) == pair
+    node.path("folder/a.db-wal").unlink()
+    succeeds("import", source, node.mnt)
+    assert sql(node, "folder/a.db", "SELECT count(*) FROM t") == "0"
