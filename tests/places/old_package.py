@@ -7,7 +7,11 @@ import debian
 import former
 from debian import output
 
-COMMITS = {"0.5.0": "930a4d5957d0fa2dea95875950a743c502d48cdd", "0.6.0": former.RELEASES[9]}
+COMMITS = {
+    "0.5.0": "930a4d5957d0fa2dea95875950a743c502d48cdd",
+    "0.6.0": former.RELEASES[9],
+    "0.7.0": former.RELEASES["0.7.0"],
+}
 
 
 def make(commit, top, scratch):

@@ -1,21 +1,25 @@
 """A cluster that `setup` of an earlier release has made is upgraded under load, as docs/upgrading.md describes."""
 
 import contextlib
+import re
 import shlex
 import time
 
 import old_package
 import pytest
-from lan import booted_machines, package
+from debian import TOP
+from lan import boot, booted_machines, package
 from notifiers import appends_to, messages_in, names_in
-from proofs import renew_proofs
+from proofs import renew_proofs, uses
 from small_app import USER, App, refused, wait
+from small_packages import provide_packages
 from sshd import allow_ssh
 from systems import Borrowed
 
 pytestmark = pytest.mark.soak
 ADDRESS = "10.0.0.100"
 NOTIFY = f"--notify {shlex.quote(appends_to('/root/inbox'))}"
+OF_A_BAN = ["standby-differs", "standby-unfit"]
 IDLE_S = 8  # three election timeouts of setup
 # Until /srv/pause appears, it stores each row in the database, and as a synced file in the directory $FILES.
 WRITER = """/usr/bin/python3 -m http.server -d /usr/share 8080 &
@@ -63,13 +67,19 @@ def pass_on(invitation, apps):
         app.machine.sh("dqlitefs setup --join -", invitation)
 
 
+def manual(app, words):
+    """The one block of commands in docs/upgrading.md that has these words, for the application's directory."""
+    blocks = re.findall(r"```sh\n(.*?)```", (TOP / "docs/upgrading.md").read_text(), re.DOTALL)
+    (block,) = (block for block in blocks if words in block)
+    return block.replace("/var/lib/app", app.quoted)
+
+
 def restart(app, age):
     """Runs the commands of the manual, and checks that every service has the program of that `age` then."""
-    each = app.quoted if "0.5.0" in app.machine.sh("dqlitefs --version") else ""
-    app.machine.sh(f"""dqlitefs status {each} --check=cluster
-        dqlitefs drain {each}
-        systemctl restart 'dqlitefs*@*.service'
-        dqlitefs wait {each} --timeout 1h""")
+    commands = manual(app, "systemctl restart")
+    if "0.5.0" in app.machine.sh("dqlitefs --version"):
+        commands = re.sub(r"dqlitefs \w+", rf"\g<0> {app.quoted}", commands)
+    app.machine.sh(commands)
     assert_runs(app, age)
 
 
@@ -111,12 +121,16 @@ def settle(apps, expected=()):
         return leaders
 
     (leader,) = wait("the cluster has settled", leader_of_sound_cluster)
+    assert_writes_and_has_all(leader, apps)
+    return leader
+
+
+def assert_writes_and_has_all(leader, apps):
     rows = acknowledged(apps)
     wait("the application writes", lambda: acknowledged([leader]) - rows)
     assert not rows - set(leader.sql("SELECT x FROM t"))
     assert not rows - set(leader.machine.sh(f"cd {leader.files}; cat -- *").split())
     print(f"{leader.machine} leads, and has all {len(rows)} rows and files")
-    return leader
 
 
 def lead(app, apps):
@@ -127,7 +141,7 @@ def lead(app, apps):
 
 def upgrade(apps):
     first = apps[0]
-    first.machine.sh(f"dqlitefs backup {first.quoted} /root/before-upgrade.tar.zst")
+    first.machine.sh(manual(first, "dqlitefs backup"))
     for app in apps:
         install_release(app.machine, "new")
     first.must("--bind")
@@ -205,11 +219,11 @@ def test_from_0_5_with_rollback_and_new_features(directory):
         assert_old_release_refuses_new_features(first.machine, third.machine)
 
 
-def set_up_over_ssh(apps, directories=""):
+def set_up_over_ssh(apps, arguments=""):
     first = apps[0]
     allow_ssh([app.machine for app in apps])
     options = f"--service {first.name} --machine m2,m3 --address {ADDRESS} --archive /srv/archive {NOTIFY}"
-    first.machine.sh(f"dqlitefs setup {first.quoted} {directories} {options}")
+    first.machine.sh(f"dqlitefs setup {first.quoted} {arguments} {options}")
     lead(first, apps)
 
 
@@ -320,3 +334,116 @@ def test_from_0_6_after_chown_of_an_added_directory(directory):
         upgrade(apps)
         lead(second, apps)
         assert second.machine.sh("cat /srv/media/film") == "film"
+
+
+def put_version(app, version):
+    """Installs the application without `app exec`, as the image of a replacement machine does."""
+    app.machine.sh(f"dpkg -i /srv/{app.name}_{version}.deb; systemctl restart {app.unit('dqlitefs-run')}")
+
+
+def assert_ban_and_schedule(leader, apps, expected=()):
+    """The last machine has the replaced version."""
+    banned = apps[-1]
+    for app in apps:
+        wait("the ban is known", lambda app=app: "has replaced its version" in str(app.status()["conditions"]))
+        wait("the schedule is known", lambda app=app: app.status()["tour"]["schedule"] == "yearly")
+        timer = f"dqlitefs-drill@{app.instance}.timer"
+        app.machine.sh(f"systemctl is-enabled {timer}; systemctl is-active {timer}")
+    assert settle(apps, [*OF_A_BAN, *expected]) is leader
+    transfer = f"dqlitefs transfer {leader.quoted} --to {banned.machine.name}"
+    refused(leader.machine.run(transfer), "has replaced its version")
+
+
+def await_comparison(leader):
+    """Waits until every member has reported the digests of its configuration."""
+
+    def all_have_reported():
+        status = leader.status()
+        return all("configuration" in uses(status, member["node"]) for member in status["members"])
+
+    renew_proofs(leader.machine, leader.directory)
+    wait("all have read their configuration", all_have_reported)
+
+
+def rename_folder(leader, name):
+    """Renames the folder `draft`, and uses its name again. A wrong recovery would confuse the two."""
+    leader.machine.sh(f"""cd {leader.quoted}; mkdir -p draft/inner; echo {name} >draft/inner/file
+        sync draft/inner/file; mv draft {name}; mkdir -p draft/inner; echo draft >draft/inner/file
+        sync draft/inner/file .""")
+
+
+def assert_folders(apps, names):
+    for app in apps:
+        found = app.machine.sh(f"cd {app.quoted}; grep . */inner/*").split()
+        assert set(found) == {f"{name}/inner/file:{name}" for name in ("draft", *names)}, app.machine
+
+
+def change_all_with_a_power_cut(apps, age):
+    """The first machine leads before and afterwards. The other release has to recover the files of its crash."""
+    first, second, banned = apps
+    rows_of_banned, pid = acknowledged([banned]), first.pid()
+    for app in apps:
+        install_release(app.machine, age)
+    restart(banned, age)
+    assert_ban_and_schedule(first, apps, ["restart-pending"])
+    assert first.pid() == pid
+
+    rename_folder(first, f"cut-{age}")
+    first.machine.cut_power()
+    wait("the machine without a ban takes over", second.pid)
+    assert_writes_and_has_all(second, apps)
+    boot([first.machine])
+    assert_runs(first, age)
+    await_comparison(second)
+    assert_ban_and_schedule(second, apps, ["restart-pending"])
+
+    rename_folder(second, f"restart-{age}")
+    restart(second, age)
+    assert_ban_and_schedule(first, apps)
+    assert acknowledged([banned]) == rows_of_banned
+
+
+def assert_tours(apps, command):
+    first = apps[0]
+    assert settle(apps) is first
+    before = first.status()["tour"]["last"]
+    first.machine.sh(command)
+    wait("the tour is on record", lambda: first.status()["tour"]["last"] != before)
+    assert_strict_check_and_archive(apps)
+
+
+def test_from_0_7_and_back_with_a_ban_a_schedule_and_power_cuts(directory):
+    with servers(directory, "0.7.0") as apps:
+        first, _, third = apps
+        install = f"dpkg -i /srv/{first.name}"
+        provide_packages(first, [app.machine for app in apps])
+        for app in apps:  # only 0.7.0 counts the lock as configuration
+            app.machine.sh(f"mkdir /etc/{app.name}; touch /etc/{app.name}/.certbot.lock")
+        set_up_over_ssh(apps, "--drill yearly")
+        for app in reversed(apps):
+            app.machine.sh(f"dqlitefs app exec {app.quoted} -- {install}_2.deb")
+        old_configuration = configuration(apps)
+        put_version(third, 1)
+        assert_ban_and_schedule(first, apps)
+
+        first.machine.sh(manual(first, "dqlitefs backup"))
+        change_all_with_a_power_cut(apps, "new")
+        assert_folders(apps, ["cut-new", "restart-new"])
+
+        # These commands store what 0.7.0 does not know: the schemas in the list of versions, and a URL.
+        put_version(third, 2)
+        first.machine.sh(f"dqlitefs app exec {first.quoted} --all -- {install}-lib_2.deb")
+        first.must(f"--url http://{ADDRESS}:8080/")
+        assert_tours(apps, manual(first, "dqlitefs drill"))
+        put_version(third, 1)
+
+        first.machine.sh(manual(first, "--url ''"))
+        first.machine.sh(manual(first, "dqlitefs verify"))
+        assert_ban_and_schedule(first, apps)
+        change_all_with_a_power_cut(apps, "old")
+        assert_folders(apps, ["cut-new", "restart-new", "cut-old", "restart-old"])
+        first.machine.sh(f"dqlitefs verify {first.quoted}")
+        assert configuration(apps) == old_configuration
+
+        put_version(third, 2)
+        assert_tours(apps, f"systemctl start {first.unit('dqlitefs-drill')}")
