@@ -109,7 +109,12 @@ CORES_IN_SOAK = {
 FALLBACK_SUBJECTS = ("sqlite", "files", "locks", "failures")
 
 # Files of tests/places that need a long preparation, each with the module whose build() caches it.
-PLACES_BUILD = {"test_kernels": "arm64", "test_mailman": "test_mailman", "test_setup_upgrade": "old_package"}
+PLACES_BUILD = {
+    "test_kernels": "arm64",
+    "test_mailman": "test_mailman",
+    "test_setup_upgrade": "old_package",
+    "test_setup_upgrade_cuts": "old_package",
+}
 PLACES_ON_TWO_CORES = ("test_kernels", "test_mailman")
 
 # Parts of the names of the cases in tests/compat/cases.py whose results depend on locks.
