@@ -524,9 +524,6 @@ int wrep_dirs_prepare(struct wrep *w, const struct wrep_manifest *m, bool attrib
 		bool there = faccessat(w->config.data_fd, d->path, F_OK, AT_SYMLINK_NOFOLLOW) == 0;
 
 		rc = wrep_dir_ensure(w, d->path, attributes || !there ? &e : NULL);
-		/* The files of a renamed directory return to this one, which must last before they do. */
-		if (!rc && !there && w->restart.moved_until > m->names_index)
-			rc = wrep_dirs_sync_way(w->config.data_fd, d->path);
 	}
 	/* What was made in them changed their times. */
 	for (size_t i = m->dir_count; attributes && i-- > 0 && !rc;) {

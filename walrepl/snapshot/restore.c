@@ -478,6 +478,21 @@ static int restore_kept(struct wrep_db *db, const struct wrep_manifest_db *d)
 	return restore_version(db, d);
 }
 
+/* Gives a file that lies aside its name. This start or an interrupted one may have remade its directory, which must last before
+ * the file enters it. 0 or -errno. */
+static int return_moved(struct wrep *w, const struct wrep_manifest_db *d, uint64_t names_index)
+{
+	char moved[WREP_MOVED_SIZE];
+	struct stat st;
+	int rc;
+
+	wrep_moved_name(moved, d->id);
+	if (fstatat(w->config.state_fd, moved, &st, AT_SYMLINK_NOFOLLOW) < 0)
+		return errno == ENOENT ? 0 : -errno;
+	rc = wrep_dirs_sync_way(w->config.data_fd, d->name);
+	return rc ? rc : wrep_moved_place(w, d->id, d->name, names_index);
+}
+
 static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, uint64_t names_index)
 {
 	struct wrep_db *db = wrep_db_by_id(w, d->id);
@@ -500,7 +515,7 @@ static int restore_database(struct wrep *w, const struct wrep_manifest_db *d, ui
 	wrep_local_yield(w, db->name, false);
 	/* A directory may have got the name since. All that is in it comes again, and no file of the manifest is there. */
 	wrep_remove_tree(w->config.data_fd, d->name);
-	rc = wrep_moved_place(w, d->id, d->name, names_index);
+	rc = return_moved(w, d, names_index);
 	if (!rc)
 		rc = restore_content(db, d);
 	if (!rc)

@@ -138,6 +138,25 @@ def test_foreign_file_in_a_renamed_directory_survives_a_crash(workspace: Workspa
     assert (node.data / "new/foreign").read_text() == "kept"
 
 
+@pytest.mark.parametrize("script", ["mv top/old new", "mkdir new; mv top/old/f new; rmdir top/old"])
+def test_remade_directory_is_synced_before_its_files_return(workspace: Workspace, script: str) -> None:
+    """The lossy disk keeps changes of names in order, so no power cut on it would show a missing sync."""
+    node = Node(workspace, "n1", options=("--log-size", "16M"), disk=LossyDisk(workspace, "disk"))
+    node.disk.command("record")
+    lead(node)
+    ok("sh", "-ec", "mkdir -p top/old; echo 0 >top/old/f", node=node)
+    put_all_into_the_manifest(node)
+    ok("sh", "-ec", script, node=node)
+    node.kill9()
+    first = len(node.disk.operations())
+    lead(node)
+    assert texts(node) == {"new/f": "0\n"}
+    calls = [call[:2] for call in node.disk.operations()[first:]]
+    after_mkdir = calls[calls.index(("create", "old")) :]
+    first_rename = [kind for kind, _ in after_mkdir].index("rename")
+    assert ("fsync", "top") in after_mkdir[:first_rename]
+
+
 @pytest.mark.limit(600)
 def test_power_cut_in_every_operation_of_noted_directories(workspace: Workspace, soak: bool) -> None:
     node = Node(workspace, "n1", options=("--log-size", "16M"), disk=LossyDisk(workspace, "disk"))
