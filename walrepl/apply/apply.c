@@ -16,15 +16,10 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/fiemap.h>
-#include <linux/fs.h>
-#include <linux/magic.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/ioctl.h>
 #include <sys/stat.h>
-#include <sys/vfs.h>
 #include <unistd.h>
 #include "apply/applier.h"
 #include "apply/fence.h"
@@ -1060,57 +1055,12 @@ void wrep_apply_queue_drop(struct wrep *w, struct wrep_spool *spool)
 
 #define PLENTY (256u << 20) /* free bytes beyond the transaction that make a closer look needless */
 
-#define ZFS_MAGIC 0x2fc12fc1
-#define BCACHEFS_MAGIC 0xca451a4e
-#define EXTENTS 64 /* per FIEMAP call */
-
-/* Does the file share blocks with a copy (`cp --reflink`)? */
-static bool shares_blocks(int fd)
-{
-	union {
-		struct fiemap map;
-		uint8_t room[sizeof(struct fiemap) + EXTENTS * sizeof(struct fiemap_extent)];
-	} u;
-
-	for (uint64_t from = 0;;) {
-		u.map = (struct fiemap){.fm_start = from,
-					.fm_length = FIEMAP_MAX_OFFSET,
-					.fm_extent_count = EXTENTS};
-		if (ioctl(fd, FS_IOC_FIEMAP, &u.map) < 0 || !u.map.fm_mapped_extents)
-			return false;
-		for (uint32_t i = 0; i < u.map.fm_mapped_extents; i++) {
-			const struct fiemap_extent *extent = &u.map.fm_extents[i];
-
-			if (extent->fe_flags & FIEMAP_EXTENT_SHARED)
-				return true;
-			from = extent->fe_logical + extent->fe_length;
-		}
-	}
-}
-
-/* Does an overwrite of the file need new blocks? */
-static bool is_copy_on_write(int fd)
-{
-	struct statfs about;
-
-	if (fstatfs(fd, &about) < 0)
-		return false;
-	switch ((uint32_t)about.f_type) {
-	case BTRFS_SUPER_MAGIC:
-	case ZFS_MAGIC:
-	case BCACHEFS_MAGIC:
-		return true;
-	default:
-		return shares_blocks(fd);
-	}
-}
-
 /* Checks for room to overwrite pages of a copy-on-write file. No call reserves that, so another program can take it first. */
 static int ask_to_overwrite(int fd, const struct wrep_conn_txn *txn)
 {
 	const int rc = wrep_ask_room(fd, (uint64_t)txn->image_count * txn->page_size);
 
-	return rc && is_copy_on_write(fd) ? rc : 0;
+	return rc && wrep_is_copy_on_write(fd) ? rc : 0;
 }
 
 /* Checks for room to fill padding, which is a hole. Reserves nothing: wrep_release_room() could not give it back. */

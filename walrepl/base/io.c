@@ -4,8 +4,13 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/fiemap.h>
+#include <linux/fs.h>
+#include <linux/magic.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/stat.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 #include "raftlog.h"
 
@@ -112,4 +117,48 @@ int wrep_make_room(int fd, uint64_t size)
 	if (rc)
 		wrep_release_room(fd);
 	return rc;
+}
+
+#define ZFS_MAGIC 0x2fc12fc1
+#define BCACHEFS_MAGIC 0xca451a4e
+#define EXTENTS 64 /* per FIEMAP call */
+
+/* Does the file share blocks with a copy (`cp --reflink`)? */
+static bool shares_blocks(int fd)
+{
+	union {
+		struct fiemap map;
+		uint8_t room[sizeof(struct fiemap) + EXTENTS * sizeof(struct fiemap_extent)];
+	} u;
+
+	for (uint64_t from = 0;;) {
+		u.map = (struct fiemap){.fm_start = from,
+					.fm_length = FIEMAP_MAX_OFFSET,
+					.fm_extent_count = EXTENTS};
+		if (ioctl(fd, FS_IOC_FIEMAP, &u.map) < 0 || !u.map.fm_mapped_extents)
+			return false;
+		for (uint32_t i = 0; i < u.map.fm_mapped_extents; i++) {
+			const struct fiemap_extent *extent = &u.map.fm_extents[i];
+
+			if (extent->fe_flags & FIEMAP_EXTENT_SHARED)
+				return true;
+			from = extent->fe_logical + extent->fe_length;
+		}
+	}
+}
+
+bool wrep_is_copy_on_write(int fd)
+{
+	struct statfs about;
+
+	if (fstatfs(fd, &about) < 0)
+		return false;
+	switch ((uint32_t)about.f_type) {
+	case BTRFS_SUPER_MAGIC:
+	case ZFS_MAGIC:
+	case BCACHEFS_MAGIC:
+		return true;
+	default:
+		return shares_blocks(fd);
+	}
 }

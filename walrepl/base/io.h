@@ -35,6 +35,8 @@ int wrep_ask_to_grow(int fd, uint64_t size, uint64_t more);
 int wrep_make_room(int fd, uint64_t size);
 /* Frees the blocks that were reserved behind the end of the file, and keeps its times. 0 or -errno. */
 int wrep_release_room(int fd);
+/* Does an overwrite of the file need new blocks? May read the list of all its extents. */
+bool wrep_is_copy_on_write(int fd);
 
 uint64_t wrep_now_ms(void); /* of a clock that only goes forward */
 

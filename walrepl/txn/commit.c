@@ -47,6 +47,7 @@
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
+#include "base/room.h"
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
@@ -396,6 +397,25 @@ static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 	return rc;
 }
 
+/* Checks that a copy-on-write disk has room for the pages that a large commit overwrites. No call reserves that room, and once
+ * committed it could only wait. Call it last, when its parts have taken theirs. 0, or -ENOSPC with a log line. */
+static int admit_overwrite(const struct wrep_commit *c) REQUIRES(c->db->lock)
+{
+	const struct wrep_file *f = c->db->files[WREP_DB];
+	struct wrep_demand demand = {.name = c->db->name, .leaves = WREP_LEAVES_LITTLE};
+	/* It moves in slices, each of which frees what it takes. */
+	const bool is_whole_file = c->mode == WREP_COMMIT_PLAIN && !c->sending.guessed &&
+				   c->change_count == c->page_count;
+
+	if (!f || !c->sending.parts || c->mode == WREP_COMMIT_WAL || is_whole_file)
+		return 0;
+	for (uint32_t i = 0; i < c->change_count; i++)
+		demand.bytes += is_new_page(c, i) ? 0 : c->page_size;
+	if (demand.bytes <= WREP_LARGE_BYTES || !wrep_ask_room(f->fd, demand.bytes))
+		return 0;
+	return wrep_is_copy_on_write(f->fd) ? wrep_room_admit(c->db->w, &demand) : 0;
+}
+
 /* The commit has failed: releases the space behind the end of the file that reserve() allocated. */
 static void unreserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 {
@@ -561,7 +581,9 @@ static struct rlog_request *next(struct wrep_db *db)
 		return NULL; /* its turn comes; its COMMIT goes into the entry of all members */
 	if (c->sending.out->in_flight >= (part ? window(db->w, c->sending.out) : 1))
 		return NULL;
-	rc = part ? commit_encode_part(c, &req) : commit_encode(c, &req);
+	rc = part ? 0 : admit_overwrite(c);
+	if (!rc)
+		rc = part ? commit_encode_part(c, &req) : commit_encode(c, &req);
 	if (rc < 0) {
 		wrep_outgoing_fail(db, c->sending.out, rc);
 		return NULL;

@@ -7,7 +7,7 @@ import statistics
 import pytest
 
 from harness import Cluster, Connection, Node, SqlError, change_journal_mode, run, sql, until
-from small_disks import Disk, try_sql
+from small_disks import MIB, OPTIONS, Disk, try_sql
 
 SIZES_MIB = {"btrfs": 200, "xfs": 300}
 TABLE = (
@@ -136,6 +136,31 @@ def test_node_alone_refuses_commits_and_continues_later(workspace, db, kind, mod
     node.start()
     assert turn_seen(node, db) == str(turn - 1 + 1000)
     assert sql(node, db, "PRAGMA integrity_check") == "ok"
+
+
+def test_large_overwrite_without_room_is_refused_before_its_commit(workspace, db):
+    """The journal and the Raft log have room for the 32 MiB, and the database file has none."""
+    node = Node(workspace, "n1", options=OPTIONS)
+    disk = Disk(node, SIZES_MIB["xfs"], kind="xfs")
+    node.start().wait_settled()
+    sql(node, db, TABLE.replace("i < 50", "i < 8192"), busy_ms=5000, timeout=90)
+    node.stop(30)  # no snapshot frees room later
+    node.start().wait_settled()
+    assert run(["cp", "--reflink=always", node.data / db, disk.point / "copy"], timeout=60).code == 0
+    with Connection(node, db, busy_ms=5000) as connection:
+        connection.execute("BEGIN")
+        connection.execute("UPDATE t SET n = 1")
+        disk.sync()
+        # XFS would give up what it has allocated ahead for growing files.
+        assert run(["xfs_spaceman", "-c", "prealloc -s", disk.point], timeout=60).code == 0
+        disk.take(24 * MIB)
+        with pytest.raises(SqlError, match="disk I/O error|disk is full"):
+            connection.execute("COMMIT")
+    assert turn_seen(node, db) == "0"
+
+    make_room(disk)
+    until("it writes", lambda: try_sql(node, db, "UPDATE t SET n = 2 WHERE rowid = 1;"), 60, 0.2)
+    assert sql(node, db, "SELECT sum(n) FROM t; PRAGMA integrity_check") == "2\nok"
 
 
 def test_follower_that_cannot_create_a_wal_waits(workspace, db):
