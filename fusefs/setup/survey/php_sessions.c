@@ -6,34 +6,14 @@
 #include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "node/open_files.h"
 #include "setup/base/files.h"
 #include "setup/base/machine.h"
 #include "setup/binds/bound.h"
 #include "setup/data/places.h"
-#include "setup/data/processes.h"
 #include "setup/survey/shared_units.h"
 #include "supervise/base/step.h"
 
 #define SETTING "session.save_path"
-
-/* Sets `*is_php` if the mapped file is PHP's program, or Apache's module of it. */
-static void note_php(const struct fsd_open_file *file, void *is_php)
-{
-	*(bool *)is_php |= strstr(file->path, "bin/php-") || strstr(file->path, "/libphp");
-}
-
-/* Is the member a unit whose first process has PHP loaded? */
-static bool runs_php(struct fsd_workload *member)
-{
-	const char *process = *fsd_processes_of(member);
-	bool is_php = false;
-
-	if (member->kind == &fsd_kind_unit && process)
-		fsd_process_files((pid_t)strtol(basename(process), NULL, 10), FSD_MAPPINGS,
-				  note_php, &is_php);
-	return is_php;
-}
 
 /* Looks at the unit's command, and at the files under /etc that the command names. */
 static bool sets_own_path(const struct fsd_workload *member)
@@ -73,7 +53,7 @@ bool fsd_php_sessions_offer(struct fsd_job *job)
 	    fsd_plan_has(&job->plan, FSD_PLAN_LEAVE, FSD_PHP_SESSIONS))
 		return true;
 	FSD_EACH_MEMBER(member, &job->application) {
-		if (!runs_php(member) || sets_own_path(member))
+		if (!fsd_shared_unit_runs_php(member) || sets_own_path(member))
 			continue;
 		if (fsd_shared_unit_is(job, member))
 			return offer_directory(job);

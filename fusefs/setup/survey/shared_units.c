@@ -4,7 +4,9 @@
 #include <string.h>
 #include <sys/stat.h>
 #include "node/json.h"
+#include "node/open_files.h"
 #include "setup/data/places.h"
+#include "setup/data/processes.h"
 #include "setup/survey/ties.h"
 #include "supervise/base/step.h"
 #include "supervise/systemd/unit.h"
@@ -38,9 +40,26 @@ bool fsd_shared_unit_is(struct fsd_job *job, const struct fsd_workload *member)
 				  fsd_text_at(unit, "FragmentPath"));
 }
 
+/* Sets `*is_php` if the mapped file is PHP's program, or Apache's module of it. */
+static void note_php(const struct fsd_open_file *file, void *is_php)
+{
+	*(bool *)is_php |= strstr(file->path, "bin/php-") || strstr(file->path, "/libphp");
+}
+
+bool fsd_shared_unit_runs_php(struct fsd_workload *member)
+{
+	const char *process = *fsd_processes_of(member);
+	bool is_php = false;
+
+	if (member->kind == &fsd_kind_unit && process)
+		fsd_process_files((pid_t)strtol(basename(process), NULL, 10), FSD_MAPPINGS,
+				  note_php, &is_php);
+	return is_php;
+}
+
 bool fsd_shared_units_check(struct fsd_job *job)
 {
-	const char *names = NULL;
+	const char *names = NULL, *advice = "";
 
 	if (!job->application.kind || !fsd_job_is_single(job))
 		return true;
@@ -52,13 +71,16 @@ bool fsd_shared_units_check(struct fsd_job *job)
 			continue;
 		names = names ? fsd_setup_text("%s and %s", names, member->service)
 			      : member->service;
+		if (fsd_shared_unit_runs_php(member))
+			advice =
+				" To avoid that, give the application a unit of its own: see \"A PHP application\" in docs/failover.md.";
 	}
 	if (names)
 		fsd_job_warn(
 			job,
 			fsd_setup_text(
 				"%s will run only on the leader. Any other site or service of %s\n"
-				"stops on the other machines. To avoid that, give the application a unit of its own: see \"A PHP application\" in docs/failover.md.",
-				names, strchr(names, ' ') ? "these units" : "this unit"));
+				"stops on the other machines.%s",
+				names, strchr(names, ' ') ? "these units" : "this unit", advice));
 	return true;
 }

@@ -15,4 +15,7 @@ bool fsd_shared_unit_is(struct fsd_job *job, const struct fsd_workload *member);
 /* Warns of each such unit that runs, before this machine holds it for the first time. It never fails. */
 fsd_step_fn fsd_shared_units_check;
 
+/* Is the member a unit whose first process has PHP loaded? */
+bool fsd_shared_unit_runs_php(struct fsd_workload *member);
+
 #endif

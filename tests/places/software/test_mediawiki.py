@@ -93,7 +93,7 @@ def test_shared_server_gets_warnings_and_its_sessions_can_follow(machines):
     m1, m2, _ = machines
     m1.sh("systemctl enable mediawiki-jobrunner")
     planned = m1.sh(f"dqlitefs setup {DIRECTORY} --service php8.4-fpm --service apache2 --machine m2,m3 --dry-run")
-    assert "apache2.service will run only on the leader" in planned
+    assert "apache2.service will run only on the leader" in planned and "A PHP application" in planned
     assert "--directory /var/lib/php/sessions" in planned and "  mediawiki-jobrunner.service" in planned
     assert "cron" not in planned and "phpsessionclean" not in planned
     m1.sh("systemctl disable mediawiki-jobrunner")
