@@ -1,6 +1,7 @@
 /* See remote_machines.h. */
 #include "setup/remote_machines.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -371,6 +372,34 @@ static bool none_is(unsigned state, const char *problem)
 		       problem, names);
 }
 
+/* A new cluster gets only this machine's files. Refuses if only another server has a database, and warns if that has more data. */
+static bool begins_with_the_data(struct fsd_job *job)
+{
+	const uint64_t own_bytes = fsd_number_at(fsd_result(), "database_bytes");
+	uint64_t most_bytes = own_bytes;
+	const char *name = NULL;
+
+	for (const struct other *o = others; o; o = o->next)
+		if (o->list == FSD_PLAN_MACHINE &&
+		    fsd_number_at(o->remote.result, "database_bytes") > most_bytes) {
+			most_bytes = fsd_number_at(o->remote.result, "database_bytes");
+			name = o->name;
+		}
+	if (!name || job->stage != FSD_STAGE_PLANNED || job->plan.of[FSD_PLAN_JOIN])
+		return true;
+	if (!own_bytes)
+		return fsd_setup_fail(
+			"%s has a database in %s, but this machine has none, so nothing was changed on any machine.\n"
+			"To keep that data, run setup on %s. To begin without it, move it away there, and repeat this command.",
+			name, fsd_places_name(job), name);
+	fsd_job_warn(job, fsd_setup_text("%s has larger databases than this machine (%" PRIu64
+					 " KiB against %" PRIu64
+					 " KiB), but the cluster gets only this machine's.\n"
+					 "If the real data is on %s, undo this, and begin there.",
+					 name, most_bytes >> 10, own_bytes >> 10, name));
+	return true;
+}
+
 bool fsd_remote_machines_reach(struct fsd_job *job)
 {
 	const struct fsd_plan *given = &job->request->given;
@@ -419,7 +448,7 @@ bool fsd_remote_machines_check(struct fsd_job *job)
 	write_lists(job);
 	/* In the middle of the move, the application is down until this machine has finished. */
 	return job->stage == FSD_STAGE_MOVING || job->plan.of[FSD_PLAN_PAUSED] ||
-	       none_is(REFUSING, "the checks have failed on");
+	       (begins_with_the_data(job) && none_is(REFUSING, "the checks have failed on"));
 }
 
 /* Removes the machine from the members. One whose join has failed half way cannot do that itself. */

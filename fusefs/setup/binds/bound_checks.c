@@ -229,7 +229,7 @@ static bool choose_origin(struct fsd_job *job, const struct fsd_binding *b)
 				fsd_job_command(job, "setup"), b->path);
 		if (!b->is_left && !fsd_setup_exists(b->path) && !fsd_restored_find(job, b->path))
 			return fsd_setup_fail(
-				"%s does not exist: give a directory with the application's data, or create it",
+				"%s does not exist: give a directory with the application's data, or create it. If the data is on another machine, run setup there",
 				b->path);
 		fsd_plan_add(&job->plan, FSD_PLAN_IMPORTED, FSD_STRV(b->path));
 	}

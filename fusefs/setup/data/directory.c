@@ -182,6 +182,26 @@ bool fsd_directory_has_database(const char *const *paths)
 	return false;
 }
 
+static bool add_database(const FTSENT *entry, void *bytes)
+{
+	struct stat wal;
+
+	if (is_no_database(entry, NULL))
+		return true;
+	*(uint64_t *)bytes += (uint64_t)entry->fts_statp->st_size;
+	if (!lstat(fsd_setup_text("%s-wal", entry->fts_path), &wal))
+		*(uint64_t *)bytes += (uint64_t)wal.st_size;
+	return true;
+}
+
+uint64_t fsd_directory_database_bytes(const char *path, const char *const *skipped)
+{
+	uint64_t bytes = 0;
+
+	walk(path, skipped, add_database, &bytes);
+	return bytes;
+}
+
 bool fsd_directory_make_like(const char *path, const char *model)
 {
 	AUTO_CLOSE const int fd = fsd_path_open(path, FSD_OPEN_DIRECTORY);

@@ -12,6 +12,7 @@
 #include "scope.h"
 #include "setup/base/files.h"
 #include "setup/base/machine.h"
+#include "setup/base/result.h"
 #include "setup/binds/bound.h"
 #include "setup/binds/state.h"
 #include "setup/binds/volumes.h"
@@ -19,6 +20,7 @@
 #include "setup/data/old_data.h"
 #include "setup/data/owners.h"
 #include "setup/data/places.h"
+#include "setup/data/restored.h"
 #include "setup/survey/choices.h"
 #include "setup/survey/closed_databases.h"
 #include "setup/survey/directory_users.h"
@@ -68,7 +70,7 @@ static bool check_content(struct fsd_job *job)
 	if (!fsd_places_is_common(job) && !fsd_setup_exists(job->mountpoint))
 		return fsd_setup_fail(
 			"%s does not exist: give the directory with the application's "
-			"data, or create it for a new application",
+			"data, or create it for a new application. If the data is on another machine, run setup there",
 			job->mountpoint);
 	if (!fsd_directory_has_database(fsd_places_replicated(job)))
 		fsd_job_warn(
@@ -77,6 +79,23 @@ static bool check_content(struct fsd_job *job)
 				"the new cluster begins without a database, because setup found none in %s.\n"
 				"If the data is in another directory, add that with --directory. If it is on another machine, undo this, and begin there.",
 				fsd_places_name(job)));
+	return true;
+}
+
+/* Notes the size of a new machine's databases in the result, from which the first machine tells whether it is the wrong one. */
+static bool measure_databases(struct fsd_job *job)
+{
+	uint64_t bytes = 0;
+
+	if (!is_new(job))
+		return true;
+	FSD_EACH_STRING(path, fsd_places_replicated(job)) {
+		const char *restored = fsd_restored_find(job, path);
+
+		bytes += fsd_directory_database_bytes(restored ? restored : path,
+						      fsd_plan_list(&job->plan, FSD_PLAN_LEAVE));
+	}
+	fsd_result_set("database_bytes", json_integer((json_int_t)bytes));
 	return true;
 }
 
@@ -313,6 +332,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_setup_application_check,
 		fsd_writable_commands_check,
 		check_content,
+		measure_databases,
 		fsd_service_check_daemon,
 		fsd_checks_unused_since_move,
 		fsd_other_clusters_check,

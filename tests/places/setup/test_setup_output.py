@@ -42,6 +42,20 @@ def test_steps_are_in_the_journal_and_json_has_the_result(app):
     assert json.loads(app.must("--undo --json"))["state"] == "plain"
 
 
+def test_setup_on_the_wrong_machine_names_the_one_with_the_data(machines, app):
+    allow_ssh(machines)
+    wrong, options = App(machines[1], like=app), f"--service {app.name} --machine m1"
+    refused(wrong.setup(options), "If the data is on another machine")
+    wrong.machine.sh(f"install -d -o app {app.quoted}")
+    before = app.machine_state(), wrong.machine_state()
+    refused(wrong.setup(options), f"m1 has a database in {app.directory}, but this machine has none")
+    assert (app.machine_state(), wrong.machine_state()) == before
+
+    wrong.sql("CREATE TABLE starts(host)")
+    assert "Warning: m1 has larger databases" in wrong.must(f"{options} --dry-run")
+    assert "larger databases" not in app.set_up("--machine m2 --dry-run")
+
+
 def test_dry_run_repeats_its_warnings_after_the_steps(app):
     said = app.machine.sh(f"cd {app.quoted}; dqlitefs setup . --service {app.name} --dry-run 2>&1; true")
     assert said.rindex("\n- ") < said.rindex("Warning: your shell") < said.index("This was a dry run")
