@@ -148,6 +148,15 @@ static unsigned list_matches(const struct fsd_command *command, const char *word
 	return count;
 }
 
+/* A hint for a command that runs another one, to which an unknown option may belong. Otherwise "". */
+static const char *dashes_hint(const struct fsd_command *command)
+{
+	for (const char *const *line = command->help; *line; line++)
+		if (strstr(*line, " -- COMMAND"))
+			return ". If it belongs to a command to run, put '--' before that command";
+	return "";
+}
+
 static void complain_of_option(const struct fsd_command *command, const char *word)
 {
 	const char *flag = fsd_command_option_name(command, optopt);
@@ -161,11 +170,11 @@ static void complain_of_option(const struct fsd_command *command, const char *wo
 			     name);
 	else if (similar)
 		fsd_complain(
-			"unknown option '%s' for %s: did you mean '--%s'? See 'dqlitefs help %s'",
-			word, name, similar, name);
+			"unknown option '%s' for %s: did you mean '--%s'? See 'dqlitefs help %s'%s",
+			word, name, similar, name, dashes_hint(command));
 	else
-		fsd_complain("unknown option '%s' for %s: see 'dqlitefs help %s'", word, name,
-			     name);
+		fsd_complain("unknown option '%s' for %s: see 'dqlitefs help %s'%s", word, name,
+			     name, dashes_hint(command));
 }
 
 char *fsd_command_value(int option, char *text)

@@ -134,6 +134,8 @@ def test_abbreviations_of_each_release_keep_their_meaning(command):
         ("mount --commit-timeout 5M", "(M can mean months: write min for minutes)"),
         ("status /mnt -json", "unknown option '-json' for status: did you mean '--json'?"),
         ("status /mnt --json=yes", "option '--json' takes no value"),
+        ("app exec /mnt --all apt-get install -y x", "put '--' before that command"),
+        ("run /mnt ./server --heatlh", "put '--' before that command"),
         ("member lsit /mnt", "unknown subcommand 'lsit': did you mean 'list'?"),
         ("member remove /mnt", "usage: dqlitefs member remove MOUNTPOINT NODE"),
         ("tls", "tls needs one of init, issue, show"),
