@@ -1,8 +1,10 @@
 /* See last_lines.h. */
 #include "supervise/last_lines.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 #include "client/client.h"
 #include "conditions/inquiry.h"
 #include "scope.h"
@@ -13,6 +15,9 @@
 #define LINE_SIZE 300  /* a longer line is cut */
 #define ALL_BYTES 8000 /* no line is added beyond that */
 #define CALL_MS 5000
+#define AGE_S 3600 /* of the oldest line, if the order names no time */
+/* With --since, the --lines of some releases of journalctl are the first ones. */
+#define JOURNAL "journalctl --quiet --output=cat --since \"@$1\" --unit \"$2\" | tail -n " LINES
 /* A container's standard error is that of the engine's client. */
 #define MERGED "exec \"$@\" 2>&1"
 
@@ -33,7 +38,7 @@ static void add_output(struct fsd_workload *w, const char *const *words, const c
 	}
 }
 
-static void add_unit(struct fsd_workload *unit, json_t *lines)
+static void add_unit(struct fsd_workload *unit, const char *since, json_t *lines)
 {
 	const char *name = unit->service[0] ? unit->service : unit->id;
 
@@ -41,13 +46,11 @@ static void add_unit(struct fsd_workload *unit, json_t *lines)
 		     (struct fsd_call){.words = FSD_STRV("journalctl", "--sync"),
 				       .limit_ms = CALL_MS},
 		     NULL);
-	add_output(unit,
-		   FSD_STRV("journalctl", "--quiet", ("--lines=" LINES), "--output=cat", "--unit",
-			    name),
+	add_output(unit, FSD_STRV("/bin/sh", "-c", (JOURNAL), "sh", since, name),
 		   unit->membership == FSD_ALONE ? "" : name, lines);
 }
 
-static void add_containers(struct fsd_workload *w, json_t *lines)
+static void add_containers(struct fsd_workload *w, const char *since, json_t *lines)
 {
 	struct fsd_instance_state unused;
 
@@ -56,27 +59,37 @@ static void add_containers(struct fsd_workload *w, json_t *lines)
 	FSD_EACH(container, fsd_engine_containers(w))
 		add_output(w,
 			   FSD_STRV("/bin/sh", "-c", MERGED, "sh", w->engine, "logs",
-				    ("--tail=" LINES), fsd_text_at(container, "Id")),
+				    ("--tail=" LINES), "--since", since,
+				    fsd_text_at(container, "Id")),
 			   fsd_engine_name(container), lines);
 }
 
-static bool ask_node(struct fsd_query *q, json_t *lines)
+/* Returns the Unix time from which lines are ordered, or 0 if none are. */
+static uint64_t ask_node(struct fsd_query *q, json_t *lines)
 {
 	json_auto_t *answer =
 		fsd_query_ask(q, json_pack("{s:s, s:O*}", "command", "last_lines", "lines", lines));
+	const uint64_t since_s = fsd_number_at(answer, "since_s");
 
-	return fsd_flag_at(answer, "ordered");
+	if (!fsd_flag_at(answer, "ordered"))
+		return 0;
+	return since_s ? since_s : (uint64_t)time(NULL) - AGE_S;
 }
 
 void fsd_last_lines_deliver(struct fsd_workload *w)
 {
 	json_auto_t *lines = json_array();
 	struct fsd_query q;
+	uint64_t since_s;
+	char since[24];
 
 	fsd_query_prepare(&q, w->mountpoint, CALL_MS);
-	if (w->is_found && fsd_query_finds_node(&q) && ask_node(&q, NULL)) {
+	since_s = w->is_found && fsd_query_finds_node(&q) ? ask_node(&q, NULL) : 0;
+	if (since_s) {
+		snprintf(since, sizeof(since), "%" PRIu64, since_s);
 		FSD_EACH_MEMBER(member, w)
-			(member->kind->is_container ? add_containers : add_unit)(member, lines);
+			(member->kind->is_container ? add_containers : add_unit)(member, since,
+										 lines);
 		ask_node(&q, lines);
 	}
 	fsd_query_close(&q);

@@ -62,9 +62,10 @@ struct fsd_drill {
 	bool doubts_home; /* the first leader has failed a visit, so ports reached on a standby count too */
 	uint32_t lease; /* the ID of the tour's lease while it has one, or 0 */
 	uint64_t lease_renewed_ms;
-	bool kills;	       /* the next move kills the application */
-	bool reports_progress; /* to the notifiers, with each renewal */
-	bool may_be_cancelled; /* a wait ends early if fsd_drill_is_cancelled() */
+	uint64_t tour_begun_ms; /* by rlog_clock_ms() */
+	bool kills;		/* the next move kills the application */
+	bool reports_progress;	/* to the notifiers, with each renewal */
+	bool may_be_cancelled;	/* a wait ends early if fsd_drill_is_cancelled() */
 	struct fsd_drill_move move;
 };
 

@@ -102,6 +102,7 @@ static enum fsd_drill_result reserve(struct fsd_drill *d)
 		return declined;
 	if (!fsd_drill_prepare(d))
 		return FSD_DRILL_REFUSED;
+	d->tour_begun_ms = rlog_clock_ms();
 	rv = fsd_drill_take_lease(d);
 	if (rv)
 		return rv == -EBUSY ? declined : FSD_DRILL_REFUSED;

@@ -100,17 +100,26 @@ static bool works(struct fsd_drill *d)
 
 json_t *fsd_drill_visit(struct fsd_drill *d, json_t *standby)
 {
+	json_auto_t *differs = NULL;
+	json_t *visit;
 	bool has_passed;
 
 	if (!may_visit(d, standby))
 		return end_visit(d, FSD_DRILL_SKIPPED, false);
+	/* Only a standby has this condition, so it is read before the move. */
+	differs = json_incref(fsd_conditions_find(d->status, "configuration-differs",
+						  fsd_text_at(standby, "node")));
 	fsd_drill_say(d, "moving the application from %s to %s", FSD_DRILL_LABEL(d, d->move.from),
 		      FSD_DRILL_LABEL(d, d->move.to));
 	d->may_be_cancelled = true;
 	has_passed =
 		fsd_drill_transfer(d) && works(d) && (!d->doubts_home || fsd_drill_find_targets(d));
 	d->may_be_cancelled = false;
-	return end_visit(d, has_passed ? FSD_DRILL_PASSED : FSD_DRILL_FAILED, false);
+	visit = end_visit(d, has_passed ? FSD_DRILL_PASSED : FSD_DRILL_FAILED, false);
+	if (!has_passed && differs && !fsd_drill_is_cancelled())
+		fsd_complain("a possible cause: %s: %s", fsd_text_at(differs, "message"),
+			     fsd_text_at(differs, "remedy"));
+	return visit;
 }
 
 /* Moves leadership back to `member`, and retries for up to RETURN_MS. A transfer to the leader succeeds at once. */
@@ -145,7 +154,9 @@ static json_t *call_for_lines(struct fsd_drill *d, const json_t *visit, bool ord
 {
 	json_auto_t *replies =
 		fsd_drill_call(d,
-			       json_pack("{s:s, s:b}", "name", "last_lines", "order", (int)orders),
+			       json_pack("{s:s, s:b, s:o}", "name", "last_lines", "order",
+					 (int)orders, "age_ms",
+					 fsd_number_json(rlog_clock_ms() - d->tour_begun_ms)),
 			       "only", visit);
 
 	return json_incref(json_object_get(replies, fsd_text_at(visit, "node")));

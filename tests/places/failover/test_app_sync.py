@@ -3,6 +3,7 @@
 import itertools
 import json
 import re
+import time
 
 import pytest
 from proofs import renew_proofs
@@ -82,6 +83,23 @@ def test_first_setup_promises_nothing_while_keys_differ(machines):
     said = site.first.sh(f"dqlitefs setup {site.app.directory} {site.options} 2>&1")
     assert "No failover yet" in said and f"{site.folder}/key" in said and "may fail now" not in said
     stop_all(machines)
+
+
+def test_failed_visit_names_the_difference_and_quotes_only_new_lines(machines):
+    site = Site(machines)
+    name = site.app.name
+    site.edit(f"sed -i '1i cat {site.folder}/error && exit 1' /srv/{name}.sh")
+    site.first.sh(f"systemctl restart {name}")
+    site.edit("echo stale line >error", site.second)
+    printed = int(site.second.sh(f"systemctl start --wait {name} || true; journalctl --sync; date +%s"))
+    site.edit("echo fresh line >error", site.second)
+    site.app.must(site.options)
+    wait("the alarm", site.alarms)
+    wait("the rounding to seconds cannot include the stale line", lambda: time.time() > printed + 3)
+    said = site.first.run(f"dqlitefs drill {site.app.directory} --all").err
+    stop_all(machines)
+    assert re.search(f"a possible cause: .*{site.folder}/key.*dqlitefs app sync", said), said
+    assert "fresh line" in said and "stale line" not in said, said
 
 
 @pytest.fixture(scope="module")
