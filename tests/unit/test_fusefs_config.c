@@ -39,8 +39,11 @@ static bool take(void *arg, int option, char *value)
 	return true;
 }
 
-static const struct fsd_command command = {
-	.name = "mount", .options = options, .spellings = options, .short_options = ":o:"};
+static const struct fsd_command command = {.name = "mount",
+					   .options = options,
+					   .spellings = options,
+					   .short_options = ":o:",
+					   .help = (const char *const[]){NULL}};
 static const struct fsd_config config = {.command = &command, .take = take};
 
 /* What it was understood as; NULL: it was refused, with a line on stderr that has `complaint` in it. */
