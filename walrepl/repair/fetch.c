@@ -567,16 +567,18 @@ static int note_gone(struct wrep_fetch *f, struct wrep_manifest_db *d)
 
 static void retire(struct wrep_db *db, const char *cause);
 
-/* Leaves a file that the leader cannot send as it is: it may be the last good copy. Without its hashes it fails the proof, also
- * after a restart, so the mender checks it. 0 or -errno. */
+/* Leaves a file that the leader cannot send as it is: it may be the last good copy. With its damage mark it fails the proof, also
+ * after a restart or a replay of all its pages, so the mender checks it. 0 or -errno. */
 static int leave_to_mender(struct wrep_fetch *f, const struct file *file)
 {
 	struct wrep_db *kept = wrep_db_by_id(f->w, file->d->id);
-	const int rc = kept ? wrep_salvage_isolate(kept) : 0;
+	int rc = kept ? wrep_salvage_isolate(kept) : 0;
 
 	if (kept && !rc)
 		retire(kept, "it is damaged on the leader");
 	wrep_db_unref(kept);
+	if (!rc)
+		rc = wrep_damage_mark_set(f->w, file->d->id);
 	if (rc)
 		return rc;
 	if ((!file->size || !file->d->page_count) &&

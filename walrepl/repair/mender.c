@@ -753,7 +753,7 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 	pthread_mutex_unlock(&db->lock);
 	if (!before.damaged || (before.is_unrepaired && !retries))
 		return before.damaged;
-	r.needs_attributes = before.is_unrepaired;
+	r.needs_attributes = before.is_unrepaired || before.is_suspect;
 	r.spot = before.is_suspect ? 0 : take_spot(db);
 	r.substitute_fd = wrep_substitute_open(db->w, db->id, false);
 	for (int i = 0; i < ATTEMPTS && rc == -EBUSY; i++)

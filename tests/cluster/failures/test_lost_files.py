@@ -172,6 +172,43 @@ def test_transfer_spares_the_last_copy(trio):
             assert attributes(node.path(name)) == (0o750, 12, 34)
 
 
+def test_spared_copy_keeps_nothing_stale_after_a_replay_of_all_its_pages(trio, kill_at, tmp_path):
+    leader, (keeper, other) = trio.leader(), trio.followers()
+    name, page, gate = FILES[0], b"n" * PAGE, tmp_path / "gate"
+    keeper.stop()
+    for size in 0, 3 * PAGE:
+        os.truncate(leader.path(name), size)
+    os.chmod(leader.path(name), 0o600)
+    outgrow(leader, "other.db")
+    os.mkfifo(gate)
+    stop = ["KILL_CALL=unlinkat", "KILL_SUFFIX=renamed-until", "KILL_WHEN=before", "KILL_N=1", f"KILL_WAITS={gate}"]
+    keeper.prefix = ["env", f"LD_PRELOAD={kill_at}", *stop]
+    seen = Fetches(keeper)
+    keeper.launch()
+
+    def open_gate():
+        with contextlib.suppress(OSError):  # ENXIO without a reader
+            return os.open(gate, os.O_WRONLY | os.O_NONBLOCK)
+
+    with open(until("the transfer has its manifest, and no file yet", open_gate), "w"):
+        assert seen.begun()
+        with open(leader.path(name), "r+b") as file:
+            for offset in 0, 2 * PAGE:
+                os.pwrite(file.fileno(), page, offset)
+        drop_cache(leader, name)
+        for node in leader, other:
+            until("the page is in the backing file", lambda: (node.data / name).read_bytes().startswith(page))
+            flip(node.data / name, 9)
+        with pytest.raises(OSError):
+            leader.path(name).read_bytes()
+    keeper.wait_mounted(60)
+    seen.wait()
+    with open(other.data / name, "r+b") as file:  # a repeated transfer leaves nothing to replay
+        file.write(page)
+    wait_content(keeper, name, page + bytes(PAGE) + page)
+    assert attributes(keeper.path(name)) == (0o600, 12, 34)
+
+
 def test_file_that_is_put_back_is_used(trio):
     for node in trio.nodes:
         (node.data / FILES[0]).unlink()
