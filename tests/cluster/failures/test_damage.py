@@ -9,7 +9,7 @@ import time
 import pytest
 
 from database_pairs import ROWS, files, make_pair, put
-from fetching import PAGE, Fetches, fill, outgrow, push_log
+from fetching import DIGEST, PAGE, Fetches, fill, outgrow, push_log, read_damaged
 from harness import PROGRAM, Cluster, Connection, Hang, Node, SqlError, drop_cache, flip, run, sql, sql_file, until
 from reuse import Reused
 
@@ -97,16 +97,15 @@ def finish(cluster, *names):
 
 
 @pytest.mark.parametrize("where", ["follower", "leader"])
-def test_flipped_byte_that_is_read_is_an_error_and_repaired(hurt, where):
+def test_flipped_byte_reaches_no_reader_and_is_repaired(hurt, where):
     leader = hurt.wait_leader()
     node = leader if where == "leader" else hurt.followers()[0]
-    right = sql(node, LARGE, SUM)
+    right = sql(node, LARGE, DIGEST)
     seen = Fetches(node)
     drop_cache(node, LARGE)
     flip(node.data / LARGE, PAGE * 277 + 1000)
-    with pytest.raises(SqlError, match="I/O|malformed|open"):
-        sql(node, LARGE, SUM)
-    read_until_right(node, LARGE, SUM, right)
+    read_damaged(node, LARGE, right)
+    read_until_right(node, LARGE, DIGEST, right)
     assert seen.wait_repaired() == 1
     assert "page=278" in seen.text()
     leader = hurt.wait_leader(30)
@@ -242,12 +241,12 @@ def test_file_exchanged_while_the_node_is_down_is_repaired(hurt, victim, workspa
     sql(leader, LARGE, "UPDATE t SET x = randomblob(3900) WHERE i % 20 = 3;", busy_ms=20000)
     hurt.wait_equal()
     right = sql(leader, LARGE, SUM)
-    content = sql(leader, LARGE, ".sha3sum")
+    content = sql(leader, LARGE, DIGEST)
     victim.stop()
     harm(victim.data / LARGE, old)
     victim.start(timeout=60)
     read_until_right(victim, LARGE, SUM, right)
-    read_until_right(victim, LARGE, ".sha3sum", content)
+    read_until_right(victim, LARGE, DIGEST, content)
     sql(leader, LARGE, "UPDATE t SET x = randomblob(3900) WHERE i % 50 = 3;", busy_ms=20000)
     finish(hurt)
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from fetching import PAGE, Fetches, fill, mark, outgrow, push_log, segments
+from fetching import DIGEST, PAGE, Fetches, fill, mark, outgrow, push_log, read_damaged, segments
 from harness import (
     SQLITE3,
     Cluster,
@@ -427,10 +427,10 @@ def test_open_connection_of_a_damaged_node_is_not_lied_to(loaded, busy):
     with Connection(victim, BIG[1], busy_ms=10000, timeout=60) as reader:
         reader.execute("SELECT count(*) FROM t WHERE i < 10")
         seen = Fetches(victim)
+        right = sql(victim, BIG[0], DIGEST)
         drop_cache(victim, BIG[0])
-        flip(victim.data / BIG[0], PAGE * 700 + 100)
-        with pytest.raises(SqlError):
-            sql(victim, BIG[0], "SELECT sum(length(x)) FROM t")
+        flip(victim.data / BIG[0], PAGE * 700 + 1000)
+        read_damaged(victim, BIG[0], right)
         assert seen.wait_repaired() == 1
         rows = reader.execute("SELECT count(*), sum(length(x)) FROM t")
         assert "|".join(map(str, rows[0])) == expected
@@ -541,12 +541,12 @@ def test_leader_that_finds_damage_while_it_serves_a_peer_loses_nothing(loaded, d
     spoil(victim, BIG)
     writer = Writer([leader], "slow.db", "--pause-ms", 60, "--busy-ms", 20000)
     writer.wait_acks(2)
+    right = sql(leader, hurt, DIGEST)
     drop_cache(leader, hurt)
-    flip(leader.data / hurt, PAGE * 300 + 5)
+    flip(leader.data / hurt, PAGE * 300 + 1000)
     seen = hold_in_the_middle(victim)
     of_leader = Fetches(leader)
-    with pytest.raises(SqlError):
-        sql(leader, hurt, "SELECT sum(length(x)) FROM t")
+    read_damaged(leader, hurt, right)
     victim.resume()
     seen.wait(90)
     of_leader.wait_repaired(90)

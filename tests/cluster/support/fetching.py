@@ -4,13 +4,14 @@ no further, and what a node says of its fetches."""
 import os
 import re
 
-from harness import Connection, read_proc, sql, until
+from harness import Connection, SqlError, read_proc, sql, until
 
 PAGE = 4096
 QUEUE_BYTES = 8 << 20  # that a node keeps for a peer, see raftlog/net/links.c
 # For a load of which only the bytes matter: SQLite makes several FUSE requests for each page, whatever its size.
 # scripts/test --soak uses the default size.
 LARGE_PAGES = f"PRAGMA page_size={PAGE if os.environ.get('DQLITEFS_SOAK') == '1' else 65536};"
+DIGEST = "SELECT hex(sha3(group_concat(hex(sha3(x))))) FROM t"  # `.sha3sum` would hide an I/O error
 BEGUN = re.compile(r"; getting (?:it|the databases) from the leader")
 REPAIRED = re.compile(r"a damaged file is repaired .* fetched_bytes=(\d+)")
 DONE = re.compile(
@@ -61,6 +62,15 @@ def push(node, db, what, enough):
 def push_log(node, db, until_gone):
     """Write until the segments of `until_gone` are let go of."""
     push(node, db, "the log lets go", lambda: not any(path.exists() for path in until_gone))
+
+
+def read_damaged(node, db, digest):
+    """Reads all rows, which fails or gives the DIGEST from before the damage. If the kernel's read-ahead meets
+    the damaged page, its repair can end before SQLite reads it."""
+    try:
+        assert sql(node, db, DIGEST) == digest
+    except SqlError as error:
+        assert re.search("I/O|malformed|open", str(error)), error
 
 
 def outgrow(node, db):
