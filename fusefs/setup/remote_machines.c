@@ -389,7 +389,7 @@ static bool begins_with_the_data(struct fsd_job *job)
 		return true;
 	if (!own_bytes)
 		return fsd_setup_fail(
-			"%s has a database in %s, but this machine has none, so nothing was changed on any machine.\n"
+			"%s has a database in %s, but this machine has none that setup recognizes, so nothing was changed on any machine.\n"
 			"To keep that data, run setup on %s. To begin without it, move it away there, and repeat this command.",
 			name, fsd_places_name(job), name);
 	fsd_job_warn(job, fsd_setup_text("%s has larger databases than this machine (%" PRIu64
