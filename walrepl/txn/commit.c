@@ -582,7 +582,7 @@ static struct rlog_request *next(struct wrep_db *db)
 	if (c->sending.out->in_flight >= (part ? window(db->w, c->sending.out) : 1))
 		return NULL;
 	rc = part ? 0 : admit_overwrite(c);
-	if (!rc)
+	if (rc >= 0)
 		rc = part ? commit_encode_part(c, &req) : commit_encode(c, &req);
 	if (rc < 0) {
 		wrep_outgoing_fail(db, c->sending.out, rc);
