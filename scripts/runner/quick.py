@@ -9,7 +9,7 @@ from .suite import TOP
 LIST = "tests/quick.list"
 LEFT_OUT = """\
 This was the quick tier. It left out most tests on real mounts, the sanitizers, the fuzzers, containers and systemd.
-  ./scripts/test --all     runs those too, in about 20 minutes; it installs clang and a browser
+  ./scripts/test --all     runs those too, in about 30 minutes; it installs clang and a browser
   ./scripts/test --soak    runs long variants and new seeds, for 150 minutes; it can be interrupted and continued"""
 
 
