@@ -11,7 +11,8 @@ QUEUE_BYTES = 8 << 20  # that a node keeps for a peer, see raftlog/net/links.c
 # For a load of which only the bytes matter: SQLite makes several FUSE requests for each page, whatever its size.
 # scripts/test --soak uses the default size.
 LARGE_PAGES = f"PRAGMA page_size={PAGE if os.environ.get('DQLITEFS_SOAK') == '1' else 65536};"
-DIGEST = "SELECT hex(sha3(group_concat(hex(sha3(x))))) FROM t"  # `.sha3sum` would hide an I/O error
+# Of the table that fill() makes. `.sha3sum` would hide an I/O error.
+DIGEST = "SELECT hex(sha3(group_concat(i || typeof(x) || hex(sha3(x))))) FROM t"
 BEGUN = re.compile(r"; getting (?:it|the databases) from the leader")
 REPAIRED = re.compile(r"a damaged file is repaired .* fetched_bytes=(\d+)")
 DONE = re.compile(
