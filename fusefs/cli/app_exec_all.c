@@ -10,6 +10,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 #include "cli/app_exec.h"
 #include "client/client.h"
@@ -102,6 +103,19 @@ static bool reach_servers(struct round *r)
 }
 
 /* ---- the turns ---------------------------------------------------------------------------------- */
+
+/* Refuses input from a file or a pipe. Only the first turn would get it, so `tee FILE` would empty the other servers' files.
+ * An idle pipe passes, because `ssh` gives one to every command. False after an error message. */
+static bool check_input(void)
+{
+	int bytes = 0;
+
+	if (isatty(STDIN_FILENO) || ioctl(STDIN_FILENO, FIONREAD, &bytes) || !bytes)
+		return true;
+	fsd_complain(
+		"nothing has changed: --all cannot pass its input to the other servers; let the command read a file that each server has, or add </dev/null");
+	return false;
+}
 
 /* Could the application start here after this machine's turn? Otherwise the command might downgrade the other servers unnoticed. */
 static bool is_current_here(struct round *r)
@@ -302,7 +316,7 @@ int fsd_app_exec_all(const char *mountpoint, char *const *command, bool *resumes
 	*resumes = false;
 	if (!fsd_query_open(&r.query, mountpoint) && look(&r)) {
 		r.directory = fsd_setup_word(r.query.mount.mountpoint);
-		if (reach_servers(&r))
+		if (reach_servers(&r) && check_input())
 			code = run_everywhere(&r, command, resumes);
 	}
 	fsd_servers_close(r.servers);

@@ -118,6 +118,17 @@ def test_unavailable_server_is_refused_before_the_outage(apps):
     assert first.pid() == pid and set(versions(apps)) == {1}
 
 
+def test_input_that_only_one_server_would_get_is_refused(apps):
+    first, file = apps[0], f"/srv/{apps[0].name}.ini"
+    for app in apps:
+        app.machine.sh(f"echo old >{file}")
+    pid, copies = first.pid(), command(first, f"cat >{file}")
+    for script in f"{copies} </etc/hostname", f"{copies} <<EOF\nnew\nEOF":
+        refused(first.machine.run(script), "cannot pass its input")
+    assert first.pid() == pid and {app.machine.sh(f"cat {file}") for app in apps} == {"old"}
+    first.machine.sh(f"mkfifo /srv/idle; {command(first, 'true')} <>/srv/idle")
+
+
 def test_terminal_answers_and_interrupts_each_command(apps):
     first = apps[0]
     asks = command(first, 'echo "$(cat /etc/hostname)?"; read version </dev/tty; INSTALL$version.deb')
