@@ -337,6 +337,7 @@ fusefs_sources = files(
   'setup/servers.c',
   'setup/setup.c',
   'setup/steps.c',
+  'setup/survey/certificates.c',
   'setup/survey/checks.c',
   'setup/survey/choices.c',
   'setup/survey/closed_databases.c',

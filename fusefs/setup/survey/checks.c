@@ -21,6 +21,7 @@
 #include "setup/data/owners.h"
 #include "setup/data/places.h"
 #include "setup/data/restored.h"
+#include "setup/survey/certificates.h"
 #include "setup/survey/choices.h"
 #include "setup/survey/closed_databases.h"
 #include "setup/survey/directory_users.h"
@@ -345,6 +346,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		check_address,
 		check_health,
 		fsd_shared_units_check,
+		fsd_certificates_check,
 		fsd_related_units_check,
 		fsd_directory_users_check,
 		NULL,

@@ -141,6 +141,26 @@ def add_package(machine, name, *paths):
     machine.write(f"/var/lib/dpkg/info/{name}.list", "".join(f"{path}\n" for path in paths))
 
 
+@pytest.mark.parametrize(
+    "unit, store, folder",
+    [("nginx", "/etc/letsencrypt", "live"), ("caddy", "/var/lib/caddy", ".local/share/caddy/certificates")],
+    ids=["nginx", "caddy"],
+)
+def test_forgotten_certificates_are_named(machines, unit, store, folder):
+    m = machines[1]
+    for name in unit, "shop":
+        m.write(f"/etc/systemd/system/{name}.service", DAEMON)
+    m.sh(f"mkdir -p /var/lib/shop {store}; systemctl daemon-reload")
+
+    def warns(options):
+        return f"--directory {store}" in m.sh(f"dqlitefs setup /var/lib/shop --service shop {options} --dry-run")
+
+    assert not warns(f"--service {unit}")
+    m.sh(f"mkdir -p {store}/{folder}")
+    assert warns(f"--service {unit}") and not warns("")
+    assert not warns(f"--service {unit} --directory {store}") and not warns(f"--service {unit} --leave {store}")
+
+
 def test_shared_server_is_warned_of_and_only_the_jobs_of_the_directory_are_named(machines):
     m, units = machines[1], "/etc/systemd/system"
     m.sh("mkdir -p /var/lib/board/data /etc/cron.d; sqlite3 /var/lib/board/data/db 'CREATE TABLE t(x)'")

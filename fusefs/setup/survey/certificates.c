@@ -1,0 +1,36 @@
+/* See certificates.h. No setting of these units names the directory, so the search for the application's state misses it. */
+#include "setup/survey/certificates.h"
+
+#include "setup/base/files.h"
+#include "setup/data/places.h"
+
+/* Warns if the application has one of `services`, and `directory` has certificates in its `folder`. */
+static void check_store(struct fsd_job *job, const char *directory, const char *folder,
+			const char *const *services)
+{
+	const char *path = fsd_setup_text("%s/%s", directory, folder);
+	bool is_used = false;
+
+	FSD_EACH_MEMBER(member, &job->application)
+		is_used |= fsd_strv_contains(services, member->service);
+	if (is_used && !fsd_places_around(job, path) && fsd_setup_exists(path) &&
+	    !fsd_plan_has(&job->plan, FSD_PLAN_LEAVE, directory))
+		fsd_job_warn(
+			job,
+			fsd_setup_text(
+				"the certificates in %s stay on this machine, so HTTPS may fail after a failover.\n"
+				"To replicate them, repeat this command with: --directory %s",
+				directory, directory));
+}
+
+bool fsd_certificates_check(struct fsd_job *job)
+{
+	if (!job->request->given.of[FSD_PLAN_SERVICE] || !job->application.kind ||
+	    job->request->invitation || !fsd_job_is_single(job))
+		return true;
+	check_store(job, "/etc/letsencrypt", "live",
+		    FSD_STRV("nginx.service", "apache2.service", "certbot.service"));
+	check_store(job, "/var/lib/caddy", ".local/share/caddy/certificates",
+		    FSD_STRV("caddy.service"));
+	return true;
+}
