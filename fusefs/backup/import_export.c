@@ -73,6 +73,7 @@ struct copy {
 	char draft_key[PATH_MAX]; /* `from`, however it was spelled */
 	struct fsd_demand demand;
 	int data_fd; /* the data directory, while that demand is added up */
+	const char *folder; /* of struct fsd_mountinfo; `part` lies below it */
 	struct fsd_part part;
 
 	dev_t device, to_device;
@@ -106,14 +107,15 @@ static const char *in_mount(const struct copy *c, const char *path)
 {
 	static char whole[2 * PATH_MAX];
 
-	snprintf(whole, sizeof(whole), "%s%s", c->part.below, path);
+	snprintf(whole, sizeof(whole), "%s%s%s", c->folder, c->part.below, path);
 	return whole;
 }
 
 /* Opens the directory of the mount that is copied. Returns a descriptor, or a negative number after an error message. */
 static int open_part(const struct copy *c, int root_fd)
 {
-	const int fd = root_fd < 0 ? -1 : openat(root_fd, in_mount(c, "."), FSD_OPEN_DIRECTORY);
+	const char *path = in_mount(c, ".") + strlen(c->folder);
+	const int fd = root_fd < 0 ? -1 : openat(root_fd, path, FSD_OPEN_DIRECTORY);
 
 	if (fd < 0 && root_fd >= 0)
 		fsd_complain("cannot open %s in the mount: %s", c->part.below, strerror(errno));
@@ -845,6 +847,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 	struct copy c = {.from = mount->mountpoint,
 			 .to = dir,
 			 .data = mount->source,
+			 .folder = mount->folder,
 			 .part = part,
 			 .file = export_file,
 			 .hard_link = export_hard_link};
@@ -1219,6 +1222,7 @@ int fsd_import(const char *dir, const struct fsd_mountinfo *mount, struct fsd_pa
 			 .own_data = mount->source,
 			 .temp_fd = temp_fd,
 			 .root_fd = root_fd,
+			 .folder = mount->folder,
 			 .part = part,
 			 .file = import_file,
 			 .hard_link = import_hard_link};

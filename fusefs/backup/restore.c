@@ -82,7 +82,6 @@ struct restore {
 	char node[FSD_SHOWN_SIZE];
 	struct fsd_owners owners; /* of that node */
 	int mount_fd;
-	char below[PATH_MAX]; /* if the mount is the bind of a folder: its path and a slash */
 	bool force, is_exact;
 	bool is_early; /* the application has not been stopped yet, so an open database is no obstacle */
 	const char *only;      /* or NULL */
@@ -116,6 +115,15 @@ struct restore {
 	bool refuses_files;  /* with --force: the mount replicates no regular files */
 	unsigned databases, files, unsound, local_files;
 };
+
+/* The daemon's name for `path`. It lasts until the next call. */
+static const char *in_mount(const struct restore *r, const char *path)
+{
+	static char whole[PATH_MAX + SIDE_SIZE];
+
+	snprintf(whole, sizeof(whole), "%s%s", r->mount.folder, path);
+	return whole;
+}
 
 /* ---- the source ---------------------------------------------------------------------------------- */
 
@@ -382,11 +390,11 @@ static const char *contradiction(const struct restore *r, const struct member *m
 	return NULL;
 }
 
-static json_t *question_about(const struct member *m)
+static json_t *question_about(const struct restore *r, const struct member *m)
 {
-	return json_pack("{s:s, s:o, s:o, s:b}", "command", "admits", "to", fsd_bytes_json(m->path),
-			 "bytes", fsd_number_json(m->bytes), "database",
-			 m->is_database || (m->is_paired && !m->is_torn));
+	return json_pack("{s:s, s:o, s:o, s:b}", "command", "admits", "to",
+			 fsd_bytes_json(in_mount(r, m->path)), "bytes", fsd_number_json(m->bytes),
+			 "database", m->is_database || (m->is_paired && !m->is_torn));
 }
 
 /* Does the daemon admit member `index`, as part of one question about many? The calls must follow the members' order. False:
@@ -401,7 +409,7 @@ static bool is_admitted_with_others(struct restore *r, size_t index)
 		return index < r->admitted_end;
 	files = json_array();
 	for (r->asked_end = index; r->asked_end < r->count; r->asked_end++) {
-		json_auto_t *file = question_about(&r->members[r->asked_end]);
+		json_auto_t *file = question_about(r, &r->members[r->asked_end]);
 
 		bytes += json_dumpb(file, NULL, 0, JSON_COMPACT) + 1;
 		if (bytes > QUESTION_BYTES || json_array_append(files, file))
@@ -416,7 +424,7 @@ static bool is_admitted_with_others(struct restore *r, size_t index)
 /* Asks the daemon whether it admits the member. One that does not know this question refuses the file when it is written. */
 static int ask_daemon(const struct restore *r, const struct member *m)
 {
-	json_auto_t *answer = fsd_client_ask(r->mount.source, question_about(m));
+	json_auto_t *answer = fsd_client_ask(r->mount.source, question_about(r, m));
 
 	return answer ? -(int)json_integer_value(json_object_get(answer, "refusal")) : -ENOTCONN;
 }
@@ -457,15 +465,6 @@ static bool is_in_new_directory(const struct restore *r, const struct member *m)
 	snprintf(above, sizeof(above), "%.*s", (int)(slash - m->path), m->path);
 	directory = find_member(r, above);
 	return directory && directory->is_new;
-}
-
-/* The daemon's name for `path`. It lasts until the next call. */
-static const char *in_mount(const struct restore *r, const char *path)
-{
-	static char whole[PATH_MAX + SIDE_SIZE];
-
-	snprintf(whole, sizeof(whole), "%s%s", r->below, path);
-	return whole;
 }
 
 static bool is_unreplicated(const struct restore *r, const char *path)
@@ -585,11 +584,11 @@ static bool is_equal(const struct restore *r, const struct member *m, const stru
  * lookup in the mount, which is most of what an equal file costs. The final judgement always asks the mount. */
 static bool has_backing_file(const struct restore *r, const struct member *m, struct stat *st)
 {
-	char path[2 * PATH_MAX];
+	char path[2 * PATH_MAX + SIDE_SIZE];
 
 	if (!r->is_early || !r->force || !S_ISREG(m->type) || !is_plain(m))
 		return false;
-	snprintf(path, sizeof(path), "%s/%s", r->mount.source, m->path);
+	snprintf(path, sizeof(path), "%s/%s", r->mount.source, in_mount(r, m->path));
 	return !lstat(path, st) && S_ISREG(st->st_mode) && (uint64_t)st->st_size == m->bytes;
 }
 
@@ -2055,25 +2054,6 @@ static bool ask_owners(struct restore *r)
 	return status;
 }
 
-/* Sets r->below, for the bind of a folder. False after an error message. */
-static bool find_folder(struct restore *r)
-{
-	FILE *table = fopen("/proc/self/mountinfo", "re");
-	AUTO_FREE char *line = NULL;
-	struct fsd_mount_line m;
-	size_t size = 0;
-
-	while (table && getline(&line, &size, table) > 0)
-		if (fsd_mountinfo_split(line, &m) && strtol(m.id, NULL, 10) == r->mount.id)
-			snprintf(r->below, sizeof(r->below), "%s/", m.root + 1);
-	if (table)
-		fclose(table);
-	if (!r->below[0])
-		fsd_complain("cannot tell which folder %s shows: give the node's own mount point",
-			     r->mount.mountpoint);
-	return r->below[0];
-}
-
 /* The attributes of the source `file`; zeros if there is none. */
 static struct stat stat_source(const char *file)
 {
@@ -2094,7 +2074,7 @@ static int restore_into_mount(struct restore *r, struct fsd_restore_options *a, 
 	    (!if_empty && fsd_access_check(&r->mount, "restore")))
 		return FSD_EXIT_FAILED;
 	r->mount_fd = mount_fd = fsd_mount_root_open(&r->mount);
-	if (mount_fd < 0 || !ask_owners(r) || (!r->mount.is_whole && !find_folder(r)))
+	if (mount_fd < 0 || !ask_owners(r))
 		return FSD_EXIT_FAILED;
 	a->request.target_data = r->mount.source;
 	r->extraneous =

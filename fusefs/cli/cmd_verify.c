@@ -26,6 +26,7 @@
 
 struct verify {
 	const char *data;
+	const char *folder; /* of the mount that is walked */
 	bool as_json;
 	struct fsd_progress progress; /* bytes of all copies */
 	json_t *names, *sizes;	      /* of the files, in the same order */
@@ -225,9 +226,11 @@ static bool verify_own_files(struct verify *v, json_t *member)
 static int note_file(void *verify, struct fsd_entry *entry)
 {
 	struct verify *v = verify;
+	char path[2 * PATH_MAX];
 
 	if (S_ISREG(entry->st.st_mode)) {
-		json_array_append_new(v->names, fsd_bytes_json(entry->path));
+		snprintf(path, sizeof(path), "%s%s", v->folder, entry->path);
+		json_array_append_new(v->names, fsd_bytes_json(path));
 		json_array_append_new(v->sizes, json_integer(entry->st.st_size));
 	}
 	return 0;
@@ -263,6 +266,7 @@ static bool list_files(struct verify *v, const struct fsd_mountinfo *mount)
 
 	if (fd < 0)
 		return false;
+	v->folder = mount->folder;
 	v->unasked |= fsd_walk(&walk, fd) != 0;
 	close(fd);
 	return true;

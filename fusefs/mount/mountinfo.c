@@ -11,6 +11,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -66,7 +67,9 @@ bool fsd_mountinfo_parse(char *line, struct fsd_mountinfo *out)
 	out->device = strncmp(m.device, "0:", 2) ? 0 : (unsigned)atoi(m.device + 2);
 	out->read_only = !strncmp(m.options, "ro", 2);
 	out->is_idmapped = strstr(m.options, ",idmapped");
-	out->is_whole = !strcmp(m.root, "/");
+	out->folder[0] = '\0';
+	if (strcmp(m.root, "/") != 0)
+		snprintf(out->folder, sizeof(out->folder), "%s/", m.root + (m.root[0] == '/'));
 	return memccpy(out->mountpoint, m.point, '\0', sizeof(out->mountpoint)) &&
 	       memccpy(out->fstype, m.fstype, '\0', sizeof(out->fstype)) &&
 	       memccpy(out->source, m.source, '\0', sizeof(out->source));
@@ -115,7 +118,7 @@ static bool matches(const struct fsd_mountinfo *m, const struct query *q)
 		return false;
 	return (!q->mountpoint || !strcmp(m->mountpoint, q->mountpoint)) &&
 	       (!q->through || leads_through(m->mountpoint, q->through)) &&
-	       (!q->parent || m->parent == *q->parent) && (!q->is_whole || m->is_whole) &&
+	       (!q->parent || m->parent == *q->parent) && (!q->is_whole || !m->folder[0]) &&
 	       (!q->id || m->id == *q->id) && (!q->device || m->device == *q->device);
 }
 

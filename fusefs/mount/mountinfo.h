@@ -12,7 +12,7 @@ struct fsd_mountinfo {
 	unsigned device; /* the minor number of one without a disk, whose major is 0; else 0 */
 	bool read_only; /* this mount, whatever its file system is */
 	bool is_idmapped;
-	bool is_whole; /* it shows the top of its file system, unlike the bind of a subdirectory */
+	char folder[PATH_MAX]; /* that a bind shows, as "a/b/"; empty for the top of the file system */
 	char mountpoint[PATH_MAX];
 	char fstype[64];
 	char source[PATH_MAX]; /* of ours: the data directory */

@@ -219,14 +219,53 @@ def database_with_wal(folder):
         return {name: (folder / name).read_bytes() for name in ("a.db", "a.db-wal")}
 
 
-def test_restore_into_the_bind_of_a_folder_removes_a_copied_wal(node, tmp_path):
-    pair, view = database_with_wal(tmp_path), tmp_path / "view"
+@pytest.fixture(name="view")
+def view_fixture(node, tmp_path):
+    """A bind of the mount's "a folder"."""
+    view = tmp_path / "view"
     view.mkdir()
-    ok("mount", "--bind", put(node.path("a folder"), pair), view)
-    try:
-        result = dqlitefs("restore", pack(tmp_path / "a.tar", {"a.db": pair["a.db"], "b": b"b"}), view, "--force")
-    finally:
-        ok("umount", view)
+    node.path("a folder").mkdir()
+    ok("mount", "--bind", node.path("a folder"), view)
+    yield view
+    ok("umount", view)
+
+
+def test_import_into_the_bind_of_a_folder_sees_a_copied_wal(node, tmp_path, view):
+    pair = database_with_wal(tmp_path)
+    source = put(tmp_path / "source", {"a.db": pair.pop("a.db")})
+    fails("the mount has a.db-wal", "import", source, put(view, pair))
+    assert contents(view) == pair
+    (view / "a.db-wal").unlink()
+    result = dqlitefs("import", put(source, {"b": b"b"}), view)
+    assert result.code == 0 and "local file" not in result.err, result
+    assert sql(node, "a folder/a.db", "SELECT count(*) FROM t") == "0"
+
+
+def test_export_of_the_bind_of_a_folder_keeps_a_part_of_a_database(tmp_path, view, image):
+    files = {"upload": image[:5000]}
+    succeeds("export", put(view, files), tmp_path / "out")
+    assert contents(tmp_path / "out") == files
+
+
+def test_verify_of_the_bind_of_a_folder_reads_its_files(view):
+    put(view, {"upload": b"text" * 5000})
+    result = dqlitefs("verify", view)
+    assert result.code == 0 and "1 copies of regular files, sound" in result.out, result
+
+
+def test_restore_into_the_bind_of_a_folder_sees_an_open_database(node, tmp_path, view, image):
+    put(view, {"a": b"old", "z.db": image})
+    connection = Connection(node, "a folder/z.db")
+    connection.execute("PRAGMA journal_mode=wal")
+    connection.execute("INSERT INTO t VALUES(1)")
+    fails("nothing was changed", "restore", pack(tmp_path / "a.tar", {"a": b"new", "z.db": image}), view, "--force")
+    assert (view / "a").read_bytes() == b"old"
+
+
+def test_restore_into_the_bind_of_a_folder_removes_a_copied_wal(node, tmp_path, view):
+    pair = database_with_wal(tmp_path)
+    put(view, pair)
+    result = dqlitefs("restore", pack(tmp_path / "a.tar", {"a.db": pair["a.db"], "b": b"b"}), view, "--force")
     assert sql(node, "a folder/a.db", "SELECT count(*) FROM t") == "0"
     assert result.code == 0 and "local file" not in result.err, result
 
