@@ -28,13 +28,15 @@ void fsd_demand_add(struct fsd_demand *demand, uint64_t bytes, bool replaces)
 	demand->replaces |= replaces;
 }
 
-void fsd_demand_add_overwrite(struct fsd_demand *demand, uint64_t bytes, uint64_t previous_bytes)
+void fsd_demand_add_overwrite(struct fsd_demand *demand, uint64_t bytes, uint64_t previous_bytes,
+			      uint64_t changed_bytes)
 {
 	const uint64_t growth = bytes - MIN(bytes, previous_bytes);
+	const uint64_t everywhere = growth + MAX(growth, changed_bytes);
 
-	note_peak(demand, growth, 0);
+	note_peak(demand, everywhere, 0);
 	demand->local_peak_bytes =
-		MAX(demand->local_peak_bytes, demand->grown_bytes + (int64_t)(growth + bytes));
+		MAX(demand->local_peak_bytes, demand->grown_bytes + (int64_t)(everywhere + bytes));
 	demand->grown_bytes += (int64_t)bytes;
 }
 

@@ -24,9 +24,10 @@ struct fsd_demand {
 /* Adds a new file of `bytes`, or another kind of entry. With `replaces`, it takes the place of an existing one. */
 void fsd_demand_add(struct fsd_demand *demand, uint64_t bytes, bool replaces);
 
-/* Adds a database of `bytes` that overwrites one of `previous_bytes` in place. Only its changed pages go to the Raft log; they are
- * unknown, and do not count. Only this node holds a whole copy meanwhile, and that may use the reserve. */
-void fsd_demand_add_overwrite(struct fsd_demand *demand, uint64_t bytes, uint64_t previous_bytes);
+/* Adds a database of `bytes` that overwrites one of `previous_bytes` in place. Its `changed_bytes`, and at least its growth, go to the
+ * Raft log. Only this node holds a whole copy meanwhile, and that may use the reserve. */
+void fsd_demand_add_overwrite(struct fsd_demand *demand, uint64_t bytes, uint64_t previous_bytes,
+			      uint64_t changed_bytes);
 
 /* Has the mount `mount_fd`, whose data directory is `data`, enough bytes and inodes? False after an error message. */
 bool fsd_demand_fits(const struct fsd_demand *demand, int mount_fd, const char *data);

@@ -72,7 +72,7 @@ struct copy {
 	bool has_draft;
 	char draft_key[PATH_MAX]; /* `from`, however it was spelled */
 	struct fsd_demand demand;
-	int data_fd; /* the data directory, while that demand is added up */
+	int data_fd;	    /* the data directory, while that demand is added up */
 	const char *folder; /* of struct fsd_mountinfo; `part` lies below it */
 	struct fsd_part part;
 

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/param.h>
 #include "backup/access.h"
 #include "backup/archive/archive.h"
 #include "backup/batch.h"
@@ -49,6 +50,7 @@
 #define BUSY_LOOKS 20 /* the daemon learns of a close(2) a moment after it has returned */
 #define BUSY_US 50000
 #define MARKER FSD_RESTORE_MARKER
+#define PAGE_BYTES 4096 /* SQLite's default */
 #define SIDE_SIZE (PATH_MAX + 16)
 #define MARKER_LINE "\nline "
 #define MARKER_SIZE (FSD_SHOWN_SIZE + 16)
@@ -61,7 +63,8 @@ struct member {
 	char *path;
 	char *first_name; /* of a hard link, which is otherwise described as that member; or NULL */
 	uint64_t bytes;
-	uint64_t stored_bytes; /* without the holes */
+	uint64_t stored_bytes;	/* without the holes */
+	uint64_t changed_bytes; /* of a database, against the mount's; 0 if unknown */
 	struct timespec mtime;
 	struct fsd_fingerprint fingerprint; /* with --force */
 	uint32_t position;		    /* in the source */
@@ -174,6 +177,30 @@ static int read_source(struct restore *r, const char *doing, fsd_visit_fn *visit
 
 /* ---- the first pass ------------------------------------------------------------------------------ */
 
+/* Estimates m->changed_bytes from the backing file, which disturbs no application. Takes and returns as read_content(). */
+static int count_changes(const struct restore *r, struct member *m, struct fsd_entry *e,
+			 const void *bytes, ssize_t got)
+{
+	struct fsd_sink place;
+	struct stat st;
+	AUTO_CLOSE const int data_fd = open(r->mount.source, O_PATH | O_CLOEXEC);
+	AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, data_fd, in_mount(r, m->path), false);
+	AUTO_CLOSE const int fd = dir_fd < 0 ? -1 : fsd_name_open_file(dir_fd, place.name, &st);
+	char page[PAGE_BYTES];
+
+	assert(bytes); /* it has the header */
+	if (fd < 0)
+		return 0;
+	for (off_t at = 0; got > 0; got = e->read(e, &bytes))
+		for (ssize_t done = 0, len; done < got; done += len, at += len) {
+			len = MIN(got - done, PAGE_BYTES - at % PAGE_BYTES);
+			if (pread(fd, page, (size_t)len, at) != len ||
+			    memcmp(page, (const char *)bytes + done, (size_t)len) != 0)
+				m->changed_bytes += (uint64_t)len;
+		}
+	return (int)got;
+}
+
 /* Sets what only the content shows. `bytes` has the first `got` bytes of the entry. 0 or -errno. */
 static int read_content(const struct restore *r, struct member *m, struct fsd_entry *e,
 			const void *bytes, ssize_t got)
@@ -182,8 +209,10 @@ static int read_content(const struct restore *r, struct member *m, struct fsd_en
 	EVP_MD_CTX *digest;
 
 	if (m->has_header) {
+		const bool is_wanted = !r->only || !strcmp(r->only, m->path);
+
 		m->stored_bytes = m->bytes;
-		return 0;
+		return r->force && is_wanted ? count_changes(r, m, e, bytes, got) : 0;
 	}
 	if (!r->tar && !r->force) {
 		m->stored_bytes = m->bytes ? fsd_holes_stored_bytes(&e->st) : 0;
@@ -628,7 +657,7 @@ static void demand_replacement(struct restore *r, const struct member *m,
 			    !memcmp(&st->st_mtim, &m->mtime, sizeof(m->mtime))))
 		return;
 	if (overwrites_database(r, m, place)) {
-		fsd_demand_add_overwrite(&r->demand, m->bytes, previous_bytes);
+		fsd_demand_add_overwrite(&r->demand, m->bytes, previous_bytes, m->changed_bytes);
 	} else {
 		fsd_demand_add(&r->demand, is_linked(r, m) ? 0 : m->stored_bytes, true);
 		r->replaces_files |= S_ISREG(st->st_mode);

@@ -120,12 +120,25 @@ uint64_t wrep_new_file_bytes(uint64_t bytes)
 	return bytes + sending(bytes, true) + bytes; /* the overlay, the Raft log and the file */
 }
 
+/* How many of the `bytes` that precede a new file of `file_bytes` the Raft log still holds then. It keeps half of its target size
+ * until the disk is nearly full, but a file of over 10 MiB is refused before that. */
+static uint64_t kept_in_log(struct wrep *w, uint64_t bytes, uint64_t file_bytes)
+{
+	const uint64_t kept = file_bytes > (10U << 20) ? wrep_log_bytes(w) / 2 : 0;
+	struct rlog_status status;
+
+	rlog_status(w->log, &status);
+	return MIN(bytes, kept - MIN(kept, status.log_bytes));
+}
+
 int wrep_admits_room(struct wrep *w, uint64_t bytes, uint64_t file_bytes)
 {
+	const uint64_t earlier = bytes - MIN(bytes, wrep_new_file_bytes(file_bytes));
+	const uint64_t all = bytes + kept_in_log(w, earlier, file_bytes) + w->room.claimed_bytes;
 	const struct wrep_demand demand = {
 		.name = "(restore or import)",
-		.bytes = bytes + w->room.claimed_bytes,
-		.peer_bytes = bytes + w->room.claimed_bytes,
+		.bytes = all,
+		.peer_bytes = all,
 		.leaves =
 			file_bytes > WREP_LARGE_BYTES ? WREP_LEAVES_FLOOR : WREP_LEAVES_HALF_FLOOR,
 		.extra_bytes = file_bytes,

@@ -41,8 +41,8 @@ def put(top, files):
     return top
 
 
-def small_node(workspace, limit):
-    node = Node(workspace, "small", options=["--log-size", "4M"])
+def small_node(workspace, limit, log_size="4M"):
+    node = Node(workspace, "small", options=["--log-size", log_size])
     ok("mount", "-t", "tmpfs", "-o", f"{limit},mode=700", "small", node.data)
     return node.start().wait_settled()
 
@@ -160,6 +160,33 @@ def test_overwritten_database_needs_room_for_one_copy_and_no_reserve(workspace, 
     ok("fallocate", "-l", str(shutil.disk_usage(node.data).free - 20 * MIB), node.data / ".dqlitefs/ballast")
     succeeds("restore", pack(tmp_path / "a.tar", new), node.mnt, "--force")
     assert contents(node.mnt) == new
+
+
+@pytest.mark.parametrize("old_mib, free_mib", [(1, 60), (24, 36)])
+def test_changed_pages_of_a_database_need_room_in_the_raft_log(workspace, tmp_path, old_mib, free_mib):
+    node = small_node(workspace, "size=200M")
+    make_database(tmp_path / "old", ["o" * old_mib * MIB, "y"])
+    make_database(tmp_path / "new", ["n" * 24 * MIB, "y"])
+    put(node.mnt, {"a": (tmp_path / "old").read_bytes()})
+    node.stop()  # its snapshot shrinks the Raft log
+    node.start().wait_settled()
+    restores_only_with_more_room(node, tmp_path, {"a": (tmp_path / "new").read_bytes()}, free_mib)
+
+
+def test_earlier_files_need_room_in_the_raft_log(workspace, tmp_path):
+    node = small_node(workspace, "size=400M", "64M")
+    restores_only_with_more_room(node, tmp_path, dict.fromkeys("abc", b"n" * 16 * MIB), 145)
+
+
+def restores_only_with_more_room(node, tmp_path, files, free_mib):
+    words = "restore", pack(tmp_path / "a.tar", files), node.mnt, "--force"
+    ballast = node.data / ".dqlitefs/ballast"
+    ok("fallocate", "-l", str(shutil.disk_usage(node.data).free - free_mib * MIB), ballast)
+    fails("nothing was changed", *words)
+    assert not node.status().get("maintenance")
+    ballast.unlink()
+    succeeds(*words)
+    assert contents(node.mnt) == files
 
 
 def test_inodes_are_checked_first(workspace, tmp_path):
