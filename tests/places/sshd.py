@@ -11,7 +11,8 @@ LIBRARIES = {"bookworm": ("libwrap0", "libnsl2", "libtirpc3"), "trixie": ("libwr
 UNIT = """[Service]
 Type=notify
 RuntimeDirectory=sshd
-ExecStart=/usr/sbin/sshd -D -f /dev/null -h /etc/ssh/key -o KexAlgorithms=curve25519-sha256
+ExecStart=/usr/sbin/sshd -D -f /dev/null -h /etc/ssh/key -o KexAlgorithms=curve25519-sha256 \
+    -o "Subsystem=sftp internal-sftp"
 [Install]
 WantedBy=multi-user.target
 """
