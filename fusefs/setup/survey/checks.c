@@ -251,6 +251,22 @@ bool fsd_checks_other_histories(struct fsd_job *job)
 	return true;
 }
 
+/* Says why the health command may have failed, and returns false. On a machine that has never run the application, its web server
+ * often runs alone. */
+static bool refuse_health(struct fsd_job *job)
+{
+	const char *command = job->plan.of[FSD_PLAN_HEALTH];
+
+	FSD_EACH_MEMBER(member, &job->application)
+		if (job->stage == FSD_STAGE_PLANNED && !fsd_workload_is_running(member))
+			return fsd_setup_fail(
+				"%s does not run here, and the command of --health fails or hangs. If another machine has the data, run setup there. Otherwise start the application, or correct the command: %s",
+				member->id, command);
+	return fsd_setup_fail(
+		"%s runs, but the command of --health fails or hangs: correct it, so that it exits with 0 now, in the directory / and without your shell's variables: %s",
+		fsd_setup_application_name(&job->plan), command);
+}
+
 /* Refuses a new health command that fails for the running application, which `run` would then restart for ever. An application
  * that has only just started gets a few attempts. */
 static bool try_health(struct fsd_job *job)
@@ -260,10 +276,7 @@ static bool try_health(struct fsd_job *job)
 		return true;
 	for (unsigned attempt = 1; !fsd_setup_application_is_healthy(job); attempt++) {
 		if (attempt == HEALTH_ATTEMPTS)
-			return fsd_setup_fail(
-				"%s runs, but the command of --health fails or hangs: correct it, so that it exits with 0 now, in the directory / and without your shell's variables: %s",
-				fsd_setup_application_name(&job->plan),
-				job->plan.of[FSD_PLAN_HEALTH]);
+			return refuse_health(job);
 		sleep(1);
 	}
 	return true;

@@ -79,30 +79,36 @@ static bool consider(struct search *s, const json_t *unit)
 	return true;
 }
 
-static void warn_of_units(struct search *s)
+static const char *advice_for_units(const struct search *s)
 {
 	const char *const *own = fsd_plan_list(&s->job->plan, FSD_PLAN_SERVICE);
 
+	if (!*own)
+		return fsd_setup_text(
+			"To run a job only on the leader, add to its service: ExecCondition=" CRON_GUARD
+			" %s",
+			fsd_setup_word(s->job->mountpoint));
+	return fsd_setup_text(
+		"To take them in, run: dqlitefs setup %s%s%s",
+		fsd_setup_word(*fsd_places_replicated(s->job)),
+		fsd_members_options(FSD_PLAN_SERVICE,
+				    fsd_setup_list(fsd_strv_union(own, s->names))),
+		s->job->request->is_dry_run
+			? "\nAdd the other directories and options of this command, because a dry run records none."
+			: "");
+}
+
+static void warn_of_units(struct search *s)
+{
 	for (bool has_grown = true; has_grown;) {
 		has_grown = false;
 		for (size_t i = 0; i < json_array_size(s->units); i++)
 			has_grown |= consider(s, json_array_get(s->units, i));
 	}
-	if (!s->names)
-		return;
-	fsd_job_warn(
-		s->job,
-		fsd_setup_text(
-			"these units do not move with the application:\n%s%s", s->listed,
-			*own ? fsd_setup_text("To take them in, run: dqlitefs setup %s%s",
-					      fsd_setup_word(*fsd_places_replicated(s->job)),
-					      fsd_members_options(FSD_PLAN_SERVICE,
-								  fsd_setup_list(fsd_strv_union(
-									  own, s->names))))
-			     : fsd_setup_text(
-				       "To run a job only on the leader, add to its service: ExecCondition=" CRON_GUARD
-				       " %s",
-				       fsd_setup_word(s->job->mountpoint))));
+	if (s->names)
+		fsd_job_warn(s->job,
+			     fsd_setup_text("these units do not move with the application:\n%s%s",
+					    s->listed, advice_for_units(s)));
 }
 
 /* ---- cron --------------------------------------------------------------------------------------- */

@@ -83,6 +83,11 @@ def test_units_start_in_order_stop_in_reverse_and_fail_as_one(machines, app):
     assert not m1.sh(f"find /etc/systemd/system -path '*{app.name}[-.]*' -name '*dqlitefs*'")
 
 
+def test_failing_health_command_is_explained_by_the_unit_that_does_not_run(machines, app):
+    (web,) = install(machines, app, web_service=DAEMON + ENABLED)
+    refused(app.setup(f"--service {app.name} --service {web} --health false"), f"{web} does not run here")
+
+
 @soak
 def test_forgotten_units_are_named_added_and_dropped(machines, app):
     m1, m2 = machines

@@ -179,6 +179,7 @@ def test_shared_server_is_warned_of_and_only_the_jobs_of_the_directory_are_named
 
     planned = m.sh("dqlitefs setup /var/lib/board/data --service web --dry-run")
     assert "web.service will run only on the leader" in planned and "PHP" not in planned
+    assert "Add the other directories and options of this command" in planned
     assert all(f"  {name}" in planned for name in ("board.timer", "tidy.timer", "/etc/cron.d/mails"))
     assert not [name for name in ("web-cache", "web-logs", "boardgame", "dpkg-old", "cron.d/tidy") if name in planned]
     assert "will run only" not in m.sh("dqlitefs setup /var/lib/board/data --service board-php --dry-run")
