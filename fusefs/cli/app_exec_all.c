@@ -36,6 +36,7 @@ struct round {
 		*unfinished;  /* the first one where the command has not succeeded, or NULL */
 	uint64_t last_change; /* of the data, before the latest server's turn */
 	bool is_interrupted;  /* during a turn that has succeeded */
+	bool is_input_idle;   /* at its last check: open, with nothing to read */
 };
 
 /* ---- the cluster -------------------------------------------------------------------------------- */
@@ -105,15 +106,19 @@ static bool reach_servers(struct round *r)
 /* ---- the turns ---------------------------------------------------------------------------------- */
 
 /* Refuses input from a file or a pipe. Only the first turn would get it, so `tee FILE` would empty the other servers' files.
- * An idle pipe passes, because `ssh` gives one to every command. False after an error message. */
-static bool check_input(void)
+ * An idle pipe passes, because `ssh` gives one to every command. If it has ended by the next call, the first turn may have read from
+ * it. False after an error message. */
+static bool check_input(struct round *r)
 {
+	const bool was_idle = r->is_input_idle;
 	int bytes = 0;
 
-	if (isatty(STDIN_FILENO) || ioctl(STDIN_FILENO, FIONREAD, &bytes) || !bytes)
+	r->is_input_idle = !poll(&(struct pollfd){.fd = STDIN_FILENO, .events = POLLIN}, 1, 0);
+	if (isatty(STDIN_FILENO) || r->is_input_idle || ioctl(STDIN_FILENO, FIONREAD, &bytes) ||
+	    (!bytes && !was_idle))
 		return true;
 	fsd_complain(
-		"nothing has changed: --all cannot pass its input to the other servers; let the command read a file that each server has, or add </dev/null");
+		"--all cannot pass its input to the other servers: let the command read a file that each server has; or, if it needs no input, add </dev/null");
 	return false;
 }
 
@@ -193,7 +198,7 @@ static int run_there(struct round *r, struct fsd_server *server, char *const *co
 	json_auto_t *known = ask_maintenance(r);
 
 	r->last_change = fsd_number_at(known, "last_change");
-	if (!await_turn(r, server))
+	if (!await_turn(r, server) || !check_input(r))
 		return FSD_EXIT_FAILED;
 	for (char *const *word = command; *word; word++)
 		words = fsd_setup_text("%s %s", words, quoted(*word));
@@ -316,7 +321,7 @@ int fsd_app_exec_all(const char *mountpoint, char *const *command, bool *resumes
 	*resumes = false;
 	if (!fsd_query_open(&r.query, mountpoint) && look(&r)) {
 		r.directory = fsd_setup_word(r.query.mount.mountpoint);
-		if (reach_servers(&r) && check_input())
+		if (reach_servers(&r) && check_input(&r))
 			code = run_everywhere(&r, command, resumes);
 	}
 	fsd_servers_close(r.servers);

@@ -128,6 +128,10 @@ def test_input_that_only_one_server_would_get_is_refused(apps):
     assert first.pid() == pid and {app.machine.sh(f"cat {file}") for app in apps} == {"old"}
     first.machine.sh(f"mkfifo /srv/idle; {command(first, 'true')} <>/srv/idle")
 
+    late = f"while test -s {file}; do sleep 0.1; done; echo new"
+    refused(first.machine.run(f"({late}) | {copies}"), "cannot pass its input")
+    assert [app.machine.sh(f"cat {file}") for app in apps[:2]] == ["new", "old"] and first.pid()
+
 
 def test_terminal_answers_and_interrupts_each_command(apps):
     first = apps[0]
