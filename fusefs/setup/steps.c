@@ -109,7 +109,7 @@ static bool stop_application(struct fsd_job *job)
 	if (is_moved(job))
 		return true;
 	if (job->stage == FSD_STAGE_PLANNED) {
-		job->plan.of[FSD_PLAN_WAS_RUNNING] = fsd_setup_application_runs(job) ? "yes" : NULL;
+		fsd_setup_application_note_running(job);
 		if (!fsd_job_enter(job, FSD_STAGE_MOVING))
 			return false;
 	}

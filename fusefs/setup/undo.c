@@ -193,6 +193,22 @@ static void warn_of_early_end(const struct fsd_job *job, const char *cause)
 			      name_of(job), cause);
 }
 
+static bool has_run_whole(const struct fsd_job *job)
+{
+	return job->application.kind && fsd_plan_says(&job->plan, FSD_PLAN_WAS_RUNNING, "yes");
+}
+
+/* Starts what ran before setup. If that was only a part of the application, a failure is just a warning. */
+static bool start_what_ran(struct fsd_job *job)
+{
+	if (has_run_whole(job))
+		return fsd_setup_application_start(job);
+	if (job->application.kind)
+		FSD_EACH_MEMBER(member, &job->application)
+			fsd_setup_application_resume_member(job, member);
+	return true;
+}
+
 /* ---- the application has never used the mount --------------------------------------------------- */
 
 static bool return_original(struct fsd_job *job)
@@ -204,9 +220,7 @@ static bool return_application(struct fsd_job *job)
 {
 	if (job->plan.of[FSD_PLAN_WAS_RETIRED])
 		return fsd_job_enter(job, FSD_STAGE_RETIRED);
-	return fsd_setup_application_release(job) &&
-	       (!job->plan.of[FSD_PLAN_WAS_RUNNING] || fsd_setup_application_start(job)) &&
-	       remove_record(job);
+	return fsd_setup_application_release(job) && start_what_ran(job) && remove_record(job);
 }
 
 static bool go_back(struct fsd_job *job)
@@ -228,7 +242,7 @@ static bool go_back(struct fsd_job *job)
 		return false;
 	conclude(job, fsd_setup_text("%s and %s are as before setup.", fsd_places_name(job),
 				     name_of(job)));
-	if (job->plan.of[FSD_PLAN_WAS_RUNNING] && job->stage == FSD_STAGE_RETURNING)
+	if (has_run_whole(job) && job->stage == FSD_STAGE_RETURNING)
 		warn_of_early_end(job, fsd_setup_application_early_end(job));
 	if (job->plan.of[FSD_PLAN_JOIN] && job->stage != FSD_STAGE_PLANNED)
 		fsd_setup_say("This machine does not have the cluster's data. If '%s' on another "
@@ -292,35 +306,57 @@ static void tell_release_by_hand(const struct fsd_job *job)
 			      fsd_unit_release_command(&job->application, command));
 }
 
-static bool has_shared_unit(struct fsd_job *job)
+static bool has_only_shared_units(struct fsd_job *job)
 {
 	if (!job->application.kind)
 		return false;
 	FSD_EACH_MEMBER(member, &job->application)
-		if (fsd_shared_unit_is(job, member))
-			return true;
-	return false;
+		if (!fsd_shared_unit_is(job, member))
+			return false;
+	return true;
 }
 
-/* Should the application run on this machine's own files again once it has left? That starts a second instance on old files,
- * so it needs a reason: a rollback, --restart, or a unit that also serves something else. Imported directories stay empty,
- * and an earlier undo may have held the application. After --force, a restore may be next. */
-static bool returns_to_own_files(struct fsd_job *job)
+/* May anything run on this machine's own files once it has left? Imported directories stay empty, and an earlier undo may have
+ * held the application. After --force, a restore may be next. */
+static bool may_use_own_files(const struct fsd_job *job)
 {
 	const char *const *of = job->plan.of;
 
-	if (job->request->is_forced || !of[FSD_PLAN_JOIN] || of[FSD_PLAN_IMPORTED] ||
-	    of[FSD_PLAN_WAS_RETIRED])
+	return !job->request->is_forced && of[FSD_PLAN_JOIN] && !of[FSD_PLAN_IMPORTED] &&
+	       !of[FSD_PLAN_WAS_RETIRED];
+}
+
+/* Should the whole application be released? That allows a second instance on old files, so it needs a reason: a rollback,
+ * --restart, or units that all serve something else too. */
+static bool returns_to_own_files(struct fsd_job *job)
+{
+	if (!may_use_own_files(job))
 		return false;
 	if (job->is_rolling_back)
 		return !fsd_setup_is_mount_only(job);
-	return of[FSD_PLAN_WAS_RUNNING] && (job->request->restarts || has_shared_unit(job));
+	return job->plan.of[FSD_PLAN_WAS_RUNNING] &&
+	       (job->request->restarts || has_only_shared_units(job));
+}
+
+/* Gives a web server back to its other sites. Returns the name of what stays held. */
+static const char *resume_shared_units(struct fsd_job *job)
+{
+	const char *held = NULL;
+
+	if (!job->application.kind || !may_use_own_files(job) ||
+	    !job->plan.of[FSD_PLAN_WAS_RUNNING])
+		return name_of(job);
+	FSD_EACH_MEMBER(member, &job->application) {
+		if (fsd_shared_unit_is(job, member) && !fsd_workload_release(member))
+			fsd_setup_application_resume_member(job, member);
+		else
+			held = held ? fsd_setup_text("%s + %s", held, member->id) : member->id;
+	}
+	return held ? held : name_of(job);
 }
 
 static bool resume_own_application(struct fsd_job *job)
 {
-	const bool has_run = job->plan.of[FSD_PLAN_WAS_RUNNING] && job->application.kind;
-
 	if (!fsd_setup_application_release(job) || !remove_record(job))
 		return false;
 	if (!job->request->is_dry_run)
@@ -329,9 +365,9 @@ static bool resume_own_application(struct fsd_job *job)
 		job,
 		"This machine has left the cluster, and has its own files from before setup again.");
 	mention_archive(job);
-	if (has_run && !fsd_setup_application_start(job))
+	if (!start_what_ran(job))
 		warn_of_early_end(job, "it has not started");
-	else if (has_run) {
+	else if (has_run_whole(job)) {
 		fsd_setup_say(
 			"%s ran here before setup, so it is started again. It does not have the cluster's data.",
 			name_of(job));
@@ -350,7 +386,7 @@ static bool leave(struct fsd_job *job)
 		 fsd_bound_return, remove_files,    NULL};
 	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
 	const bool is_alone = has_left_by_force(job); /* before the steps that tell the others */
-	const char *others = fsd_remote_machines_names(job);
+	const char *others = fsd_remote_machines_names(job), *held;
 
 	if (!fsd_directory_users_check_leaving(job))
 		return false;
@@ -362,6 +398,7 @@ static bool leave(struct fsd_job *job)
 		return false;
 	if (returns_to_own_files(job))
 		return resume_own_application(job);
+	held = resume_shared_units(job);
 	if (!(is_tiebreaker ? remove_record(job) : fsd_job_enter(job, FSD_STAGE_RETIRED)))
 		return false;
 	if (is_alone)
@@ -383,7 +420,7 @@ static bool leave(struct fsd_job *job)
 		fsd_setup_say(
 			"Do not start %s here, because %s lacks that data. It no longer starts "
 			"by itself.\nTo allow that again:\n  %s --undo --force",
-			name_of(job), fsd_places_replicated(job)[0], fsd_job_command(job, "setup"));
+			held, fsd_places_replicated(job)[0], fsd_job_command(job, "setup"));
 	tell_release_by_hand(job);
 	return true;
 }

@@ -290,6 +290,43 @@ bool fsd_setup_application_runs(struct fsd_job *job)
 	return job->application.kind && fsd_workload_is_running(&job->application) > 0;
 }
 
+void fsd_setup_application_note_running(struct fsd_job *job)
+{
+	const char *names = " ";
+	bool is_whole = true;
+
+	job->plan.of[FSD_PLAN_WAS_RUNNING] = fsd_setup_application_runs(job) ? "yes" : NULL;
+	if (!job->plan.of[FSD_PLAN_WAS_RUNNING] || !job->plan.of[FSD_PLAN_JOIN] ||
+	    job->application.kind->is_container)
+		return;
+	FSD_EACH_MEMBER(member, &job->application) {
+		if (fsd_workload_is_running(member))
+			names = fsd_setup_text("%s%s ", names, member->id);
+		else
+			is_whole = false;
+	}
+	if (!is_whole)
+		job->plan.of[FSD_PLAN_WAS_RUNNING] = names;
+}
+
+void fsd_setup_application_resume_member(struct fsd_job *job, struct fsd_workload *member)
+{
+	const char *names = job->plan.of[FSD_PLAN_WAS_RUNNING];
+
+	if (!names ||
+	    (strcmp(names, "yes") != 0 && !strstr(names, fsd_setup_text(" %s ", member->id))))
+		return;
+	if (fsd_workload_start(member))
+		fsd_setup_say(
+			"Warning: %s ran here before setup, and has not started again. See its log:\n"
+			"configuration that was copied from another machine may need the cluster's files.",
+			member->id);
+	else
+		fsd_setup_say(
+			"%s ran here before setup, so it is started again. It does not have the cluster's data.",
+			member->id);
+}
+
 bool fsd_setup_application_check_tiebreaker(struct fsd_job *job)
 {
 	static struct fsd_job server;

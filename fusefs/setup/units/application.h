@@ -27,6 +27,12 @@ void fsd_setup_application_show(const struct fsd_job *job);
 
 bool fsd_setup_application_runs(struct fsd_job *job);
 
+/* Sets the plan's `was-running` to "yes" or NULL. If only some units run on a joining machine, it gets their names, with blanks. */
+void fsd_setup_application_note_running(struct fsd_job *job);
+
+/* Starts a released member if it ran before setup, and prints the outcome. */
+void fsd_setup_application_resume_member(struct fsd_job *job, struct fsd_workload *member);
+
 /* Runs the plan's health command once, as `dqlitefs run` would. Its output appears on stderr if it fails. */
 bool fsd_setup_application_is_healthy(const struct fsd_job *job);
 

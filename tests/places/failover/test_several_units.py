@@ -88,6 +88,25 @@ def test_failing_health_command_is_explained_by_the_unit_that_does_not_run(machi
     refused(app.setup(f"--service {app.name} --service {web} --health false"), f"{web} does not run here")
 
 
+@pytest.mark.parametrize("has_run, undo", [(True, "--undo"), (False, "--undo --restart")])
+def test_web_server_returns_to_a_standby_without_a_second_instance(machines, app, has_run, undo):
+    m2, server = machines[1], f"server{int(has_run)}"
+    other = App(m2, like=app)
+    for machine in machines:
+        machine.write(f"/etc/systemd/system/{server}.service", DAEMON + ENABLED)
+        machine.sh(f"systemctl enable --now {server}")
+    if has_run:
+        other.start_with_data()
+    app.set_up(f"--service {server}")
+    joined(m2, app)
+    assert not active(m2, app.name, server)
+    other.must(undo)
+    assert active(m2, app.name, server) == [server]
+    if has_run:
+        m2.sh(f"systemctl restart {app.name} {server}")
+        assert active(m2, app.name, server) == [server]
+
+
 @soak
 def test_forgotten_units_are_named_added_and_dropped(machines, app):
     m1, m2 = machines
