@@ -398,8 +398,9 @@ static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 }
 
 /* Checks that a copy-on-write disk has room for the pages that a large commit overwrites. No call reserves that room, and once
- * committed it could only wait. Call it last, when its parts have taken theirs. 0, or -ENOSPC with a log line. */
-static int admit_overwrite(const struct wrep_commit *c) REQUIRES(c->db->lock)
+ * committed it could only wait. Call it last, when its parts have taken theirs. Adds its bytes to `*total`, which has
+ * those of the earlier members of its group. 0, or -ENOSPC with a log line. */
+static int admit_overwrite(const struct wrep_commit *c, uint64_t *total) REQUIRES(c->db->lock)
 {
 	const struct wrep_file *f = c->db->files[WREP_DB];
 	struct wrep_demand demand = {.name = c->db->name, .leaves = WREP_LEAVES_LITTLE};
@@ -411,6 +412,8 @@ static int admit_overwrite(const struct wrep_commit *c) REQUIRES(c->db->lock)
 		return 0;
 	for (uint32_t i = 0; i < c->change_count; i++)
 		demand.bytes += is_new_page(c, i) ? 0 : c->page_size;
+	demand.bytes += *total;
+	*total = demand.bytes;
 	if (demand.bytes <= WREP_LARGE_BYTES || !wrep_ask_room(f->fd, demand.bytes))
 		return 0;
 	return wrep_is_copy_on_write(f->fd) ? wrep_room_admit(c->db->w, &demand) : 0;
@@ -581,7 +584,7 @@ static struct rlog_request *next(struct wrep_db *db)
 		return NULL; /* its turn comes; its COMMIT goes into the entry of all members */
 	if (c->sending.out->in_flight >= (part ? window(db->w, c->sending.out) : 1))
 		return NULL;
-	rc = part ? 0 : admit_overwrite(c);
+	rc = part ? 0 : admit_overwrite(c, &(uint64_t){0});
 	if (rc >= 0)
 		rc = part ? commit_encode_part(c, &req) : commit_encode(c, &req);
 	if (rc < 0) {
@@ -1046,6 +1049,7 @@ static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
 static int encode(struct wrep_multi_commit *g)
 {
 	struct wrep_entry *members = calloc(g->count, sizeof *members);
+	uint64_t overwritten_bytes = 0;
 	int rc = members ? 0 : -ENOMEM;
 
 	for (uint32_t i = 0; i < g->count && !rc; i++) {
@@ -1053,6 +1057,7 @@ static int encode(struct wrep_multi_commit *g)
 
 		pthread_mutex_lock(&c->db->lock);
 		commit_describe(c, &members[i]);
+		rc = admit_overwrite(c, &overwritten_bytes);
 		pthread_mutex_unlock(&c->db->lock);
 	}
 	if (!rc) {

@@ -138,17 +138,22 @@ def test_node_alone_refuses_commits_and_continues_later(workspace, db, kind, mod
     assert sql(node, db, "PRAGMA integrity_check") == "ok"
 
 
-def test_large_overwrite_without_room_is_refused_before_its_commit(workspace, db):
+@pytest.mark.parametrize("databases", ["one", "several"])
+def test_large_overwrite_without_room_is_refused_before_its_commit(workspace, db, databases):
     """The journal and the Raft log have room for the 32 MiB, and the database file has none."""
     node = Node(workspace, "n1", options=OPTIONS)
     disk = Disk(node, SIZES_MIB["xfs"], kind="xfs")
     node.start().wait_settled()
     sql(node, db, TABLE.replace("i < 50", "i < 8192"), busy_ms=5000, timeout=90)
+    sql(node, "other.db", TABLE, busy_ms=5000)
     node.stop(30)  # no snapshot frees room later
     node.start().wait_settled()
     assert run(["cp", "--reflink=always", node.data / db, disk.point / "copy"], timeout=60).code == 0
     with Connection(node, db, busy_ms=5000) as connection:
+        connection.execute("ATTACH ? AS other", str(node.path("other.db")))
         connection.execute("BEGIN")
+        if databases == "several":
+            connection.execute("UPDATE other.t SET n = 1")
         connection.execute("UPDATE t SET n = 1")
         disk.sync()
         # XFS would give up what it has allocated ahead for growing files.
@@ -156,7 +161,7 @@ def test_large_overwrite_without_room_is_refused_before_its_commit(workspace, db
         disk.take(24 * MIB)
         with pytest.raises(SqlError, match="disk I/O error|disk is full"):
             connection.execute("COMMIT")
-    assert turn_seen(node, db) == "0"
+    assert turn_seen(node, db) == turn_seen(node, "other.db") == "0"
 
     make_room(disk)
     until("it writes", lambda: try_sql(node, db, "UPDATE t SET n = 2 WHERE rowid = 1;"), 60, 0.2)
