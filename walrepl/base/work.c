@@ -643,6 +643,18 @@ uint64_t wrep_queue_undone_entry(struct wrep_queue *q)
 	return entry;
 }
 
+uint64_t wrep_queue_undone_entry_in(struct wrep_queue *q, uint64_t id)
+{
+	LOCK_SCOPE(q->lock);
+	struct wrep_work *work;
+
+	TAILQ_FOREACH(work, &q->works, link)
+		for (unsigned i = 0; i < work->place_count; i++)
+			if (work->index && work->places[i].id == id)
+				return work->index;
+	return 0;
+}
+
 uint64_t wrep_queue_undone_lane(struct wrep_queue *q, uint64_t index, uint64_t after)
 {
 	uint64_t lane = UINT64_MAX;

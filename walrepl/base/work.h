@@ -195,6 +195,8 @@ uint64_t wrep_queue_oldest_entry(struct wrep_queue *q);
 /* The first entry that is not carried out, also if it is recorded; 0: there is none. Everything before it is in the
  * files. */
 uint64_t wrep_queue_undone_entry(struct wrep_queue *q);
+/* The same, among the entries of lane `id`. */
+uint64_t wrep_queue_undone_entry_in(struct wrep_queue *q, uint64_t id);
 /* The lowest lane above `after` in which an entry up to `index` is not carried out; UINT64_MAX: there is none.
  * WREP_LANE_NAMES if any such entry has no `record`, and so is not another node's transaction. */
 uint64_t wrep_queue_undone_lane(struct wrep_queue *q, uint64_t index, uint64_t after);

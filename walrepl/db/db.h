@@ -181,6 +181,7 @@ struct wrep_db_local {
 	bool damaged;	   /* nobody can open or read it until its repair (repair/mender.h) */
 	bool is_unrepaired; /* it is damaged, and the last attempt at a repair has failed */
 	bool is_suspect;   /* damage was reported, so no snapshot transfer keeps it */
+	uint8_t set_attributes; /* WREP_ATTR_ bits of the entries applied since the mender asked a member */
 };
 
 /* The applications that use the file. */

@@ -33,6 +33,7 @@
 #include "whole.h"
 
 #define DIAL_MS 1000
+#define LAG_MS 1000 /* for a member to apply what this node has */
 #define PAGE_MAX 65536u
 #define WANTED_MAX 256u /* pages in one question */
 #define SPOT_PAGES 64u	/* on each side of a damaged page, are repaired first */
@@ -49,6 +50,7 @@ struct round {
 	struct wrep *w;
 	struct rlog_status status; /* a member that does not answer loses `connected` */
 	struct wrep_wire wires[RLOG_MEMBERS_MAX];
+	bool has_waited; /* for LAG_MS in vain, which further files do not repeat */
 	uint8_t page[PAGE_MAX];
 };
 
@@ -135,22 +137,52 @@ static const struct wrep_wire *ask_sums(struct repair *r, unsigned i, uint32_t f
 										       : NULL;
 }
 
-/* Only a backing file stores mode, owner and time, so they are lost with it. */
-static void fetch_attributes(struct repair *r)
+/* Only a backing file stores mode, owner and time, so they are lost with it. Takes those of a member whose file has all
+ * entries up to `index`. Returns whether only members that lag have them. */
+static bool fetch_attributes(struct repair *r, uint64_t index)
 {
+	bool lags = false;
+
+	r->has_attributes = false;
 	for (unsigned i = 0; i < r->round->status.member_count; i++) {
-		const struct wrep_wire *answer = ask_sums(r, i, UINT32_MAX);
+		const struct wrep_wire *answer = ask_sums(r, i, WREP_STREAM_ATTRIBUTES);
 
 		if (!answer || rlog_get32(answer->body + 8) == WREP_STREAM_NO_MODE)
 			continue;
+		if (answer->len == WREP_STREAM_SUMS_HEAD + 8 &&
+		    rlog_get64(answer->body + WREP_STREAM_SUMS_HEAD) < index) {
+			lags = true;
+			continue;
+		}
 		r->has_attributes = true;
 		r->st.st_mode = rlog_get32(answer->body + 8);
 		r->st.st_uid = rlog_get32(answer->body + 12);
 		r->st.st_gid = rlog_get32(answer->body + 16);
 		r->st.st_mtim = wrep_attr_time((int64_t)rlog_get64(answer->body + 24), false);
 		if (answer->type == WREP_STREAM_SUMS)
-			return;
+			break;
 	}
+	return lags && !r->has_attributes;
+}
+
+/* As fetch_attributes(), for all entries that this node has delivered. shape() keeps what later ones set. */
+static bool await_attributes(struct repair *r)
+{
+	struct wrep_db *db = r->db;
+	const uint64_t until_ms = wrep_now_ms() + LAG_MS;
+	uint64_t index;
+
+	pthread_mutex_lock(&db->lock);
+	db->local.set_attributes = 0;
+	index = MAX(db->w->delivery.current, db->w->delivery.last);
+	pthread_mutex_unlock(&db->lock);
+	while (fetch_attributes(r, index)) {
+		r->round->has_waited |= wrep_now_ms() >= until_ms;
+		if (r->round->has_waited)
+			return true;
+		usleep(2000);
+	}
+	return false;
 }
 
 /* ---- steps between two commits ---- */
@@ -511,7 +543,7 @@ static int isolate_unless_usable(struct repair *r)
 	return is_open && !is_broken ? 0 : isolate(r);
 }
 
-/* Gives the file its size, and the attributes in `r` if it has any. */
+/* Gives the file its size, and the attributes in `r` if it has any. A mode or owner that is newer than those stays. */
 static int shape(struct repair *r)
 {
 	struct wrep_db *db = r->db;
@@ -519,6 +551,8 @@ static int shape(struct repair *r)
 	const off_t size = (off_t)wrep_version_bytes(&db->state);
 	const int fd = db->files[WREP_DB]->fd;
 	const int rc = check_rest(db);
+	const unsigned newer = db->local.set_attributes;
+	struct stat own;
 
 	if (rc)
 		return rc;
@@ -528,9 +562,12 @@ static int shape(struct repair *r)
 		return -errno;
 	if (!r->has_attributes)
 		return 0;
-	if (futimens(fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, r->st.st_mtim}) < 0)
+	if (fstat(fd, &own) < 0 ||
+	    futimens(fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, r->st.st_mtim}) < 0)
 		return -errno;
-	return wrep_attr_own(fd, r->st.st_mode & 07777, r->st.st_uid, r->st.st_gid);
+	return wrep_attr_own(fd, newer & WREP_ATTR_MODE ? own.st_mode : r->st.st_mode,
+			     newer & WREP_ATTR_UID ? own.st_uid : r->st.st_uid,
+			     newer & WREP_ATTR_GID ? own.st_gid : r->st.st_gid);
 }
 
 static int return_to_service(struct repair *r)
@@ -660,8 +697,9 @@ static int mend_pinned(struct repair *r, bool is_lost)
 	}
 	if (!rc)
 		rc = sync_file(r->db);
-	if (!rc && r->needs_attributes)
-		fetch_attributes(r);
+	/* While all members lag, a file keeps its own attributes. A substitute has none, so it waits. */
+	if (!rc && r->needs_attributes && await_attributes(r) && is_lost && !has_name(r->db, &st))
+		rc = -EAGAIN;
 	if (!rc && is_lost && !r->has_attributes && !has_name(r->db, &st))
 		rc = inherit_attributes(r);
 	return rc ? rc : on_applier(r, return_to_service);
@@ -673,7 +711,7 @@ static int mend_missing(struct repair *r, bool is_empty)
 	struct stat st;
 	int rc;
 
-	fetch_attributes(r);
+	fetch_attributes(r, 0);
 	if (!r->has_attributes && !is_empty && !has_name(r->db, &st))
 		return -ENODATA;
 	rc = on_applier(r, replace_missing);

@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -27,6 +28,7 @@
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
+#include "base/work.h"
 #include "base/wrep.h"
 #include "bytes.h"
 #include "db/db.h"
@@ -322,9 +324,24 @@ static bool is_under_its_name(const struct wrep_db *db, const struct stat *st)
 	       named.st_ino == st->st_ino;
 }
 
+/* The entry up to which the file `id` has all changes; 0 during a snapshot transfer. */
+static uint64_t applied_index(struct wrep *w, uint64_t id)
+{
+	const uint64_t last = atomic_load(&w->delivery.last);
+	struct rlog_status status; /* it also counts barriers, as a snapshot's index does */
+	uint64_t undone;
+
+	rlog_status(w->log, &status);
+	undone = wrep_queue_undone_entry_in(w->queue, id);
+	if (wrep_fetching(w))
+		return 0;
+	return undone ? undone - 1 : MAX(last, status.delivered_index);
+}
+
 static int send_sums(struct wrep_page_server *o)
 {
 	uint32_t first, count = 0;
+	uint64_t applied;
 	struct wrep_db *db;
 	struct stat st = {0};
 	uint8_t *a = o->answer;
@@ -340,6 +357,7 @@ static int send_sums(struct wrep_page_server *o)
 		return wrep_wire_send(&o->stream, WREP_STREAM_GONE, "", 0);
 	}
 	memset(a, 0, WREP_STREAM_SUMS_HEAD);
+	applied = first == WREP_STREAM_ATTRIBUTES ? applied_index(o->w, db->id) : 0;
 	pthread_mutex_lock(&db->lock);
 	rc = await_file(db);
 	if (!rc)
@@ -350,7 +368,10 @@ static int send_sums(struct wrep_page_server *o)
 	rlog_put32(a + 4, db->state.sum.page_count);
 	rlog_put16(a + 20, db->state.tail);
 	rlog_put16(a + 22, db->state.plain);
-	if (!rc && first <= db->state.sum.page_count) {
+	if (first == WREP_STREAM_ATTRIBUTES) { /* a transfer may have skipped a suspect file */
+		rlog_put64(a + WREP_STREAM_SUMS_HEAD, db->local.is_suspect ? 0 : applied);
+		count = 1;
+	} else if (!rc && first <= db->state.sum.page_count) {
 		count = db->state.sum.page_count - first + 1;
 		if (count > WREP_STREAM_SUMS_MAX)
 			count = WREP_STREAM_SUMS_MAX;

@@ -27,6 +27,9 @@
  *                                                        32: entries; each: u64 index, term,
  *                                                            u32 bytes, u32 0, these, zeros to 8 bytes
  *
+ * SUMS from page WREP_STREAM_ATTRIBUTES gets a u64 in place of hashes: the attributes are of that entry or a later one.
+ * Release 0.7.0 neither asks for it nor sends it.
+ *
  * LOG is asked by archives on the same machine alone (feed.c). It waits so long, more or less, for something new. GONE:
  * the log has let go of that entry.
  *
@@ -73,6 +76,7 @@ enum wrep_wire_type {
 #define WREP_STREAM_WITH_VERDICTS 1u
 #define WREP_STREAM_UNCHECKED 1u /* a flag of PAGES: send damaged pages too, because the receiver checks them */
 #define WREP_STREAM_NO_MODE UINT32_MAX /* in DAMAGED: the file's attributes are lost */
+#define WREP_STREAM_ATTRIBUTES UINT32_MAX /* no file has this page */
 #define WREP_VERIFY_LEVEL 4u
 /* After an image, this line of REFUSED asks the peer to let its log go on from that image. */
 #define WREP_REFUSAL_NOT_READY "this node has not caught up itself"

@@ -92,6 +92,16 @@ def unrepaired(node):
     return {database["name"] for database in node.status()["databases"] if database["damaged"]}
 
 
+def held_at(gate, what):
+    """Waits until a daemon reads the FIFO `gate`. It continues when the returned file is closed."""
+
+    def open_gate():
+        with contextlib.suppress(OSError):  # ENXIO without a reader
+            return os.open(gate, os.O_WRONLY | os.O_NONBLOCK)
+
+    return open(until(what, open_gate), "w")
+
+
 def attributes(path):
     found = path.stat()
     return found.st_mode & 0o777, found.st_uid, found.st_gid
@@ -185,12 +195,7 @@ def test_spared_copy_keeps_nothing_stale_after_a_replay_of_all_its_pages(trio, k
     keeper.prefix = ["env", f"LD_PRELOAD={kill_at}", *stop]
     seen = Fetches(keeper)
     keeper.launch()
-
-    def open_gate():
-        with contextlib.suppress(OSError):  # ENXIO without a reader
-            return os.open(gate, os.O_WRONLY | os.O_NONBLOCK)
-
-    with open(until("the transfer has its manifest, and no file yet", open_gate), "w"):
+    with held_at(gate, "the transfer has its manifest, and no file yet"):
         assert seen.begun()
         with open(leader.path(name), "r+b") as file:
             for offset in 0, 2 * PAGE:
@@ -207,6 +212,57 @@ def test_spared_copy_keeps_nothing_stale_after_a_replay_of_all_its_pages(trio, k
         file.write(page)
     wait_content(keeper, name, page + bytes(PAGE) + page)
     assert attributes(keeper.path(name)) == (0o600, 12, 34)
+
+
+def restart_under(cluster, node, *environment):
+    node.stop()
+    node.prefix = ["env", *environment]
+    node.start()
+    cluster.wait_equal()
+
+
+@pytest.mark.parametrize("harm", ["emptied", "removed"])
+def test_repair_takes_no_mode_or_owner_from_members_that_lag(trio, kill_at, tmp_path, harm):
+    leader, name = trio.leader(), FILES[0]
+    gates = {node: tmp_path / node.name for node in trio.followers()}
+    stop = ["KILL_CALL=pwrite", "KILL_SUFFIX=deep/c", "KILL_WHEN=before", "KILL_N=1"]
+    for node, gate in gates.items():
+        os.mkfifo(gate)
+        restart_under(trio, node, f"LD_PRELOAD={kill_at}", *stop, f"KILL_WAITS={gate}")
+    with open(leader.path("folder/deep/c"), "ab") as file:
+        file.write(b"x")
+    seen = Fetches(leader)
+    with contextlib.ExitStack() as lag:
+        for gate in gates.values():
+            lag.enter_context(held_at(gate, "a follower applies no more"))
+        os.chown(leader.path(name), 56, 78)
+        os.chmod(leader.path(name), 0o600)
+        HARMS[harm](leader.data / name)
+        with contextlib.suppress(OSError):
+            leader.path(name).read_bytes()
+        until("the first attempt ends", lambda: "is repaired" in seen.text() or unrepaired(leader))
+    wait_content(leader, name)
+    assert attributes(leader.data / name) == (0o600, 56, 78)
+
+
+def test_repair_keeps_a_mode_that_was_set_after_the_members_answer(trio, tmp_path_factory, tmp_path):
+    leader, (victim, other) = trio.leader(), trio.followers()
+    name, gate = FILES[0], tmp_path / "gate"
+    for node in other, leader:
+        restart_under(trio, node, f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_attributes')}", f"HELD_UNTIL={gate}")
+    victim.stop()
+    HARMS["emptied"](victim.data / name)
+    os.chown(victim.data / name, 0, 0)
+    leader = trio.wait_leader()
+    os.mkfifo(gate)
+    victim.launch()
+    with held_at(gate, "a member has read the attributes"):
+        gate.unlink()
+        os.chmod(leader.path(name), 0o600)
+        until("the mode is applied", lambda: attributes(victim.data / name)[0] == 0o600)
+    victim.wait_mounted(60)
+    wait_content(victim, name)
+    assert attributes(victim.data / name) == (0o600, 12, 34)
 
 
 def test_file_that_is_put_back_is_used(trio):
