@@ -51,3 +51,8 @@ int rlog_check_files(struct rlog *log)
 		return rv;
 	return c.check.has_loss || c.is_policy_lost ? 1 : c.check.error;
 }
+
+int rlog_directory_fd(struct rlog *log)
+{
+	return rlog_disk_fd(log->disk);
+}

@@ -133,6 +133,20 @@ static bool keep_socket(const struct fsd *fs) REQUIRES(lock)
 	return true;
 }
 
+/* Has the Raft log's directory been renamed? The log is whole there, so the operator only has to move it back. */
+static bool is_log_moved(const struct fsd *fs)
+{
+	struct stat held;
+
+	/* The dot follows a symbolic link. */
+	if (!has_lost_name(fs, OWN(FSD_LOG_DIR) "/.", rlog_directory_fd(wrep_log(fs->wrep)), &held))
+		return false;
+	if (!lost)
+		fsd_log('W', "the directory of the Raft log was renamed: move it back to %s/%s",
+			fs->data_path, OWN(FSD_LOG_DIR));
+	return true;
+}
+
 /* Keeps all files, and returns the path of one that was lost, or NULL. `*result` gets that of rlog_check_files(). */
 static const char *keep_all(struct fsd *fs, int *result) REQUIRES(lock)
 {
@@ -155,7 +169,7 @@ static const char *keep_all(struct fsd *fs, int *result) REQUIRES(lock)
 		if (keep_copy(fs, &copies[i]))
 			found = copies[i].path;
 	*result = rlog_check_files(wrep_log(fs->wrep));
-	return *result > 0 ? OWN(FSD_LOG_DIR) : found;
+	return *result > 0 || is_log_moved(fs) ? OWN(FSD_LOG_DIR) : found;
 }
 
 /* Keeps all files, and updates `lost`. Returns 0, or -errno if it cannot tell whether all are there. */

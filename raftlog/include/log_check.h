@@ -12,4 +12,7 @@
  * tell. Repeat it until it returns 0. Waits for the disk. [one thread at a time, not the loop] */
 int rlog_check_files(struct rlog *log);
 
+/* The directory that the log writes to, whatever its name is by now. The descriptor stays the log's. [any thread] */
+int rlog_directory_fd(struct rlog *log);
+
 #endif

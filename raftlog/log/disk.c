@@ -104,6 +104,17 @@ static uint64_t real_inode(struct rlog_disk *d, int handle)
 	return fstat(handle, &st) < 0 ? 0 : st.st_ino;
 }
 
+/* Asks for no times: since Linux 6.13, the next write would then have to update the inode. */
+static bool real_is_supplanted(struct rlog_disk *d, int handle, const char *name)
+{
+	struct statx held, named;
+
+	return !statx(handle, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_NLINK | STATX_INO,
+		      &held) &&
+	       !held.stx_nlink && !statx(dir_fd(d), name, 0, STATX_INO, &named) &&
+	       named.stx_ino != held.stx_ino;
+}
+
 static int64_t real_pread(struct rlog_disk *d, int handle, void *buf, size_t len, uint64_t off)
 {
 	size_t done = 0;
@@ -311,6 +322,7 @@ int rlog_disk_open(struct rlog_disk **out, const char *path)
 		.close = real_close,
 		.size = real_size,
 		.inode = real_inode,
+		.is_supplanted = real_is_supplanted,
 		.pread = real_pread,
 		.pwritev = real_pwritev,
 		.write_zeros = real_write_zeros,
@@ -376,6 +388,11 @@ int rlog_disk_open_read_only(struct rlog_disk **out, const char *path)
 	d->unlink = no_unlink;
 	d->sync_dir = no_sync_dir;
 	return 0;
+}
+
+int rlog_disk_fd(struct rlog_disk *d)
+{
+	return dir_fd(d);
 }
 
 void rlog_disk_close(struct rlog_disk *d)

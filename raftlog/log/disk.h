@@ -16,6 +16,8 @@ struct rlog_disk {
 	int64_t (*size)(struct rlog_disk *d, int handle);
 	/* The inode number, which tells a file from its copy; 0: unknown. */
 	uint64_t (*inode)(struct rlog_disk *d, int handle);
+	/* Is the open file removed, while another has its `name`? False if that is unknown. Cheap enough for each write. */
+	bool (*is_supplanted)(struct rlog_disk *d, int handle, const char *name);
 	/* Buffers, offsets and lengths are multiples of RLOG_BLOCK. Short counts only at end of file
 	 * (pread); pwritev is all or -errno, and durable when it returns. */
 	int64_t (*pread)(struct rlog_disk *d, int handle, void *buf, size_t len, uint64_t off);
@@ -46,6 +48,8 @@ struct rlog_disk {
 int rlog_disk_open(struct rlog_disk **out, const char *path);
 /* Like rlog_disk_open(), but every call that would change something returns -EROFS. */
 int rlog_disk_open_read_only(struct rlog_disk **out, const char *path);
+/* The descriptor of such a disk's directory, which stays the disk's. */
+int rlog_disk_fd(struct rlog_disk *d);
 void rlog_disk_close(struct rlog_disk *d);
 
 #endif

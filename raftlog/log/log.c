@@ -841,6 +841,8 @@ static void stage_entry(struct rlog_log *l, uint64_t index, bool last)
 	l->next_index = index + 1;
 }
 
+static int renew_meta(struct rlog_log *l);
+
 /* Writes `meta` into the slots that lack it. A failed attempt has touched only the slot that does not count. */
 static int store_owed_meta(struct rlog_log *l)
 {
@@ -850,6 +852,9 @@ static int store_owed_meta(struct rlog_log *l)
 		l->meta.durable_batch = l->batch - (l->write.bytes > 0);
 		err = rlog_meta_store(l->d, l->meta_handle, &l->meta);
 		l->meta_owed -= err == 0;
+		/* The copy lacks this vote. A failure leaves no file, so the next check tries again. */
+		if (err == 0 && l->d->is_supplanted(l->d, l->meta_handle, RLOG_META_NAME))
+			renew_meta(l);
 	}
 	if (is_no_space(err))
 		return -ENOSPC;
@@ -911,8 +916,11 @@ bool rlog_log_segment_begin(struct rlog_log *l, struct rlog_log_next *next)
 	return overflowing_bytes(l) > 0 && segment_plan(l, overflowing_bytes(l), next) == 0;
 }
 
+static void note_loss(struct rlog_log *l, uint64_t seq, uint64_t offset);
+
 int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 {
+	char name[RLOG_SEGMENT_NAME_SIZE];
 	size_t bytes, total;
 	uint64_t last;
 	int err;
@@ -928,6 +936,10 @@ int rlog_log_write_begin(struct rlog_log *l, struct rlog_log_write *w)
 		return hand_out(l, w);
 	if (nothing_staged(l))
 		return 0;
+	/* A log would open with a copy of its tail, and lack this write. Without any tail, it does not open. */
+	rlog_segment_name(name, l->tail.seq);
+	if (l->d->is_supplanted(l->d, l->tail.handle, name))
+		note_loss(l, l->tail.seq, 0);
 	bytes = overflowing_bytes(l);
 	if (bytes > 0) {
 		err = next_segment(l, bytes);

@@ -308,6 +308,13 @@ static uint64_t mem_inode(struct rlog_disk *d, int handle)
 	return file_of(of(d), handle, &err) ? of(d)->handles[handle].file + 1 : 0;
 }
 
+static bool mem_is_supplanted(struct rlog_disk *d, int handle, const char *name)
+{
+	struct memdisk *m = of(d);
+
+	return find(&m->now, name) && find(&m->now, name)->file != m->handles[handle].file;
+}
+
 static void check_direct(const void *buf, size_t len, uint64_t off)
 {
 	assert((uintptr_t)buf % RLOG_BLOCK == 0 && len % RLOG_BLOCK == 0 && off % RLOG_BLOCK == 0);
@@ -469,6 +476,7 @@ struct memdisk *memdisk_new(uint64_t seed)
 		.close = mem_close,
 		.size = mem_size,
 		.inode = mem_inode,
+		.is_supplanted = mem_is_supplanted,
 		.pread = mem_pread,
 		.pwritev = mem_pwritev,
 		.settle = mem_settle,

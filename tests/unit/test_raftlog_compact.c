@@ -943,6 +943,27 @@ static void file_replaced_by_its_copy_costs_no_later_entry_or_vote(void **state)
 	}
 }
 
+static void crash_before_the_check_forgets_nothing_that_followed_a_copy(void **state)
+{
+	static const char *const names[] = {"meta", SEGMENT_2};
+
+	for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++) {
+		struct memdisk *m = disk_with(1, 20);
+		struct rlog_log *l = open_log(m);
+		uint64_t term, vote;
+
+		replace_by_copy(m, names[i]);
+		assert_int_equal(rlog_log_set_meta(l, 10, 5), 0);
+		append_many(m, l, 1, 1);
+		l = crash(m, l);
+		rlog_log_meta(l, &term, &vote);
+		assert_true(term == 10 && vote == 5);
+		assert_entries(l, 1, 21, 1);
+		rlog_log_close(l);
+		memdisk_free(m);
+	}
+}
+
 static void log_without_its_newest_segment_does_not_open(void **state)
 {
 	char errmsg[RLOG_ERRMSG_SIZE];
@@ -1016,6 +1037,7 @@ int main(void)
 		cmocka_unit_test(repair_cut_short_at_each_call_forgets_no_entry_and_no_vote),
 		cmocka_unit_test(lost_segment_stays_until_a_snapshot_covers_it),
 		cmocka_unit_test(file_replaced_by_its_copy_costs_no_later_entry_or_vote),
+		cmocka_unit_test(crash_before_the_check_forgets_nothing_that_followed_a_copy),
 		cmocka_unit_test(log_without_its_newest_segment_does_not_open),
 		cmocka_unit_test(check_after_a_failed_write_leaves_a_log_that_opens),
 	};

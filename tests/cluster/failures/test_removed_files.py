@@ -36,6 +36,10 @@ def empty(path):
             os.truncate(file, 0)
 
 
+def replace(path):
+    shutil.copy(path, path.with_name(".copy")).replace(path)
+
+
 def hit(nodes, kind, harm):
     """Harms the files while the daemons stand still, so that none is repaired before the last is hit."""
     for node in nodes:
@@ -194,9 +198,6 @@ def test_idle_node_repairs_its_log_without_a_newer_snapshot(node, db):
 
 
 def test_commit_outlasts_a_crash_after_copies_have_replaced_the_log(node, db):
-    def replace(path):
-        shutil.copy(path, path.with_name(".copy")).replace(path)
-
     sql(node, db, "CREATE TABLE t(a)")
     for kind in [".dqlitefs/raft/meta", SEGMENTS]:
         repairs = node.log_text().count("has all its files again")
@@ -204,6 +205,33 @@ def test_commit_outlasts_a_crash_after_copies_have_replaced_the_log(node, db):
         until("verify passes", lambda: succeeds("verify", node.mnt), 60)
         assert node.log_text().count("has all its files again") > repairs
     sql(node, db, "INSERT INTO t VALUES(8)")
+    node.kill9()
+    assert int(sql(node.start(), db, "SELECT a FROM t")) == 8
+
+
+def test_commit_outlasts_a_crash_before_the_check_finds_the_copy(node, db):
+    sql(node, db, "CREATE TABLE t(a)")
+    node.stop()
+    node.start().wait_settled()
+    hit([node], SEGMENTS, replace)
+    node.path("upload").write_bytes(UPLOAD)
+    node.kill9()
+    assert node.start().path("upload").read_bytes() == UPLOAD
+
+
+@pytest.mark.parametrize("leaves_copy", [False, True])
+def test_renamed_log_directory_is_reported_until_it_is_back(node, db, leaves_copy):
+    home = node.data / ".dqlitefs/raft"
+    aside = home.rename(home.with_name("aside"))
+    if leaves_copy:
+        shutil.copytree(aside, home, ignore=shutil.ignore_patterns("*.tmp"))
+    until("the log has the remedy", lambda: "move it back" in node.log_text())
+    seen_everywhere([node], "own-file-lost")
+    sql(node, db, "CREATE TABLE t(a); INSERT INTO t VALUES(8)")
+    if leaves_copy:
+        remove(home)
+    aside.rename(home)
+    succeeds("verify", node.mnt)
     node.kill9()
     assert int(sql(node.start(), db, "SELECT a FROM t")) == 8
 

@@ -385,7 +385,9 @@ int __wrap_statx(int fd, const char *path, int flags, unsigned mask, struct stat
 
 	if (*path ? fstatat(fd, path, &st, flags) : stat_fd(fd, flags & AT_STATX_SYNC_TYPE, &st))
 		return -1;
-	*out = (struct statx){.stx_mask = STATX_TYPE | STATX_MODE | STATX_INO | STATX_SIZE,
+	*out = (struct statx){.stx_mask = STATX_TYPE | STATX_MODE | STATX_INO | STATX_SIZE |
+					  STATX_NLINK,
+			      .stx_nlink = (uint32_t)st.st_nlink,
 			      .stx_mode = (uint16_t)st.st_mode,
 			      .stx_ino = st.st_ino,
 			      .stx_size = (uint64_t)st.st_size};
