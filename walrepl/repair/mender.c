@@ -831,7 +831,7 @@ static bool mend_all(struct wrep *w, bool retries)
 	/* Until the proof, the replay of the Raft log may still correct hashes and names. */
 	if (!wrep_is_ready(w) && !atomic_load(&w->transfer.proof_awaits_repair))
 		return true;
-	round = malloc(sizeof *round);
+	round = calloc(1, sizeof *round);
 	if (!round)
 		return true;
 	round->w = w;
