@@ -50,6 +50,7 @@ class Site:
         self.sh(f"systemctl enable --now {' '.join(f'dqlitefs@{n}' for n in names)}")
         self.lead(MOUNT)
         self.sh(f"chown 1000:1000 {MOUNT}; sqlite3 {MOUNT}/app.db 'CREATE TABLE t(x)'; chown 1000:1000 {MOUNT}/app.db")
+        self.sh(f"install -o 1000 -g 1000 -m 666 /dev/null {MOUNT}/stopped")  # instances of several users append to it
 
     def lead(self, mount, keep=600):
         command = f"dqlitefs transfer {PEER} --to {ADDRESSES[mount]} --keep {keep}"
