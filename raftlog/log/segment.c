@@ -152,7 +152,8 @@ int rlog_segment_header_decode(const uint8_t block[RLOG_BLOCK], struct rlog_segm
 		return -EBADMSG;
 	if (le32toh(d.version) != SEGMENT_VERSION)
 		return -ENOTSUP;
-	if (le64toh(d.first_index) == 0 || le64toh(d.first_index) >= RLOG_INDEX_LIMIT)
+	if (le64toh(d.first_index) == 0 || le64toh(d.first_index) >= RLOG_INDEX_LIMIT ||
+	    le64toh(d.batch) >= RLOG_INDEX_LIMIT)
 		return -EBADMSG;
 	*h = (struct rlog_segment_header){
 		.cluster_id = le64toh(d.cluster_id),

@@ -98,6 +98,17 @@ static void header_with_an_impossible_first_index_is_refused(void **state)
 	}
 }
 
+static void header_whose_batch_would_wrap_around_is_refused(void **state)
+{
+	struct rlog_segment_header h = header;
+	uint8_t block[RLOG_BLOCK];
+
+	(void)state;
+	h.batch = UINT64_MAX;
+	rlog_segment_header_encode(block, &h);
+	assert_int_equal(rlog_segment_header_decode(block, &h), -EBADMSG);
+}
+
 static void record_encoded_decodes_and_any_flipped_bit_does_not(void **state)
 {
 	static const size_t lens[] = {0, 1, 7, 8, 9, 64, 1000};
@@ -151,6 +162,7 @@ int main(void)
 		cmocka_unit_test(name_parsed_only_in_its_exact_form),
 		cmocka_unit_test(header_encoded_decodes_and_any_flipped_bit_does_not),
 		cmocka_unit_test(header_with_an_impossible_first_index_is_refused),
+		cmocka_unit_test(header_whose_batch_would_wrap_around_is_refused),
 		cmocka_unit_test(record_encoded_decodes_and_any_flipped_bit_does_not),
 	};
 
