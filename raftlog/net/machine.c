@@ -19,11 +19,20 @@ static bool read_info(const struct rlog_net *net, uint64_t id, struct tcp_info *
 	return false;
 }
 
+/* Does the peer's kernel keep its receive window closed? It then gets only probes, at growing intervals. One may be under
+ * way, or be ignored because Linux limits the rate of such answers. */
+static bool answers_window_probes(const struct tcp_info *info)
+{
+	return info->tcpi_notsent_bytes > 0 && info->tcpi_unacked == 0 &&
+	       info->tcpi_snd_wnd < info->tcpi_snd_mss && info->tcpi_probes <= 1;
+}
+
 bool rlog_machine_answers(const struct rlog_net *net, uint64_t id, unsigned within_ms)
 {
-	struct tcp_info info;
+	struct tcp_info info = {0};
 
-	return read_info(net, id, &info) && info.tcpi_last_ack_recv < within_ms;
+	return read_info(net, id, &info) &&
+	       (info.tcpi_last_ack_recv < within_ms || answers_window_probes(&info));
 }
 
 uint32_t rlog_machine_packets(const struct rlog_net *net, uint64_t id, uint32_t *retransmitted)

@@ -5,7 +5,8 @@
 #include "net/net.h"
 
 /* Has the kernel of node `id` acknowledged bytes of this node's connection within `within_ms`? It does so even while the
- * node reads nothing, but only if this node sends something. [the loop] */
+ * node reads nothing, but only if this node sends something. Once its buffer is full, its answers to the kernel's probes
+ * count, whatever their age. [the loop] */
 bool rlog_machine_answers(const struct rlog_net *net, uint64_t id, unsigned within_ms);
 
 /* Returns how many packets with data this node's current connection to node `id` has sent, and stores how many of them were

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <xxhash.h>
 #include "log/log.h"
 #include "log/snapshot.h"
@@ -27,6 +28,9 @@
 void rlog_server_now(struct rlog_server *s, uint64_t now_ms)
 {
 	assert(now_ms >= s->now);
+	/* Even a resting node has its turns more often. */
+	if (now_ms - s->now > MAX(s->timing.election_timeout_ms / 4, 2 * RLOG_TICK_MS))
+		s->timing.woke_ms = now_ms;
 	s->now = now_ms;
 }
 

@@ -302,10 +302,16 @@ int rlog_server_submit_records(struct rlog_server *s, size_t count, uint64_t *fi
  * is then silent, but its machine still acknowledges what it is sent. Where only the leader writes, an election restarts
  * the application, so the others wait RLOG_HELD_UP_MS longer for such a node. No lease is extended. */
 
+/* Has the machine of node `id` acknowledged something lately? If this node was held up itself, it has sent nothing. It then
+ * assumes so until its next packets have had their time. */
 static bool machine_answers(const struct rlog_server *s, uint64_t id)
 {
-	return s->io.machine_answers != NULL &&
-	       s->io.machine_answers(s->io.ctx, id, s->timing.election_timeout_ms / 2);
+	const unsigned within_ms = s->timing.election_timeout_ms / 2;
+
+	if (s->io.machine_answers == NULL)
+		return false;
+	return (s->timing.woke_ms != 0 && s->now - s->timing.woke_ms < within_ms) ||
+	       s->io.machine_answers(s->io.ctx, id, within_ms);
 }
 
 /* Is the leader silent although its kernel answers? It then gets RLOG_HELD_UP_MS more. A former leader that asks for votes

@@ -278,6 +278,20 @@ static void sole_writer_that_is_held_up_gets_more_time(void **state)
 	assert_true(asked(r, THIRD, true) > 0);
 }
 
+/* A follower that was held up has sent nothing that the leader's machine could acknowledge. */
+static void follower_that_was_held_up_first_tries_the_leaders_machine(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->guests.are_refused = true;
+	r->now += 2ULL * ELECTION_MS;
+	pass(r, ELECTION_MS / 4);
+	assert_int_equal(asked(r, THIRD, true), 0);
+	assert_false(would_vote(r));
+	pass(r, ELECTION_MS / 4 + HEARTBEAT_MS);
+	assert_true(asked(r, THIRD, true) > 0);
+}
+
 static void no_other_silent_leader_gets_more_time(void **state)
 {
 	struct rig *r = *state;
@@ -370,6 +384,7 @@ int main(void)
 		TEST(patient_follower_outlasts_a_pause_and_then_keeps_asking),
 		TEST(patient_follower_waits_for_a_held_up_leader_but_not_for_an_ended_one),
 		TEST(sole_writer_that_is_held_up_gets_more_time),
+		TEST(follower_that_was_held_up_first_tries_the_leaders_machine),
 		TEST(no_other_silent_leader_gets_more_time),
 		TEST(successor_that_cannot_win_goes_back_to_pre_votes),
 		TEST(follower_votes_for_another_as_soon_as_its_leader_has_gone),

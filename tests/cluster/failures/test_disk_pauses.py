@@ -1,5 +1,6 @@
 """With --mode=single, a disk that pauses restarts no application, and one that hangs does."""
 
+import os
 import signal
 import subprocess
 import time
@@ -29,6 +30,22 @@ def frozen(disks):
         yield
     finally:
         for_all("--unfreeze")
+
+
+@contextmanager
+def held_up(nodes):
+    """A stopped daemon stands in for a Raft loop that waits for its disk."""
+    try:
+        for node in nodes:
+            node.pause()
+        yield
+    finally:
+        for node in nodes:
+            node.resume()
+
+
+def synchronously(path, flags):
+    return os.open(path, flags | os.O_SYNC)
 
 
 @pytest.fixture(scope="module")
@@ -77,6 +94,31 @@ def test_vacuum_on_equally_slow_disks_moves_nothing(site, db, disks, soak):
             wait([vacuum], 0.03)
         vacuum.result()
     assert instance(site) == before
+
+
+def test_followers_that_wake_before_the_leader_elect_no_other(workspace):
+    cluster = Cluster(workspace, options=["--mode=single", "--election-timeout", "500"]).start()
+    leader = cluster.wait_leader()
+    term = leader.status()["term"]
+    with held_up([leader]):
+        with held_up([node for node in cluster.nodes if node is not leader]):
+            time.sleep(PAUSE_SECONDS)
+        time.sleep(0.5)
+    assert (cluster.wait_leader(), leader.status()["term"]) == (leader, term)
+
+
+def test_followers_that_read_nothing_of_a_large_write_move_nothing(workspace):
+    """The write closes their receive windows, which are small on new connections."""
+    cluster = Cluster(workspace, options=["--mode=single", "--election-timeout", "1000"]).start()
+    with Site(cluster) as site, ThreadPoolExecutor() as pool:
+        before = instance(site)
+        leader = before[0]
+        with open(leader.mnt / "large", "wb", buffering=0, opener=synchronously) as file:
+            with held_up([node for node in cluster.nodes if node is not leader]):
+                write = pool.submit(file.write, os.urandom(12 << 20))
+                time.sleep(2.5)
+            assert write.result() == 12 << 20
+        assert instance(site) == before
 
 
 def test_disk_that_hangs_moves_the_application(site):
