@@ -568,9 +568,11 @@ static int note_gone(struct wrep_fetch *f, struct wrep_manifest_db *d)
 static void retire(struct wrep_db *db, const char *cause);
 
 /* Leaves a file that the leader cannot send as it is: it may be the last good copy. With its damage mark it fails the proof, also
- * after a restart or a replay of all its pages, so the mender checks it. 0 or -errno. */
+ * after a restart or a replay of all its pages, so the mender checks it. It takes the attributes of the DAMAGED answer in f->stream,
+ * because the log no longer has their changes, and no member may vouch for them later. 0 or -errno. */
 static int leave_to_mender(struct wrep_fetch *f, const struct file *file)
 {
+	const uint8_t *answer = f->stream.body;
 	struct wrep_db *kept = wrep_db_by_id(f->w, file->d->id);
 	int rc = kept ? wrep_salvage_isolate(kept) : 0;
 
@@ -581,10 +583,15 @@ static int leave_to_mender(struct wrep_fetch *f, const struct file *file)
 		rc = wrep_damage_mark_set(f->w, file->d->id);
 	if (rc)
 		return rc;
-	if ((!file->size || !file->d->page_count) &&
-	    unlinkat(f->w->config.data_fd, file->d->name, 0) < 0)
-		return -errno;
-	return wrep_sumfile_remove(f->w->config.state_fd, file->d->id);
+	if (!file->size || !file->d->page_count) {
+		rc = unlinkat(f->w->config.data_fd, file->d->name, 0) < 0 ? -errno : 0;
+	} else if (f->stream.len >= WREP_STREAM_SUMS_HEAD &&
+		   rlog_get32(answer + 8) != WREP_STREAM_NO_MODE) {
+		rc = set_attributes(file->fd, answer);
+		if (!rc && fsync(file->fd) < 0)
+			rc = -errno;
+	}
+	return rc ? rc : wrep_sumfile_remove(f->w->config.state_fd, file->d->id);
 }
 
 /* ---- one file of any size ---------------------------------------------------------------------- */

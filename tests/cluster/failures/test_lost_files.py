@@ -182,6 +182,33 @@ def test_transfer_spares_the_last_copy(trio):
             assert attributes(node.path(name)) == (0o750, 12, 34)
 
 
+def test_spared_copy_takes_the_mode_and_owner_of_a_restarted_leader(trio):
+    leader, (keeper, other) = trio.leader(), trio.followers()
+    name = FILES[0]
+    keeper.stop()
+    os.chown(leader.path(name), 56, 78)
+    os.chmod(leader.path(name), 0o600)
+    outgrow(leader, "other.db")
+    for node in leader, other:
+        HARMS["flipped"](node.data / name)
+    for node in leader, other:
+        with pytest.raises(OSError):
+            node.path(name).read_bytes()
+        until("the node gives up", lambda: unrepaired(node))
+    for node in other, leader:
+        node.stop()
+    for node in leader, other:
+        node.launch()
+    for node in leader, other:
+        node.wait_mounted(60)
+    seen = Fetches(keeper)
+    keeper.start(timeout=60)
+    seen.wait()
+    for node in trio.nodes:
+        wait_content(node, name)
+    assert [attributes(node.data / name) for node in trio.nodes] == [(0o600, 56, 78)] * 3
+
+
 def test_spared_copy_keeps_nothing_stale_after_a_replay_of_all_its_pages(trio, kill_at, tmp_path):
     leader, (keeper, other) = trio.leader(), trio.followers()
     name, page, gate = FILES[0], b"n" * PAGE, tmp_path / "gate"
