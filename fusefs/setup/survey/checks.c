@@ -255,16 +255,16 @@ bool fsd_checks_other_histories(struct fsd_job *job)
  * often runs alone. */
 static bool refuse_health(struct fsd_job *job)
 {
-	const char *command = job->plan.of[FSD_PLAN_HEALTH];
+	const char *hint = "";
 
 	FSD_EACH_MEMBER(member, &job->application)
-		if (job->stage == FSD_STAGE_PLANNED && !fsd_workload_is_running(member))
-			return fsd_setup_fail(
-				"%s does not run here, and the command of --health fails or hangs. If another machine has the data, run setup there. Otherwise start the application, or correct the command: %s",
-				member->id, command);
+		if (!*hint && job->stage == FSD_STAGE_PLANNED && !fsd_workload_is_running(member))
+			hint = fsd_setup_text(
+				"\nBut %s does not run here, so the command may be right. If another machine has the data, run setup there. Otherwise start the whole application.",
+				member->id);
 	return fsd_setup_fail(
-		"%s runs, but the command of --health fails or hangs: correct it, so that it exits with 0 now, in the directory / and without your shell's variables: %s",
-		fsd_setup_application_name(&job->plan), command);
+		"%s runs, but the command of --health fails or hangs: correct it, so that it exits with 0 now, in the directory / and without your shell's variables: %s%s",
+		fsd_setup_application_name(&job->plan), job->plan.of[FSD_PLAN_HEALTH], hint);
 }
 
 /* Refuses a new health command that fails for the running application, which `run` would then restart for ever. An application

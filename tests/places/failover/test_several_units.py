@@ -85,7 +85,9 @@ def test_units_start_in_order_stop_in_reverse_and_fail_as_one(machines, app):
 
 def test_failing_health_command_is_explained_by_the_unit_that_does_not_run(machines, app):
     (web,) = install(machines, app, web_service=DAEMON + ENABLED)
-    refused(app.setup(f"--service {app.name} --service {web} --health false"), f"{web} does not run here")
+    result = app.setup(f"--service {app.name} --service {web} --health false")
+    refused(result, "runs, but the command of --health fails")
+    refused(result, f"{web} does not run here")
 
 
 @pytest.mark.parametrize("has_run, undo", [(True, "--undo"), (False, "--undo --restart")])
