@@ -487,8 +487,9 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 	wrep_db_touch(db);
 	if (f && !rc && (e.setattr.valid & WREP_ATTR_TIMES))
 		f->is_new = false;
-	if (!rc && e.type == WREP_ENTRY_SETATTR)
-		db->local.set_attributes |= e.setattr.valid;
+	if (!rc && e.type == WREP_ENTRY_SETATTR) /* of the times, a repair sets only the mtime */
+		db->local.set_attributes |=
+			e.setattr.valid & ~(e.setattr.mtime_omit ? WREP_ATTR_TIMES : 0);
 	if (f)
 		wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);

@@ -543,7 +543,7 @@ static int isolate_unless_usable(struct repair *r)
 	return is_open && !is_broken ? 0 : isolate(r);
 }
 
-/* Gives the file its size, and the attributes in `r` if it has any. A mode or owner that is newer than those stays. */
+/* Gives the file its size, and the attributes in `r` if it has any. A mode, owner or time that is newer stays. */
 static int shape(struct repair *r)
 {
 	struct wrep_db *db = r->db;
@@ -552,18 +552,21 @@ static int shape(struct repair *r)
 	const int fd = db->files[WREP_DB]->fd;
 	const int rc = check_rest(db);
 	const unsigned newer = db->local.set_attributes;
+	struct timespec mtime;
 	struct stat own;
 
 	if (rc)
 		return rc;
+	if (fstat(fd, &own) < 0) /* first: a new size changes the time */
+		return -errno;
 	wrep_db_written(db);
 	if ((r->is_isolated || db->state.plain) && lseek(fd, 0, SEEK_END) != size &&
 	    ftruncate(fd, size) < 0)
 		return -errno;
 	if (!r->has_attributes)
 		return 0;
-	if (fstat(fd, &own) < 0 ||
-	    futimens(fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, r->st.st_mtim}) < 0)
+	mtime = newer & WREP_ATTR_TIMES ? own.st_mtim : r->st.st_mtim;
+	if (futimens(fd, (struct timespec[]){{.tv_nsec = UTIME_OMIT}, mtime}) < 0)
 		return -errno;
 	return wrep_attr_own(fd, newer & WREP_ATTR_MODE ? own.st_mode : r->st.st_mode,
 			     newer & WREP_ATTR_UID ? own.st_uid : r->st.st_uid,

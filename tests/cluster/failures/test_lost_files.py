@@ -292,6 +292,29 @@ def test_repair_keeps_a_mode_that_was_set_after_the_members_answer(trio, tmp_pat
     assert attributes(victim.data / name) == (0o600, 12, 34)
 
 
+@pytest.mark.parametrize("touched", ["-m", "-a"])
+def test_repair_keeps_a_time_that_was_set_after_the_members_answer(trio, tmp_path_factory, tmp_path, touched):
+    name, gate, field = FILES[0], tmp_path / "gate", {"-m": "st_mtime", "-a": "st_atime"}[touched]
+    os.truncate(trio.leader().path(name), 2 * len(CONTENT))  # after a last hole, the repair also sets the size
+    trio.wait_equal()
+    restart(trio)
+    leader, (victim, other) = trio.leader(), trio.followers()
+    for node in other, leader:
+        restart_under(trio, node, f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_attributes')}", f"HELD_UNTIL={gate}")
+    victim.stop()
+    HARMS["emptied"](victim.data / name)
+    leader = trio.wait_leader()
+    os.mkfifo(gate)
+    victim.launch()
+    with held_at(gate, "a member has read the attributes"):
+        gate.unlink()
+        assert run(["touch", touched, "-d", "@1000", leader.path(name)]).code == 0
+        until("the time is applied", lambda: getattr((victim.data / name).stat(), field) == 1000)
+    victim.wait_mounted(60)
+    wait_content(victim, name, CONTENT + bytes(len(CONTENT)))
+    assert (victim.data / name).stat().st_mtime_ns == (leader.data / name).stat().st_mtime_ns
+
+
 def test_file_that_is_put_back_is_used(trio):
     for node in trio.nodes:
         (node.data / FILES[0]).unlink()
