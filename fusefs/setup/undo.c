@@ -209,6 +209,35 @@ static bool start_what_ran(struct fsd_job *job)
 	return true;
 }
 
+/* May anything run on this machine's own files once it has left? Imported directories stay empty. After --force, a restore may be
+ * next. */
+static bool may_use_own_files(const struct fsd_job *job)
+{
+	const char *const *of = job->plan.of;
+
+	return !job->request->is_forced && of[FSD_PLAN_JOIN] && !of[FSD_PLAN_IMPORTED];
+}
+
+/* Gives a web server back to its other sites. What an earlier undo has held stays held. Returns the name of all that does. */
+static const char *resume_shared_units(struct fsd_job *job)
+{
+	const char *held = NULL;
+
+	if (!job->application.kind || !may_use_own_files(job) ||
+	    !job->plan.of[FSD_PLAN_WAS_RUNNING])
+		return name_of(job);
+	FSD_EACH_MEMBER(member, &job->application) {
+		const bool was_held = job->plan.of[FSD_PLAN_WAS_RETIRED] &&
+				      !fsd_setup_application_member_ran(job, member);
+
+		if (!was_held && fsd_shared_unit_is(job, member) && !fsd_workload_release(member))
+			fsd_setup_application_resume_member(job, member);
+		else
+			held = held ? fsd_setup_text("%s + %s", held, member->id) : member->id;
+	}
+	return held ? held : name_of(job);
+}
+
 /* ---- the application has never used the mount --------------------------------------------------- */
 
 static bool return_original(struct fsd_job *job)
@@ -218,8 +247,10 @@ static bool return_original(struct fsd_job *job)
 
 static bool return_application(struct fsd_job *job)
 {
-	if (job->plan.of[FSD_PLAN_WAS_RETIRED])
+	if (job->plan.of[FSD_PLAN_WAS_RETIRED]) {
+		resume_shared_units(job);
 		return fsd_job_enter(job, FSD_STAGE_RETIRED);
+	}
 	return fsd_setup_application_release(job) && start_what_ran(job) && remove_record(job);
 }
 
@@ -316,43 +347,16 @@ static bool has_only_shared_units(struct fsd_job *job)
 	return true;
 }
 
-/* May anything run on this machine's own files once it has left? Imported directories stay empty, and an earlier undo may have
- * held the application. After --force, a restore may be next. */
-static bool may_use_own_files(const struct fsd_job *job)
-{
-	const char *const *of = job->plan.of;
-
-	return !job->request->is_forced && of[FSD_PLAN_JOIN] && !of[FSD_PLAN_IMPORTED] &&
-	       !of[FSD_PLAN_WAS_RETIRED];
-}
-
 /* Should the whole application be released? That allows a second instance on old files, so it needs a reason: a rollback,
- * --restart, or units that all serve something else too. */
+ * --restart, or units that all serve something else too. The hold of an earlier undo outranks those. */
 static bool returns_to_own_files(struct fsd_job *job)
 {
-	if (!may_use_own_files(job))
+	if (!may_use_own_files(job) || job->plan.of[FSD_PLAN_WAS_RETIRED])
 		return false;
 	if (job->is_rolling_back)
 		return !fsd_setup_is_mount_only(job);
 	return job->plan.of[FSD_PLAN_WAS_RUNNING] &&
 	       (job->request->restarts || has_only_shared_units(job));
-}
-
-/* Gives a web server back to its other sites. Returns the name of what stays held. */
-static const char *resume_shared_units(struct fsd_job *job)
-{
-	const char *held = NULL;
-
-	if (!job->application.kind || !may_use_own_files(job) ||
-	    !job->plan.of[FSD_PLAN_WAS_RUNNING])
-		return name_of(job);
-	FSD_EACH_MEMBER(member, &job->application) {
-		if (fsd_shared_unit_is(job, member) && !fsd_workload_release(member))
-			fsd_setup_application_resume_member(job, member);
-		else
-			held = held ? fsd_setup_text("%s + %s", held, member->id) : member->id;
-	}
-	return held ? held : name_of(job);
 }
 
 static bool resume_own_application(struct fsd_job *job)

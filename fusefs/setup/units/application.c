@@ -309,12 +309,17 @@ void fsd_setup_application_note_running(struct fsd_job *job)
 		job->plan.of[FSD_PLAN_WAS_RUNNING] = names;
 }
 
-void fsd_setup_application_resume_member(struct fsd_job *job, struct fsd_workload *member)
+bool fsd_setup_application_member_ran(const struct fsd_job *job, const struct fsd_workload *member)
 {
 	const char *names = job->plan.of[FSD_PLAN_WAS_RUNNING];
 
-	if (!names ||
-	    (strcmp(names, "yes") != 0 && !strstr(names, fsd_setup_text(" %s ", member->id))))
+	return names &&
+	       (!strcmp(names, "yes") || strstr(names, fsd_setup_text(" %s ", member->id)));
+}
+
+void fsd_setup_application_resume_member(struct fsd_job *job, struct fsd_workload *member)
+{
+	if (!fsd_setup_application_member_ran(job, member))
 		return;
 	if (fsd_workload_start(member))
 		fsd_setup_say(

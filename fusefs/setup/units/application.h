@@ -30,6 +30,9 @@ bool fsd_setup_application_runs(struct fsd_job *job);
 /* Sets the plan's `was-running` to "yes" or NULL. If only some units run on a joining machine, it gets their names, with blanks. */
 void fsd_setup_application_note_running(struct fsd_job *job);
 
+/* Did the member run before setup, according to `was-running`? */
+bool fsd_setup_application_member_ran(const struct fsd_job *job, const struct fsd_workload *member);
+
 /* Starts a released member if it ran before setup, and prints the outcome. */
 void fsd_setup_application_resume_member(struct fsd_job *job, struct fsd_workload *member);
 

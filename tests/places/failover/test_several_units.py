@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from small_app import App, joined, machines_for_setup, refused, stop_all, wait
+from small_app import App, failing, joined, machines_for_setup, refused, stop_all, wait
 
 soak = pytest.mark.soak
 DAEMON = "[Service]\nExecStart=sleep infinity\n"
@@ -107,6 +107,27 @@ def test_web_server_returns_to_a_standby_without_a_second_instance(machines, app
     if has_run:
         m2.sh(f"systemctl restart {app.name} {server}")
         assert active(m2, app.name, server) == [server]
+
+
+@pytest.mark.parametrize("ending", ["rollback", "undo"])
+def test_web_server_returns_after_a_second_join(machines, app, ending):
+    m2, server = machines[1], f"server-{ending}"
+    for machine in machines:
+        machine.write(f"/etc/systemd/system/{server}.service", DAEMON + ENABLED)
+        machine.sh(f"systemctl enable --now {server}")
+    other = App(m2, like=app).start_with_data()
+    app.set_up(f"--service {server}")
+    joined(m2, app)
+    other.must("--undo")
+    assert active(m2, app.name, server) == [server]
+    if ending == "rollback":
+        refused(other.join(app, "", failing("/^rename", app.name)), "takes its changes back")
+    else:
+        joined(m2, app)
+        other.must("--undo")
+    assert active(m2, app.name, server) == [server]
+    m2.sh(f"systemctl restart {app.name} {server}")
+    assert active(m2, app.name, server) == [server]
 
 
 @soak
