@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "client/client.h"
+#include "client/site.h"
 #include "conditions/inquiry.h"
 #include "node/addr.h"
 #include "scope.h"
@@ -372,7 +373,44 @@ static bool none_is(unsigned state, const char *problem)
 		       problem, names);
 }
 
-/* A new cluster gets only this machine's files. Refuses if only another server has a database, and warns if that has more data. */
+/* Requests the URL from the machine of the node at `address`. Returns NULL if it answers, and otherwise the cause. */
+static const char *why_no_site(const struct fsd_url *url, const char *address)
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE], shown[FSD_SHOWN_SIZE];
+	json_auto_t *cause = NULL;
+
+	if (!address || fsd_addr_split(address, host, port))
+		return "its address is unknown";
+	cause = fsd_site_request(url, host);
+	return cause ? fsd_setup_text("%s", fsd_shown(json_string_value(cause), shown)) : NULL;
+}
+
+/* Refuses if a server with a database answers the URL, and this machine does not. A package that starts its application makes a
+ * database on every machine, so sizes do not show which one has the site. */
+static bool begins_with_the_site(struct fsd_job *job)
+{
+	const char *text = job->plan.of[FSD_PLAN_URL], *cause = NULL;
+	struct fsd_url url;
+
+	if (!text || !fsd_url_parse(text, &url))
+		return true;
+	for (const struct other *o = others; o; o = o->next) {
+		if (o->list != FSD_PLAN_MACHINE ||
+		    !fsd_number_at(o->remote.result, "database_bytes"))
+			continue;
+		if (!cause && !(cause = why_no_site(&url, fsd_job_address(job))))
+			return true;
+		if (!why_no_site(&url, o->address))
+			return fsd_setup_fail(
+				"%s has a database and answers %s, but this machine does not answer (%s), so nothing was changed on any machine.\n"
+				"If %s has the real data, run setup there. Otherwise start the site here, or stop it there, and repeat this command.",
+				o->name, url.shown, cause, o->name);
+	}
+	return true;
+}
+
+/* A new cluster gets only this machine's files. Refuses if only another server has the site or a database, and warns if that has
+ * more data. */
 static bool begins_with_the_data(struct fsd_job *job)
 {
 	const uint64_t own_bytes = fsd_number_at(fsd_result(), "database_bytes");
@@ -385,13 +423,17 @@ static bool begins_with_the_data(struct fsd_job *job)
 			most_bytes = fsd_number_at(o->remote.result, "database_bytes");
 			name = o->name;
 		}
-	if (!name || job->stage != FSD_STAGE_PLANNED || job->plan.of[FSD_PLAN_JOIN])
+	if (job->stage != FSD_STAGE_PLANNED || job->plan.of[FSD_PLAN_JOIN])
 		return true;
-	if (!own_bytes)
+	if (name && !own_bytes)
 		return fsd_setup_fail(
 			"%s has a database in %s, but this machine has none that setup recognizes, so nothing was changed on any machine.\n"
 			"To keep that data, run setup on %s. To begin without it, move it away there, and repeat this command.",
 			name, fsd_places_name(job), name);
+	if (!begins_with_the_site(job))
+		return false;
+	if (!name)
+		return true;
 	fsd_job_warn(job, fsd_setup_text("%s has larger databases than this machine (%" PRIu64
 					 " KiB against %" PRIu64
 					 " KiB), but the cluster gets only this machine's.\n"

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from small_app import App, machines_for_setup, refused, stop_all
+from small_app import App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
 
 
@@ -54,6 +54,25 @@ def test_setup_on_the_wrong_machine_names_the_one_with_the_data(machines, app):
     wrong.sql("CREATE TABLE starts(host)")
     assert "Warning: m1 has larger databases" in wrong.must(f"{options} --dry-run")
     assert "larger databases" not in app.set_up("--machine m2 --dry-run")
+
+
+def test_setup_on_the_wrong_machine_names_the_one_that_answers_the_url(machines, app):
+    """Both have a database of one size, as after the installation of a package that starts its application."""
+    allow_ssh(machines)
+    wrong = App(machines[1], like=app).start_with_data()
+    app.listen("8080")
+    app.machine.sh(f"systemctl restart {app.name}")
+    wait("the site answers", lambda: not app.machine.run("busybox wget -qO- 127.0.0.1:8080/uploads/one").code)
+    options = f"--service {app.name} --url http://user:swordfish@app.test:8080/uploads/one"
+    before = app.machine_state(), wrong.machine_state()
+    result = wrong.setup(f"{options} --machine m1")
+    refused(result, "m1 has a database and answers http://app.test:8080/uploads/one, but this machine does not")
+    assert "swordfish" not in result.out + result.err
+    assert (app.machine_state(), wrong.machine_state()) == before
+
+    app.must(f"{options} --machine m2 --dry-run")
+    app.machine.sh(f"systemctl stop {app.name}")
+    app.must(f"{options} --machine m2 --dry-run")
 
 
 def test_dry_run_repeats_its_warnings_after_the_steps(app):
