@@ -27,6 +27,7 @@ void fsd_drill_aim(struct fsd_drill *d, json_t *to)
 	json_decref(m->to);
 	json_decref(m->handover_ms);
 	json_decref(m->down_ms);
+	json_decref(m->reached_ms);
 	json_decref(m->left_behind);
 	json_decref(m->depends_on);
 	*m = (struct fsd_drill_move){.from = to ? json_incref(fsd_drill_leader(d)) : NULL,

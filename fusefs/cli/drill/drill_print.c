@@ -44,14 +44,14 @@ json_t *fsd_drill_move_json(const struct fsd_drill *d, enum fsd_drill_result res
 {
 	const struct fsd_drill_move *m = &d->move;
 
-	return json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:o, s:O?, s:O?, s:O?, s:O?}",
+	return json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:o, s:O?, s:O?, s:O?, s:O?, s:O?}",
 			 "result", results[result], "reason",
 			 result == FSD_DRILL_PASSED ? NULL : fsd_bytes_json(m->reason), "from",
 			 fsd_at(m->from, "address"), "to", fsd_at(m->to, "address"), "handover_ms",
 			 m->handover_ms, "down_ms", m->down_ms, "failures",
 			 fsd_number_json(fsd_drill_new_failures(d)), "left_behind", m->left_behind,
 			 "from_machine", machine_of(d, m->from), "to_machine", machine_of(d, m->to),
-			 "reached", m->reached);
+			 "reached", m->reached, "reached_ms", m->reached_ms);
 }
 
 static void say_arrival(const struct fsd_drill *d, const char *verdict)
@@ -60,6 +60,12 @@ static void say_arrival(const struct fsd_drill *d, const char *verdict)
 		      "%s: the application runs on %s, and was down for %.2f s (handover: %.2f s)",
 		      verdict, FSD_DRILL_LABEL(d, d->move.to), seconds(d->move.down_ms),
 		      seconds(d->move.handover_ms));
+	if (d->move.reached_ms && !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health"))
+		fsd_drill_say(
+			d,
+			"without --health, that time ends when the application starts; it %s within %.1f s",
+			d->url.port ? "answered the URL" : "was reached",
+			seconds(d->move.reached_ms));
 }
 
 /* Prints what a successful move or tour has checked, and what it has not. */

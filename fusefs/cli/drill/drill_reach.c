@@ -387,5 +387,7 @@ bool fsd_drill_await_reach(struct fsd_drill *d)
 	FSD_EACH(target, d->targets)
 		if (d->url.port || !fsd_flag_at(target, "is_proxy"))
 			d->move.reached = json_true();
+	if (json_is_true(d->move.reached) && !d->move.reached_ms)
+		d->move.reached_ms = fsd_number_json(fsd_drill_elapsed_ms(d));
 	return true;
 }

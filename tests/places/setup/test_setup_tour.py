@@ -1,6 +1,7 @@
 """The tour with which a first `setup --machine` ends, and the scheduled ones."""
 
 import json
+import re
 import shlex
 import time
 
@@ -61,6 +62,18 @@ def test_application_behind_a_proxy_gets_the_promise_only_with_a_url(apps):
     assert UNTRIED in first.must("--url http://app.test/uploads/one")
     assert "checked: that it answers the URL" in first.machine.sh(f"dqlitefs drill {first.quoted} --all")
     assert PROMISE in first.must()
+
+
+def test_drill_gives_the_time_until_a_slow_starter_answers(apps):
+    first = apps[0]
+    for app in apps:
+        app.machine.write(f"/srv/{app.name}.sh", f"sleep 3; busybox httpd -p 8080 -h {app.quoted}\n{SCRIPT}")
+    first.tours = False
+    first.set_up("--machine m2,m3 --url http://app.test:8080/uploads/one")
+    said = first.machine.sh(f"dqlitefs drill {first.quoted} --all")
+    seconds = re.findall(r"it answered the URL within ([\d.]+) s", said)
+    assert len(seconds) == 3 and min(map(float, seconds)) >= 3, said
+    assert json.loads(first.machine.sh(f"dqlitefs drill {first.quoted} --json"))["reached_ms"] >= 3000
 
 
 def test_machines_that_are_added_later_get_no_tour(apps):
