@@ -4,9 +4,9 @@
 #include "setup/base/files.h"
 #include "setup/data/places.h"
 
-/* Warns if the application has one of `services`, and `directory` has certificates in its `folder`. */
+/* Warns if the application has one of `services`, and `directory` has certificates in its `folder`. The advice ends with `options`. */
 static void check_store(struct fsd_job *job, const char *directory, const char *folder,
-			const char *const *services)
+			const char *const *services, const char *options)
 {
 	const char *path = fsd_setup_text("%s/%s", directory, folder);
 	bool is_used = false;
@@ -19,8 +19,18 @@ static void check_store(struct fsd_job *job, const char *directory, const char *
 			job,
 			fsd_setup_text(
 				"the certificates in %s stay on this machine, so HTTPS may fail after a failover.\n"
-				"To replicate them, repeat this command with: --directory %s",
-				directory, directory));
+				"To replicate them, repeat this command with: --directory %s%s",
+				directory, directory, options));
+}
+
+/* The option that adds certbot's timer, which would fail on a standby; "" if it is off or already named. */
+static const char *timer_option(const struct fsd_job *job)
+{
+	const bool is_missing =
+		fsd_setup_exists("/etc/systemd/system/timers.target.wants/certbot.timer") &&
+		!fsd_plan_has(&job->plan, FSD_PLAN_SERVICE, "certbot.timer");
+
+	return is_missing ? " --service certbot.timer" : "";
 }
 
 bool fsd_certificates_check(struct fsd_job *job)
@@ -29,8 +39,9 @@ bool fsd_certificates_check(struct fsd_job *job)
 	    job->request->invitation || !fsd_job_is_single(job))
 		return true;
 	check_store(job, "/etc/letsencrypt", "live",
-		    FSD_STRV("nginx.service", "apache2.service", "certbot.service"));
+		    FSD_STRV("nginx.service", "apache2.service", "certbot.service"),
+		    timer_option(job));
 	check_store(job, "/var/lib/caddy", ".local/share/caddy/certificates",
-		    FSD_STRV("caddy.service"));
+		    FSD_STRV("caddy.service"), "");
 	return true;
 }

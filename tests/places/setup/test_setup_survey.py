@@ -161,6 +161,23 @@ def test_forgotten_certificates_are_named(machines, unit, store, folder):
     assert not warns(f"--service {unit} --directory {store}") and not warns(f"--service {unit} --leave {store}")
 
 
+def test_advice_on_certificates_names_the_timer_too(machines):
+    m, units = machines[1], "/etc/systemd/system"
+    for name in "nginx", "shop", "certbot":
+        m.write(f"{units}/{name}.service", DAEMON)
+    m.write(f"{units}/certbot.timer", "[Timer]\nOnCalendar=yearly\n[Install]\nWantedBy=timers.target\n")
+    m.sh("mkdir -p /var/lib/shop /etc/letsencrypt/live; systemctl daemon-reload")
+    command = "dqlitefs setup /var/lib/shop --service shop --service nginx --dry-run"
+    advice = "--directory /etc/letsencrypt --service certbot.timer"
+    assert advice not in m.sh(command)
+    m.sh("systemctl enable certbot.timer")
+    try:
+        assert advice in m.sh(command)
+        assert advice not in m.sh(f"{command} --service certbot.timer")
+    finally:
+        m.sh("systemctl disable certbot.timer")
+
+
 def test_shared_server_is_warned_of_and_only_the_jobs_of_the_directory_are_named(machines):
     m, units = machines[1], "/etc/systemd/system"
     m.sh("mkdir -p /var/lib/board/data /etc/cron.d; sqlite3 /var/lib/board/data/db 'CREATE TABLE t(x)'")
