@@ -26,6 +26,7 @@
 #include "log/meta.h"
 #include "net/machine.h"
 #include "rest.h"
+#include "silence.h"
 
 #define LOOP_NICE (-10)
 #define STATUS_MS 10 /* between two whole statuses, while only indexes move */
@@ -603,6 +604,7 @@ static int make_net(struct rlog *l)
 		.election_timeout_ms = l->server_config.election_timeout_ms != 0
 					       ? l->server_config.election_timeout_ms
 					       : RLOG_ELECTION_TIMEOUT_MS,
+		.held_up_ms = l->server_config.refuses_forwarded ? RLOG_HELD_UP_MS : 0,
 		.owner =
 			{
 				.ctx = l,

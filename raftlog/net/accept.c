@@ -515,7 +515,7 @@ static void accepted(struct rlog_net *net, int fd)
 		return;
 	}
 	make_place(net);
-	rlog_conn_watch(fd, net->config.election_timeout_ms * SILENCE_ELECTIONS);
+	rlog_conn_watch(fd, rlog_net_silence_ms(net));
 	getpeername(fd, (struct sockaddr *)&peer, &peer_len);
 	c = rlog_conn_new(&net->conns, net->config.ring, fd, &ops);
 	if (c == NULL) {

@@ -1,4 +1,4 @@
-/* What outgoing and incoming connections share: log lines, and the format levels in greetings. A node that reads less
+/* What outgoing and incoming connections share: their time limit, log lines, and the format levels in greetings. A node that reads less
  * than the log needs is refused. */
 #include "net/inside.h"
 
@@ -7,7 +7,15 @@
 #include <netinet/in.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <sys/param.h>
 #include <sys/socket.h>
+
+unsigned rlog_net_silence_ms(const struct rlog_net *net)
+{
+	const unsigned timeout_ms = net->config.election_timeout_ms;
+
+	return MAX(timeout_ms * SILENCE_ELECTIONS, timeout_ms + net->config.held_up_ms);
+}
 
 void rlog_net_line(const struct rlog_net *net, char level, const char *format, ...)
 {

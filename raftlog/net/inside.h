@@ -112,6 +112,9 @@ static inline bool rlog_net_is_member(const struct rlog_net *net, uint64_t id)
 
 /* ---- base.c ---- */
 
+/* After how long a connection is given up if its peer acknowledges nothing, or keeps its receive window closed. */
+unsigned rlog_net_silence_ms(const struct rlog_net *net);
+
 /* Log lines of the connections. */
 
 void rlog_net_line(const struct rlog_net *net, char level, const char *format, ...)

@@ -47,8 +47,7 @@ static void turned(struct rlog_link *link, bool has_opened)
 {
 	struct rlog_net *net = link->net;
 
-	link->one_way_ms = net->now + DIALS_BACK_MS +
-			   (has_opened ? 0 : net->config.election_timeout_ms * SILENCE_ELECTIONS);
+	link->one_way_ms = net->now + DIALS_BACK_MS + (has_opened ? 0 : rlog_net_silence_ms(net));
 	net->config.owner.changed(net->config.owner.ctx);
 }
 
@@ -358,7 +357,7 @@ static void dial_address(struct rlog_link *link, const struct sockaddr_storage *
 	}
 	if (link->id == 0)
 		note_named(net, address);
-	rlog_conn_watch(fd, net->config.election_timeout_ms * SILENCE_ELECTIONS);
+	rlog_conn_watch(fd, rlog_net_silence_ms(net));
 	c->net = net;
 	c->state = CONN_DIALING;
 	c->greet_until_ms = net->now + GREETING_MS;

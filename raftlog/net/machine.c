@@ -20,11 +20,11 @@ static bool read_info(const struct rlog_net *net, uint64_t id, struct tcp_info *
 }
 
 /* Does the peer's kernel keep its receive window closed? It then gets only probes, at growing intervals. One may be under
- * way, or be ignored because Linux limits the rate of such answers. */
+ * way, and the one before be ignored, because Linux limits the rate of such answers. */
 static bool answers_window_probes(const struct tcp_info *info)
 {
 	return info->tcpi_notsent_bytes > 0 && info->tcpi_unacked == 0 &&
-	       info->tcpi_snd_wnd < info->tcpi_snd_mss && info->tcpi_probes <= 1;
+	       info->tcpi_snd_wnd < info->tcpi_snd_mss && info->tcpi_probes <= 2;
 }
 
 bool rlog_machine_answers(const struct rlog_net *net, uint64_t id, unsigned within_ms)

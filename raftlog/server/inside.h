@@ -20,6 +20,7 @@ struct peer {
 	uint64_t id;
 	char address[RLOG_ADDRESS_MAX];
 	uint64_t heard_ms;     /* its last message of any kind; 0: never */
+	uint64_t spoke_ms;     /* its last message after a silence; 0: it asks for votes */
 	uint64_t voted_ms;     /* its last answer to a request for a vote or pre-vote; 0: never */
 	uint64_t keepalive_ms; /* when this node last told it that a message is still arriving */
 	enum contradiction contradicts;

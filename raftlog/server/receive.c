@@ -332,6 +332,10 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 	}
 	if (!rlog_server_format_receive(s, p, m))
 		goto out;
+	if (m->type == RLOG_MSG_VOTE)
+		p->spoke_ms = 0;
+	else if (s->now - p->heard_ms >= s->timing.election_timeout_ms / 2)
+		p->spoke_ms = s->now;
 	p->heard_ms = s->now;
 	if (m->type == RLOG_MSG_VOTE_RESULT)
 		p->voted_ms = s->now;

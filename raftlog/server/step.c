@@ -314,15 +314,16 @@ static bool machine_answers(const struct rlog_server *s, uint64_t id)
 	       s->io.machine_answers(s->io.ctx, id, within_ms);
 }
 
-/* Is the leader silent although its kernel answers? It then gets RLOG_HELD_UP_MS more. A former leader that asks for votes
- * is not silent. */
+/* Is the leader silent although its kernel answers? It then gets RLOG_HELD_UP_MS more. A leader that wakes may send a note
+ * before its heartbeat. A former leader that keeps sending notes, or asks for votes, is not silent. */
 static bool is_leader_held_up(const struct rlog_server *s)
 {
 	const struct peer *leader = rlog_server_followed(s);
+	const unsigned half_ms = s->timing.election_timeout_ms / 2;
 
 	return s->guests.are_refused && leader != NULL &&
 	       s->now < raft_timeout(&s->raft) + RLOG_HELD_UP_MS &&
-	       s->now - leader->heard_ms >= s->timing.election_timeout_ms / 2 &&
+	       (s->now - leader->heard_ms >= half_ms || s->now - leader->spoke_ms < half_ms) &&
 	       machine_answers(s, leader->id);
 }
 

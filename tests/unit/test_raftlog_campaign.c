@@ -292,6 +292,32 @@ static void follower_that_was_held_up_first_tries_the_leaders_machine(void **sta
 	assert_true(asked(r, THIRD, true) > 0);
 }
 
+static void send_note(struct rig *r)
+{
+	struct rlog_message m = {.type = RLOG_MSG_NOTE,
+				 .reads = RLOG_FORMAT_LEVEL,
+				 .note = {.len = 1}};
+
+	rlog_server_receive(r->server, OTHER, "node2:1", &m);
+}
+
+/* A leader that wakes may send a note before its next heartbeat. One that sends only notes has stopped leading. */
+static void single_note_of_a_held_up_leader_does_not_end_its_time(void **state)
+{
+	struct rig *r = *state;
+
+	r->server->guests.are_refused = r->machines_answer = true;
+	pass(r, 2 * ELECTION_MS);
+	send_note(r);
+	pass(r, ELECTION_MS);
+	assert_int_equal(asked(r, THIRD, true), 0);
+	for (unsigned ms = 0; ms < ELECTION_MS; ms += HEARTBEAT_MS) {
+		send_note(r);
+		pass(r, HEARTBEAT_MS);
+	}
+	assert_true(asked(r, THIRD, true) > 0);
+}
+
 static void no_other_silent_leader_gets_more_time(void **state)
 {
 	struct rig *r = *state;
@@ -385,6 +411,7 @@ int main(void)
 		TEST(patient_follower_waits_for_a_held_up_leader_but_not_for_an_ended_one),
 		TEST(sole_writer_that_is_held_up_gets_more_time),
 		TEST(follower_that_was_held_up_first_tries_the_leaders_machine),
+		TEST(single_note_of_a_held_up_leader_does_not_end_its_time),
 		TEST(no_other_silent_leader_gets_more_time),
 		TEST(successor_that_cannot_win_goes_back_to_pre_votes),
 		TEST(follower_votes_for_another_as_soon_as_its_leader_has_gone),

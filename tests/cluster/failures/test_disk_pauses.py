@@ -108,15 +108,16 @@ def test_followers_that_wake_before_the_leader_elect_no_other(workspace):
 
 
 def test_followers_that_read_nothing_of_a_large_write_move_nothing(workspace):
-    """The write closes their receive windows, which are small on new connections."""
-    cluster = Cluster(workspace, options=["--mode=single", "--election-timeout", "1000"]).start()
+    """The write closes their receive windows, which are small on new connections. The pause outlasts four election
+    timeouts, after which other modes give a connection up."""
+    cluster = Cluster(workspace, options=["--mode=single", "--election-timeout", "500"]).start()
     with Site(cluster) as site, ThreadPoolExecutor() as pool:
         before = instance(site)
         leader = before[0]
         with open(leader.mnt / "large", "wb", buffering=0, opener=synchronously) as file:
             with held_up([node for node in cluster.nodes if node is not leader]):
                 write = pool.submit(file.write, os.urandom(12 << 20))
-                time.sleep(2.5)
+                time.sleep(2.8)
             assert write.result() == 12 << 20
         assert instance(site) == before
 
