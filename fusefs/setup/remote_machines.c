@@ -403,7 +403,7 @@ static bool begins_with_the_site(struct fsd_job *job)
 		if (!why_no_site(&url, o->address))
 			return fsd_setup_fail(
 				"%s has a database and answers %s, but this machine does not answer (%s), so nothing was changed on any machine.\n"
-				"If %s has the real data, run setup there. Otherwise start the site here, or stop it there, and repeat this command.",
+				"If %s has the real data, run setup there. Otherwise let the site answer here, or stop it there, and repeat this command.",
 				o->name, url.shown, cause, o->name);
 	}
 	return true;

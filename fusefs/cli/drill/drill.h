@@ -39,7 +39,7 @@ struct fsd_drill_move {
 	uint64_t failures;	       /* of the application on `to`, before the move */
 	uint64_t begun_ms;	       /* by rlog_clock_ms() */
 	json_t *handover_ms, *down_ms; /* durations from `begun_ms`; NULL: it has not come so far */
-	json_t *reached_ms;	       /* likewise, until `reached` became true */
+	json_t *reached_ms;	       /* likewise, until it was reached; NULL: unknown */
 	json_t *reached;	       /* a boolean; NULL: not checked */
 	json_t *left_behind;	       /* the message of the condition about that */
 	json_t *depends_on; /* the instance's connections to other members, as an array of "HOST:PORT" */

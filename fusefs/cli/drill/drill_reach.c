@@ -387,7 +387,8 @@ bool fsd_drill_await_reach(struct fsd_drill *d)
 	FSD_EACH(target, d->targets)
 		if (d->url.port || !fsd_flag_at(target, "is_proxy"))
 			d->move.reached = json_true();
-	if (json_is_true(d->move.reached) && !d->move.reached_ms)
+	/* A single drill first watches the instance for a while, so a success at its first attempt gives no time. */
+	if (json_is_true(d->move.reached) && !d->move.reached_ms && (d->is_tour || limit_ms))
 		d->move.reached_ms = fsd_number_json(fsd_drill_elapsed_ms(d));
 	return true;
 }

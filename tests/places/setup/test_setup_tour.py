@@ -73,7 +73,8 @@ def test_drill_gives_the_time_until_a_slow_starter_answers(apps):
     said = first.machine.sh(f"dqlitefs drill {first.quoted} --all")
     seconds = re.findall(r"it answered the URL within ([\d.]+) s", said)
     assert len(seconds) == 3 and min(map(float, seconds)) >= 3, said
-    assert json.loads(first.machine.sh(f"dqlitefs drill {first.quoted} --json"))["reached_ms"] >= 3000
+    visits = json.loads(first.machine.sh(f"dqlitefs drill {first.quoted} --all --json"))["visits"]
+    assert min(visit["reached_ms"] for visit in visits) >= 3000
 
 
 def test_machines_that_are_added_later_get_no_tour(apps):
