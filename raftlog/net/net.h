@@ -73,8 +73,8 @@ struct rlog_net_config {
 	struct rlog_self self;
 	int listen_fd; /* bound and listening; stays the caller's */
 	unsigned election_timeout_ms;
-	unsigned
-		held_up_ms; /* a peer may read nothing for so much longer than an election timeout */
+	/* A peer may read nothing for so much longer than an election timeout. */
+	unsigned held_up_ms;
 	const char *const *peers;  /* as of struct rlog_config; read by rlog_net_start() */
 	uint64_t open_until;	   /* the same */
 	const char *policy_file;   /* the same; must outlive the net */

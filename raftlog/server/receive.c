@@ -299,6 +299,18 @@ static void note_answer(struct rlog_server *s, struct peer *p, const struct rlog
 	rlog_server_note_end(s, p, &m->append_result);
 }
 
+/* Records the time of a peer's message. */
+static void note_heard(const struct rlog_server *s, struct peer *p, const struct rlog_message *m)
+{
+	if (m->type == RLOG_MSG_VOTE)
+		p->spoke_ms = 0;
+	else if (s->now - p->heard_ms >= s->timing.election_timeout_ms / 2)
+		p->spoke_ms = s->now;
+	p->heard_ms = s->now;
+	if (m->type == RLOG_MSG_VOTE_RESULT)
+		p->voted_ms = s->now;
+}
+
 void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *address,
 			 struct rlog_message *m)
 {
@@ -332,13 +344,7 @@ void rlog_server_receive(struct rlog_server *s, uint64_t from, const char *addre
 	}
 	if (!rlog_server_format_receive(s, p, m))
 		goto out;
-	if (m->type == RLOG_MSG_VOTE)
-		p->spoke_ms = 0;
-	else if (s->now - p->heard_ms >= s->timing.election_timeout_ms / 2)
-		p->spoke_ms = s->now;
-	p->heard_ms = s->now;
-	if (m->type == RLOG_MSG_VOTE_RESULT)
-		p->voted_ms = s->now;
+	note_heard(s, p, m);
 	/* It has answered the last heartbeat and asks for votes already, so its election timeout is too short for a leader that rests. */
 	if (m->type == RLOG_MSG_VOTE && s->rest.is_on &&
 	    s->now - p->acknowledged_ms < 2ull * rlog_server_rest_period_ms(s))
