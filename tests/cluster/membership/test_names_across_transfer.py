@@ -123,6 +123,7 @@ def test_copied_file_that_is_newer_than_the_snapshot_is_not_removed(trio):
     sql(leader, "first.db", both % ("a", "a"), busy_ms=20000)
     leader.path("d").mkdir()
     trio.wait_equal()
+    node.options += ["--scrub-period=never"]  # the scrub would repair the removed file without a transfer
     restart_with_transfer(node)  # the next one gets the same snapshot
     for name in ("d/changed", "d/same"):
         leader.path(name).write_text("copied")

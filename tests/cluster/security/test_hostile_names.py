@@ -114,6 +114,7 @@ def test_status_tells_of_damage_in_a_hostile_name(node, name):
     fill(node, path, 30)
     node.stop()
     flip(os.path.join(node.data, path), PAGE * 20 + 100)
+    node.options += ["--scrub-period=1s"]  # the first pass may have ended before the stop
     node.start()
 
     def damaged():
