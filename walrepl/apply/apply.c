@@ -574,6 +574,8 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	if (!rc && plain)
 		rc = wrep_attr_set_mtime(f->fd, g->mtime_ns);
 	pthread_mutex_lock(&db->lock);
+	if (!rc && plain)
+		db->local.set_attributes |= WREP_ATTR_TIMES;
 	if (rc && rc != -EINPROGRESS)
 		db->local.half_applied = true;
 	wrep_db_unpin(db);

@@ -59,8 +59,10 @@ static int install_overlay(struct wrep_db *db, const struct wrep_commit *c) REQU
 
 	if (rc == 0)
 		rc = clear_behind_end(db, c);
-	if (rc == 0 && c->mode == WREP_COMMIT_PLAIN)
+	if (rc == 0 && c->mode == WREP_COMMIT_PLAIN) {
+		db->local.set_attributes |= WREP_ATTR_TIMES;
 		return wrep_attr_set_mtime(db->files[WREP_DB]->fd, c->mtime_ns);
+	}
 	return rc ? rc : wrep_commit_pull_trigger(db, c);
 }
 

@@ -292,9 +292,9 @@ def test_repair_keeps_a_mode_that_was_set_after_the_members_answer(trio, tmp_pat
     assert attributes(victim.data / name) == (0o600, 12, 34)
 
 
-@pytest.mark.parametrize("touched", ["-m", "-a"])
-def test_repair_keeps_a_time_that_was_set_after_the_members_answer(trio, tmp_path_factory, tmp_path, touched):
-    name, gate, field = FILES[0], tmp_path / "gate", {"-m": "st_mtime", "-a": "st_atime"}[touched]
+@pytest.mark.parametrize("change", ["-m", "-a", "write"])
+def test_repair_keeps_a_time_that_was_set_after_the_members_answer(trio, tmp_path_factory, tmp_path, change):
+    name, gate, field = FILES[0], tmp_path / "gate", "st_atime_ns" if change == "-a" else "st_mtime_ns"
     os.truncate(trio.leader().path(name), 2 * len(CONTENT))  # after a last hole, the repair also sets the size
     trio.wait_equal()
     restart(trio)
@@ -308,8 +308,13 @@ def test_repair_keeps_a_time_that_was_set_after_the_members_answer(trio, tmp_pat
     victim.launch()
     with held_at(gate, "a member has read the attributes"):
         gate.unlink()
-        assert run(["touch", touched, "-d", "@1000", leader.path(name)]).code == 0
-        until("the time is applied", lambda: getattr((victim.data / name).stat(), field) == 1000)
+        if change == "write":
+            with leader.path(name).open("r+b") as file:
+                file.write(CONTENT[:100])
+        else:
+            assert run(["touch", change, "-d", "@1000", leader.path(name)]).code == 0
+        changed_ns = getattr(leader.path(name).stat(), field)
+        until("the time is applied", lambda: getattr((victim.data / name).stat(), field) == changed_ns)
     victim.wait_mounted(60)
     wait_content(victim, name, CONTENT + bytes(len(CONTENT)))
     assert (victim.data / name).stat().st_mtime_ns == (leader.data / name).stat().st_mtime_ns
