@@ -314,20 +314,6 @@ static bool is_complete(const struct sync *s)
 	return !s->has_skipped && !s->missed;
 }
 
-/* A question goes to stderr, where a script's log would hide it. */
-static bool can_ask(void)
-{
-	return isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
-}
-
-static bool is_agreed(const char *question)
-{
-	const char *answer = can_ask() ? fsd_setup_ask(question) : "";
-
-	return !fsd_interrupt_is_pending() &&
-	       (!strcasecmp(answer, "y") || !strcasecmp(answer, "yes"));
-}
-
 static void release(struct sync *s)
 {
 	json_decref(s->list);
@@ -376,10 +362,12 @@ static bool synchronize(struct sync *s)
 	/* On a new standby, a pasted remedy would replace the real keys. */
 	if (json_object_size(s->changes) && !s->options->from &&
 	    !fsd_says_at(status, "node", leader) &&
-	    !is_agreed("This machine is a standby. Replace the others' files with its own? [y/N]"))
+	    !fsd_setup_is_agreed(
+		    "This machine is a standby. Replace the others' files with its own? [y/N]"))
 		return fsd_setup_fail(
 			"this machine does not lead, so nothing was copied: name the machine that has the right files with --from");
-	if (s->newer && !s->options->from && !is_agreed("Discard those newer files? [y/N]"))
+	if (s->newer && !s->options->from &&
+	    !fsd_setup_is_agreed("Discard those newer files? [y/N]"))
 		return fsd_setup_fail(
 			"nothing was copied: keep the newer files with '%s --from %s', or discard them with '--from %s'",
 			fsd_job_command(s->job, "app sync"), fsd_setup_word(s->newer->address),
@@ -423,7 +411,7 @@ void fsd_sync_offer(struct fsd_job *job)
 	json_auto_t *status = fsd_job_status(job);
 	struct sync s = {.job = job, .options = &(struct fsd_sync_options){0}};
 
-	if (!can_ask() || job->request->is_dry_run || job->request->is_json ||
+	if (!fsd_setup_can_ask() || job->request->is_dry_run || job->request->is_json ||
 	    !job->application.kind || fsd_interrupt_is_pending() || !status ||
 	    !choose_source(&s, status))
 		return;
@@ -431,7 +419,7 @@ void fsd_sync_offer(struct fsd_job *job)
 		if (!server->is_here && !fsd_remote_machines_lend(server->address, &server->ssh))
 			return;
 	if (s.servers && s.servers->next && plan(&s) && json_object_size(s.changes) &&
-	    is_agreed(
+	    fsd_setup_is_agreed(
 		    "A failover needs the same configuration and keys everywhere. Copy them? [y/N]"))
 		copy_files(&s);
 	is_complete(&s);

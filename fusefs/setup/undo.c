@@ -380,6 +380,17 @@ static bool resume_own_application(struct fsd_job *job)
 	return true;
 }
 
+/* Tells a machine that had a database of its own how to use that again. */
+static void mention_own_files(struct fsd_job *job)
+{
+	if (may_use_own_files(job) && !job->request->is_dry_run &&
+	    fsd_directory_has_database(fsd_places_replicated(job)))
+		fsd_setup_say(
+			"This machine's own files from before setup are back in %s.\n"
+			"If setup began on the wrong machine, and they are the real data: allow the start as shown above, start the application, and run setup here.",
+			fsd_places_name(job));
+}
+
 static bool leave(struct fsd_job *job)
 {
 	static fsd_step_fn *const as_member[] = {fsd_schedule_stop,  hand_over,	    stop_services,
@@ -426,6 +437,8 @@ static bool leave(struct fsd_job *job)
 			"by itself.\nTo allow that again:\n  %s --undo --force",
 			held, fsd_places_replicated(job)[0], fsd_job_command(job, "setup"));
 	tell_release_by_hand(job);
+	if (!is_tiebreaker && !fsd_setup_is_mount_only(job))
+		mention_own_files(job);
 	return true;
 }
 

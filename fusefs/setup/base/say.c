@@ -11,6 +11,7 @@
 #include "node/escape.h"
 #include "node/text.h"
 #include "scope.h"
+#include "setup/base/interrupt.h"
 #include "setup/base/result.h"
 
 static struct kept {
@@ -123,4 +124,17 @@ const char *fsd_setup_ask(const char *question)
 	if (!fgets(answer, sizeof(answer), stdin))
 		return "";
 	return fsd_setup_text("%s", fsd_text_trim(answer));
+}
+
+bool fsd_setup_can_ask(void)
+{
+	return isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
+}
+
+bool fsd_setup_is_agreed(const char *question)
+{
+	const char *answer = fsd_setup_can_ask() ? fsd_setup_ask(question) : "";
+
+	return !fsd_interrupt_is_pending() &&
+	       (!strcasecmp(answer, "y") || !strcasecmp(answer, "yes"));
 }

@@ -54,4 +54,10 @@ bool fsd_setup_fail(const char *format, ...) FSD_SETUP_FORMAT(1);
 /* Asks at the terminal that is standard input. Returns the answer without blanks; "" at the end of the input. */
 const char *fsd_setup_ask(const char *question);
 
+/* Would somebody see a question, and could answer it? It goes to stderr, where a script's log would hide it. */
+bool fsd_setup_can_ask(void);
+
+/* Asks, and returns whether the answer is yes. False without fsd_setup_can_ask(), and after an interrupt. */
+bool fsd_setup_is_agreed(const char *question);
+
 #endif

@@ -5,6 +5,7 @@ import json
 import pytest
 from small_app import App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
+from typist import typed
 
 
 @pytest.fixture(scope="module")
@@ -54,6 +55,26 @@ def test_setup_on_the_wrong_machine_names_the_one_with_the_data(machines, app):
     wrong.sql("CREATE TABLE starts(host)")
     assert "Warning: m1 has larger databases" in wrong.must(f"{options} --dry-run")
     assert "larger databases" not in app.set_up("--machine m2 --dry-run")
+
+
+def test_setup_on_the_wrong_machine_asks_if_another_has_more_data(machines, app):
+    """Both have a database of one size, and only one has an upload."""
+    allow_ssh(machines)
+    wrong = App(machines[1], like=app).start_with_data()
+    app.machine.sh(f"head -c 100000 /dev/urandom >{app.quoted}/uploads/two")
+    options = f"--service {app.name} --machine m1"
+    assert "Warning: m1 has more data than this machine" in wrong.must(f"{options} --dry-run")
+    assert "more data" not in app.set_up("--machine m2 --dry-run")
+    before = app.machine_state(), wrong.machine_state()
+    said = typed(wrong.machine, f"{app.quoted} {options}", ("[y/N]", "\n"))
+    assert "m1 has more data" in said and "run setup on m1" in said and said.endswith("exit 1"), said
+    assert (app.machine_state(), wrong.machine_state()) == before
+
+    said = typed(wrong.machine, f"{app.quoted} {options} --no-drill", ("[y/N]", "y\n"))
+    assert said.endswith("exit 0") and "m1 has joined" in said, said
+    said = wrong.must("--undo --machine m1")
+    assert f"m1: This machine's own files from before setup are back in {app.directory}" in said, said
+    app.machine.sh(f"test -s {app.quoted}/uploads/two")
 
 
 def test_setup_on_the_wrong_machine_names_the_one_that_answers_the_url(machines, app):
