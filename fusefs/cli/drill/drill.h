@@ -44,6 +44,7 @@ struct fsd_drill_move {
 	json_t *left_behind;	       /* the message of the condition about that */
 	json_t *depends_on; /* the instance's connections to other members, as an array of "HOST:PORT" */
 	bool lacks_condition; /* the visit is skipped for a cause that no condition reports */
+	bool is_hurried;      /* see fsd_drill_hurry() */
 	char reason[FSD_SHOWN_SIZE];
 };
 
@@ -161,6 +162,10 @@ bool fsd_drill_find_targets(struct fsd_drill *d);
 
 /* What the `targets` cover: "tour.last.reach" in docs/reference/formats.md. */
 const char *fsd_drill_reach_word(const struct fsd_drill *d);
+
+/* Before a move to a machine whose configuration differs: shortens the wait for its ports, and says so. A port that stays shut
+ * there is more likely a missing site than a slow start. Does nothing with --timeout or --health. */
+void fsd_drill_hurry(struct fsd_drill *d);
 
 /* After a move: waits until the new instance listens on each of the `targets`, and another machine has reached them; or until
  * it listens on one of the `unreached`. Sets the move's `reached`, unless it has passed with only a proxy or no target, or the check itself has

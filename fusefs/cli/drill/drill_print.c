@@ -5,6 +5,8 @@
 #include "conditions/labels.h"
 #include "scope.h"
 
+#define UNTIL_START "without --health, that time ends when the application starts"
+
 static const char *const results[] = {[FSD_DRILL_PASSED] = "passed",
 				      [FSD_DRILL_REFUSED] = "refused",
 				      [FSD_DRILL_FAILED] = "failed",
@@ -60,12 +62,14 @@ static void say_arrival(const struct fsd_drill *d, const char *verdict)
 		      "%s: the application runs on %s, and was down for %.2f s (handover: %.2f s)",
 		      verdict, FSD_DRILL_LABEL(d, d->move.to), seconds(d->move.down_ms),
 		      seconds(d->move.handover_ms));
-	if (d->move.reached_ms && !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health"))
-		fsd_drill_say(
-			d,
-			"without --health, that time ends when the application starts; it %s within %.1f s",
-			d->url.port ? "answered the URL" : "was reached",
-			seconds(d->move.reached_ms));
+	if (fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health"))
+		return;
+	if (d->move.reached_ms)
+		fsd_drill_say(d, UNTIL_START "; it %s within %.1f s",
+			      d->url.port ? "answered the URL" : "was reached",
+			      seconds(d->move.reached_ms));
+	else if (!d->is_tour)
+		fsd_drill_say(d, UNTIL_START "; clients may have waited longer");
 }
 
 /* Prints what a successful move or tour has checked, and what it has not. */

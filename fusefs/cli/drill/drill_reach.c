@@ -13,7 +13,7 @@
 #include "scope.h"
 
 #define PORTS_MS 5000	 /* for the first report of an instance's ports */
-#define OPENING_MS 30000 /* for the instance before a tour to open its first port */
+#define OPENING_MS 30000 /* for the first port before a tour, and for all in a hurried visit */
 #define NETWORK_MS 3000	 /* for an obstacle that a starting application does not explain */
 #define HEALTHY_MS 10000 /* for a healthy application to open its other ports */
 #define PROXY_MS 15000	 /* nginx shuns a server for ten seconds after it was down */
@@ -345,6 +345,23 @@ static const json_t *first_missed(const struct fsd_drill *d)
 	return json_array_get(d->unreached, 0);
 }
 
+void fsd_drill_hurry(struct fsd_drill *d)
+{
+	d->move.is_hurried = !d->has_timeout &&
+			     !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health") &&
+			     (json_array_size(d->targets) || json_array_size(d->unreached));
+	if (d->move.is_hurried)
+		fsd_drill_say(
+			d,
+			"the configuration on %s differs, so it gets only %d s to answer: give --timeout for more",
+			FSD_DRILL_LABEL(d, d->move.to), OPENING_MS / (int)FSD_SECOND_MS);
+}
+
+static uint64_t longest_wait_ms(const struct fsd_drill *d)
+{
+	return d->move.is_hurried ? OPENING_MS : d->timeout_ms;
+}
+
 /* How long to wait for a missed target. Clients are shut out meanwhile, so only a starting application gets much time. */
 static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
 {
@@ -353,17 +370,17 @@ static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
 		d->is_tour && !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health");
 
 	if (fsd_at(target, "cause") || listener == BY_PROXY)
-		return MIN(is_starting && d->url.port ? UINT64_MAX : PROXY_MS, d->timeout_ms);
+		return MIN(is_starting && d->url.port ? UINT64_MAX : PROXY_MS, longest_wait_ms(d));
 	if (listener == LISTENING || listener == ON_LOOPBACK ||
 	    (fsd_number_at(target, "found") == FSD_REACH_BLOCKED && !d->unreached))
 		return NETWORK_MS;
-	return is_starting ? d->timeout_ms : MIN(HEALTHY_MS, d->timeout_ms);
+	return is_starting ? longest_wait_ms(d) : MIN(HEALTHY_MS, d->timeout_ms);
 }
 
 bool fsd_drill_await_reach(struct fsd_drill *d)
 {
 	/* The wait restarts when the obstacle changes, but not beyond `last_ms`: a firewall may refuse and drop in turn. */
-	const uint64_t last_ms = rlog_clock_ms() + d->timeout_ms;
+	const uint64_t last_ms = rlog_clock_ms() + longest_wait_ms(d);
 	uint64_t since_ms = 0, limit_ms = 0;
 
 	for (;; usleep(FSD_DRILL_LOOK_MS * 1000)) {

@@ -19,6 +19,10 @@ static json_t *end_visit(struct fsd_drill *d, enum fsd_drill_result result, bool
 	json_object_set_new(visit, "depends_on",
 			    d->move.depends_on ? json_incref(d->move.depends_on) : json_array());
 	fsd_drill_print_visit(d, visit);
+	/* The return prints only its own time, which is just the end of this outage. */
+	if (result == FSD_DRILL_FAILED && d->move.handover_ms && !json_is_true(d->move.reached))
+		fsd_drill_say(d, "clients may have got no answer for %.1f s so far",
+			      (double)fsd_drill_elapsed_ms(d) / FSD_SECOND_MS);
 	return visit;
 }
 
@@ -109,6 +113,8 @@ json_t *fsd_drill_visit(struct fsd_drill *d, json_t *standby)
 	/* Only a standby has this condition, so it is read before the move. */
 	differs = json_incref(fsd_conditions_find(d->status, "configuration-differs",
 						  fsd_text_at(standby, "node")));
+	if (differs)
+		fsd_drill_hurry(d);
 	fsd_drill_say(d, "moving the application from %s to %s", FSD_DRILL_LABEL(d, d->move.from),
 		      FSD_DRILL_LABEL(d, d->move.to));
 	d->may_be_cancelled = true;

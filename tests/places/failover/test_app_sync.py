@@ -102,6 +102,23 @@ def test_failed_visit_names_the_difference_and_quotes_only_new_lines(machines):
     assert "fresh line" in said and "stale line" not in said, said
 
 
+@pytest.mark.soak
+def test_visit_waits_less_for_a_port_where_the_configuration_differs(machines):
+    """As a web server that lacks the site, the application runs on the second machine without its port."""
+    site = Site(machines)
+    listen = f"grep -q yes {site.folder}/key && busybox httpd -p 8080 -h {site.app.directory}"
+    site.edit(f"echo yes >key; sed -i '1i {listen}' /srv/{site.app.name}.sh")
+    site.edit("echo no >key", site.second)
+    site.first.sh(f"systemctl restart {site.app.name}")
+    site.app.must(f"{site.options} --url http://app.test:8080/uploads/one")
+    wait("the alarm", site.alarms)
+    result = site.first.run(f"dqlitefs drill {site.app.directory} --all")
+    stop_all(machines)
+    assert result.code == 1 and "it gets only 30 s to answer: give --timeout for more" in result.out, result
+    (seconds,) = re.findall(r"clients may have got no answer for ([\d.]+) s", result.out)
+    assert 30 <= float(seconds) < 120, result
+
+
 @pytest.fixture(scope="module")
 def running(machines):
     site = Site(machines)

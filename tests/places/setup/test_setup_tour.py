@@ -77,6 +77,14 @@ def test_drill_gives_the_time_until_a_slow_starter_answers(apps):
     assert min(visit["reached_ms"] for visit in visits) >= 3000
 
 
+def test_single_drill_says_that_its_time_ends_at_the_start(apps):
+    first = apps[0]
+    first.tours = False
+    first.set_up("--machine m2,m3")
+    said = first.machine.sh(f"dqlitefs drill {first.quoted}")
+    assert "without --health, that time ends when the application starts" in said, said
+
+
 def test_machines_that_are_added_later_get_no_tour(apps):
     first = apps[0]
     first.set_up()
