@@ -213,7 +213,7 @@ int fsd_kernel_uring_check(char why[RLOG_ERRMSG_SIZE])
 		return rv;
 	snprintf(why, RLOG_ERRMSG_SIZE, "%s",
 		 access(ENABLE_URING, F_OK)
-			 ? "this kernel has no FUSE over io_uring, or a container hides its switch; boot Linux 6.14 or newer"
+			 ? "this kernel has no FUSE over io_uring, or a container hides its switch; boot Linux 6.14 or newer, or write Y to " ENABLE_URING " on the host"
 			 : "FUSE over io_uring is switched off; write Y to " ENABLE_URING
 			   " on the host");
 	return -EOPNOTSUPP;
