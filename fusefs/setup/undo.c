@@ -387,7 +387,7 @@ static void mention_own_files(struct fsd_job *job)
 	    fsd_directory_has_database(fsd_places_replicated(job)))
 		fsd_setup_say(
 			"This machine's own files from before setup are back in %s.\n"
-			"If setup began on the wrong machine, and they are the real data: allow the start as shown above, start the application, and run setup here.",
+			"If setup began on the wrong machine, and they are the real data: undo the setup on all other machines, allow the start as shown above, start the application, and run setup here.",
 			fsd_places_name(job));
 }
 

@@ -164,7 +164,7 @@ bool fsd_drill_find_targets(struct fsd_drill *d);
 const char *fsd_drill_reach_word(const struct fsd_drill *d);
 
 /* Before a move to a machine whose configuration differs: shortens the wait for its ports, and says so. A port that stays shut
- * there is more likely a missing site than a slow start. Does nothing with --timeout or --health. */
+ * there is more likely a missing site than a slow start. Does nothing with --timeout or --health, or without a URL. */
 void fsd_drill_hurry(struct fsd_drill *d);
 
 /* After a move: waits until the new instance listens on each of the `targets`, and another machine has reached them; or until

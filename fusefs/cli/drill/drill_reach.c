@@ -17,6 +17,7 @@
 #define NETWORK_MS 3000	 /* for an obstacle that a starting application does not explain */
 #define HEALTHY_MS 10000 /* for a healthy application to open its other ports */
 #define PROXY_MS 15000	 /* nginx shuns a server for ten seconds after it was down */
+#define HURRIED "it gets only %d s to answer, unless you give --timeout"
 
 /* The host through which clients get to the target on `member`. Returns a borrowed text, or `out`. */
 static const char *host_of(const json_t *target, const json_t *member, char out[FSD_ADDRESS_SIZE])
@@ -347,14 +348,12 @@ static const json_t *first_missed(const struct fsd_drill *d)
 
 void fsd_drill_hurry(struct fsd_drill *d)
 {
-	d->move.is_hurried = !d->has_timeout &&
-			     !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health") &&
-			     (json_array_size(d->targets) || json_array_size(d->unreached));
+	d->move.is_hurried = d->url.port && !d->has_timeout &&
+			     !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health");
 	if (d->move.is_hurried)
-		fsd_drill_say(
-			d,
-			"the configuration on %s differs, so it gets only %d s to answer: give --timeout for more",
-			FSD_DRILL_LABEL(d, d->move.to), OPENING_MS / (int)FSD_SECOND_MS);
+		fsd_drill_say(d, "the configuration on %s differs from that on %s, so " HURRIED,
+			      FSD_DRILL_LABEL(d, d->move.to), FSD_DRILL_LABEL(d, d->move.from),
+			      OPENING_MS / 1000);
 }
 
 static uint64_t longest_wait_ms(const struct fsd_drill *d)
@@ -398,6 +397,9 @@ bool fsd_drill_await_reach(struct fsd_drill *d)
 			since_ms = tried_ms;
 		} else if (rlog_clock_ms() - since_ms >= limit_ms) {
 			explain_miss(d, missed, d->move.to);
+			if (d->move.is_hurried && limit_ms == OPENING_MS)
+				fsd_drill_explain(d, " (its configuration differs, so " HURRIED ")",
+						  OPENING_MS / 1000);
 			return false;
 		}
 	}

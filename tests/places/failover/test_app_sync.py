@@ -114,7 +114,8 @@ def test_visit_waits_less_for_a_port_where_the_configuration_differs(machines):
     wait("the alarm", site.alarms)
     result = site.first.run(f"dqlitefs drill {site.app.directory} --all")
     stop_all(machines)
-    assert result.code == 1 and "it gets only 30 s to answer: give --timeout for more" in result.out, result
+    assert result.code == 1 and "it gets only 30 s to answer" in result.out, result
+    assert "(its configuration differs, so it gets only 30 s" in result.err, result
     (seconds,) = re.findall(r"clients may have got no answer for ([\d.]+) s", result.out)
     assert 30 <= float(seconds) < 120, result
 
