@@ -21,7 +21,8 @@
 #include "setup/survey/network.h"
 #include "setup/units/await.h"
 
-#define BUSY_S 3600 /* a machine may be copying the data */
+#define BUSY_S 3600		      /* a machine may be copying the data */
+#define CLEARLY_MORE_BYTES (5u << 20) /* an unused database can have a -wal of 4 MiB */
 #define NEWEST_REVISION "9000000000000000000"
 
 static struct other {
@@ -409,64 +410,51 @@ static bool begins_with_the_site(struct fsd_job *job)
 	return true;
 }
 
-static uint64_t kib_at(const json_t *result, const char *key)
+/* Asks whether to begin here although `name` has databases too. Without a terminal it only warns, because sizes prove nothing. */
+static bool accepts_own_data(struct fsd_job *job, const char *name, uint64_t its_bytes,
+			     uint64_t own_bytes)
 {
-	return fsd_number_at(result, key) / 1024 + (fsd_number_at(result, key) % 1024 != 0);
-}
+	const char *text =
+		fsd_setup_text("%s has %s (%" PRIu64 " KiB against %" PRIu64
+			       " KiB here), but the cluster gets only this machine's.",
+			       name, its_bytes > own_bytes ? "larger databases" : "databases too",
+			       its_bytes >> 10, own_bytes >> 10);
 
-/* The server with a database whose size `key` is the largest, if that exceeds this machine's. Otherwise NULL. */
-static const struct other *largest_by(const char *key)
-{
-	const struct other *largest = NULL;
-
-	for (const struct other *o = others; o; o = o->next)
-		if (o->list == FSD_PLAN_MACHINE &&
-		    fsd_number_at(o->remote.result, "database_bytes") &&
-		    kib_at(o->remote.result, key) >
-			    kib_at(largest ? largest->remote.result : fsd_result(), key))
-			largest = o;
-	return largest;
-}
-
-/* If another server has more data, asks whether to begin here anyway. A script gets only a warning, because sizes prove nothing. */
-static bool accepts_less_data(struct fsd_job *job)
-{
-	const bool by_databases = largest_by("database_bytes");
-	const char *key = by_databases ? "database_bytes" : "file_bytes", *text;
-	const struct other *o = largest_by(key);
-
-	if (!o)
-		return true;
-	text = fsd_setup_text("%s has %s than this machine (%" PRIu64 " KiB against %" PRIu64
-			      " KiB), but the cluster gets only this machine's.",
-			      o->name, by_databases ? "larger databases" : "more data",
-			      kib_at(o->remote.result, key), kib_at(fsd_result(), key));
 	if (fsd_setup_can_ask() && !job->request->is_dry_run && !job->request->is_json)
 		return fsd_setup_is_agreed(
 			       fsd_setup_text("%s\nIs the real data on this machine? [y/N]",
 					      text)) ||
 		       fsd_setup_fail(
-			       "nothing was changed on any machine. To keep that data, run setup on %s.",
-			       o->name);
+			       "nothing was changed on any machine. Run setup on the one with the real data.");
 	fsd_job_warn(job,
 		     fsd_setup_text("%s\nIf the real data is on %s, undo this, and begin there.",
-				    text, o->name));
+				    text, name));
 	return true;
 }
 
-/* A new cluster gets only this machine's files. Refuses if only another server has the site or a database. */
+/* A new cluster gets only this machine's files. Refuses if only another server has the site or a database, and asks unless this
+ * machine has clearly the most data. */
 static bool begins_with_the_data(struct fsd_job *job)
 {
-	const struct other *o = largest_by("database_bytes");
+	const uint64_t own_bytes = fsd_number_at(fsd_result(), "database_bytes");
+	uint64_t most_bytes = 0;
+	const char *name = NULL;
 
-	if (job->stage != FSD_STAGE_PLANNED || job->plan.of[FSD_PLAN_JOIN])
+	for (const struct other *o = others; o; o = o->next)
+		if (o->list == FSD_PLAN_MACHINE &&
+		    fsd_number_at(o->remote.result, "database_bytes") > most_bytes) {
+			most_bytes = fsd_number_at(o->remote.result, "database_bytes");
+			name = o->name;
+		}
+	if (!name || job->stage != FSD_STAGE_PLANNED || job->plan.of[FSD_PLAN_JOIN])
 		return true;
-	if (o && !fsd_number_at(fsd_result(), "database_bytes"))
+	if (!own_bytes)
 		return fsd_setup_fail(
 			"%s has a database in %s, but this machine has none that setup recognizes, so nothing was changed on any machine.\n"
 			"To keep that data, run setup on %s. To begin without it, move it away there, and repeat this command.",
-			o->name, fsd_places_name(job), o->name);
-	return begins_with_the_site(job) && accepts_less_data(job);
+			name, fsd_places_name(job), name);
+	return begins_with_the_site(job) && (own_bytes > most_bytes + CLEARLY_MORE_BYTES ||
+					     accepts_own_data(job, name, most_bytes, own_bytes));
 }
 
 bool fsd_remote_machines_reach(struct fsd_job *job)

@@ -17,11 +17,11 @@ json_t *fsd_result(void)
 	if (!result)
 		result = json_pack(
 			"{s:b, s:n, s:b, s:b, s:b, s:n, s:n, s:[], s:n, s:n, s:n, s:[], s:[], "
-			"s:[], s:[], s:[], s:n, s:n}",
+			"s:[], s:[], s:[], s:n}",
 			"ok", false, "reason", "dry_run", false, "changed", false, "rolled_back",
 			false, "state", "mountpoint", "directories", "address", "failover_ready",
 			"tour", "machines", "unused_files", "warnings", "steps", "messages",
-			"database_bytes", "file_bytes");
+			"database_bytes");
 	if (!result)
 		abort(); /* as fsd_setup_text() */
 	return result;

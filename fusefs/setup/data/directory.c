@@ -182,25 +182,24 @@ bool fsd_directory_has_database(const char *const *paths)
 	return false;
 }
 
-static bool add_sizes(const FTSENT *entry, void *ctx)
+static bool add_database(const FTSENT *entry, void *bytes)
 {
-	struct fsd_directory_sizes *sizes = ctx;
 	struct stat wal;
 
-	if (S_ISREG(entry->fts_statp->st_mode))
-		sizes->file_bytes += (uint64_t)entry->fts_statp->st_size;
 	if (is_no_database(entry, NULL))
 		return true;
-	sizes->database_bytes += (uint64_t)entry->fts_statp->st_size;
+	*(uint64_t *)bytes += (uint64_t)entry->fts_statp->st_size;
 	if (!lstat(fsd_setup_text("%s-wal", entry->fts_path), &wal))
-		sizes->database_bytes += (uint64_t)wal.st_size;
+		*(uint64_t *)bytes += (uint64_t)wal.st_size;
 	return true;
 }
 
-void fsd_directory_add_sizes(const char *path, const char *const *skipped,
-			     struct fsd_directory_sizes *sizes)
+uint64_t fsd_directory_database_bytes(const char *path, const char *const *skipped)
 {
-	walk(path, skipped, add_sizes, sizes);
+	uint64_t bytes = 0;
+
+	walk(path, skipped, add_database, &bytes);
+	return bytes;
 }
 
 bool fsd_directory_make_like(const char *path, const char *model)

@@ -39,14 +39,8 @@ bool fsd_directory_is_empty(const char *path);
 /* Is there a SQLite database in one of these trees? Links do not count. */
 bool fsd_directory_has_database(const char *const *paths);
 
-struct fsd_directory_sizes {
-	uint64_t database_bytes; /* of the SQLite databases, with their -wal files */
-	uint64_t file_bytes;	 /* of all regular files, databases included */
-};
-
-/* Adds the sizes of the tree outside the folders `skipped`. A missing tree adds nothing. */
-void fsd_directory_add_sizes(const char *path, const char *const *skipped,
-			     struct fsd_directory_sizes *sizes);
+/* The size of the tree's SQLite databases with their -wal files, outside the folders `skipped`. 0 if the tree is missing. */
+uint64_t fsd_directory_database_bytes(const char *path, const char *const *skipped);
 
 /* Gives `path` the owner and the mode of `model`, narrowed if that has an access control list. */
 bool fsd_directory_make_like(const char *path, const char *model);

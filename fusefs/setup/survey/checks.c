@@ -83,21 +83,20 @@ static bool check_content(struct fsd_job *job)
 	return true;
 }
 
-/* Notes the size of a new machine's data in the result, from which the first machine tells whether it is the wrong one. */
-static bool measure_data(struct fsd_job *job)
+/* Notes the size of a new machine's databases in the result, from which the first machine tells whether it is the wrong one. */
+static bool measure_databases(struct fsd_job *job)
 {
-	struct fsd_directory_sizes sizes = {0};
+	uint64_t bytes = 0;
 
 	if (!is_new(job))
 		return true;
 	FSD_EACH_STRING(path, fsd_places_replicated(job)) {
 		const char *restored = fsd_restored_find(job, path);
 
-		fsd_directory_add_sizes(restored ? restored : path,
-					fsd_plan_list(&job->plan, FSD_PLAN_LEAVE), &sizes);
+		bytes += fsd_directory_database_bytes(restored ? restored : path,
+						      fsd_plan_list(&job->plan, FSD_PLAN_LEAVE));
 	}
-	fsd_result_set("database_bytes", json_integer((json_int_t)sizes.database_bytes));
-	fsd_result_set("file_bytes", json_integer((json_int_t)sizes.file_bytes));
+	fsd_result_set("database_bytes", json_integer((json_int_t)bytes));
 	return true;
 }
 
@@ -347,7 +346,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_setup_application_check,
 		fsd_writable_commands_check,
 		check_content,
-		measure_data,
+		measure_databases,
 		fsd_service_check_daemon,
 		fsd_checks_unused_since_move,
 		fsd_other_clusters_check,

@@ -54,20 +54,21 @@ def test_setup_on_the_wrong_machine_names_the_one_with_the_data(machines, app):
 
     wrong.sql("CREATE TABLE starts(host)")
     assert "Warning: m1 has larger databases" in wrong.must(f"{options} --dry-run")
-    assert "larger databases" not in app.set_up("--machine m2 --dry-run")
+    assert "Warning: m2 has databases too" in app.set_up("--machine m2 --dry-run")
+    app.sql("INSERT INTO t VALUES(randomblob(6000000))")
+    assert "Warning: m2 has" not in app.set_up("--machine m2 --dry-run")
 
 
-def test_setup_on_the_wrong_machine_asks_if_another_has_more_data(machines, app):
-    """Both have a database of one size, and only one has an upload."""
+def test_setup_on_the_wrong_machine_asks_if_another_has_a_database_too(machines, app):
+    """A few rows fit into the pages of an empty database, so both have one size."""
     allow_ssh(machines)
     wrong = App(machines[1], like=app).start_with_data()
-    app.machine.sh(f"head -c 100000 /dev/urandom >{app.quoted}/uploads/two")
+    app.machine.sh(f"echo picture >{app.quoted}/uploads/two")
     options = f"--service {app.name} --machine m1"
-    assert "Warning: m1 has more data than this machine" in wrong.must(f"{options} --dry-run")
-    assert "more data" not in app.set_up("--machine m2 --dry-run")
+    assert "Warning: m1 has databases too" in wrong.must(f"{options} --dry-run")
     before = app.machine_state(), wrong.machine_state()
     said = typed(wrong.machine, f"{app.quoted} {options}", ("[y/N]", "\n"))
-    assert "m1 has more data" in said and "run setup on m1" in said and said.endswith("exit 1"), said
+    assert "m1 has databases too" in said and "nothing was changed" in said and said.endswith("exit 1"), said
     assert (app.machine_state(), wrong.machine_state()) == before
 
     said = typed(wrong.machine, f"{app.quoted} {options} --no-drill", ("[y/N]", "y\n"))
