@@ -426,9 +426,11 @@ static bool accepts_own_data(struct fsd_job *job, const char *name, uint64_t its
 					      text)) ||
 		       fsd_setup_fail(
 			       "nothing was changed on any machine. Run setup on the one with the real data.");
-	fsd_job_warn(job,
-		     fsd_setup_text("%s\nIf the real data is on %s, undo this, and begin there.",
-				    text, name));
+	fsd_job_warn(
+		job,
+		fsd_setup_text(
+			"%s\nIf the real data is on another machine, undo this, and begin there.",
+			text));
 	return true;
 }
 

@@ -17,7 +17,7 @@
 #define NETWORK_MS 3000	 /* for an obstacle that a starting application does not explain */
 #define HEALTHY_MS 10000 /* for a healthy application to open its other ports */
 #define PROXY_MS 15000	 /* nginx shuns a server for ten seconds after it was down */
-#define HURRIED "it gets only %d s to answer, unless you give --timeout"
+#define HURRIED "it gets only %d s to answer, unless drill has --timeout"
 
 /* The host through which clients get to the target on `member`. Returns a borrowed text, or `out`. */
 static const char *host_of(const json_t *target, const json_t *member, char out[FSD_ADDRESS_SIZE])
