@@ -190,7 +190,9 @@ def test_run_follows_the_node_through_a_kill_and_does_not_keep_it_mounted(node):
     assert run(command(node, user(BOB), "status", "--check")).code == 1
     node.start()
     until("it finds the new daemon", lambda: role() == ["role leader"])
-    assert run(["umount", node.mnt]).code == 0 and node.wait_ended() == 0
+    # It connects once more when it notices the new mount, and a connection is made from inside.
+    until("the mount is free", lambda: run(["umount", node.mnt]).code == 0)
+    assert node.wait_ended() == 0
     until("it reports the unmount", lambda: role() == ["role down"])
 
 
