@@ -287,6 +287,12 @@ def deaf(arena, node):
 SICKNESSES = (deaf, slow_link, hung_disk, slow_disk, full_disk)
 
 
+def serves_reads(node):
+    """With --reads=strict, a node refuses them once it has been stale for --commit-timeout."""
+    reads = node.status()["reads"]
+    return reads["fresh"] or reads["mode"] != "strict"
+
+
 def take_turn(node):
     """Writes and locks there, within the bound. Returns the seconds that each took."""
     began = time.monotonic()
@@ -318,6 +324,7 @@ def sick(arena, choice):
     arena.cluster.wait_caught_up(PATIENCE_SECONDS)
     arena.wait_whole()
     wait(f"{node} leads" if leads else f"{node} follows", has_its_role)
+    wait("no node refuses reads for the previous fault", lambda: all(map(serves_reads, others)))
     must("touch", others[0].path("job.ballast"))
     harness.sql(others[0], "turn.ballast", TURN, PATIENCE_SECONDS, busy_ms=60000)
     arena.cluster.wait_caught_up(PATIENCE_SECONDS)
