@@ -28,9 +28,8 @@ static bool has_choice(const struct fsd_job *job)
 	const struct fsd_setup_request *r = job->request;
 
 	return !r->given.of[FSD_PLAN_MACHINE] && !named_machines(r) && !r->is_forced &&
-	       !r->is_json && isatty(STDIN_FILENO) && isatty(STDERR_FILENO) &&
-	       job->stage == FSD_STAGE_MOVED && !fsd_job_is_tiebreaker(job) &&
-	       !fsd_places_is_adding(job);
+	       !r->is_json && fsd_setup_can_ask() && job->stage == FSD_STAGE_MOVED &&
+	       !fsd_job_is_tiebreaker(job) && !fsd_places_is_adding(job);
 }
 
 bool fsd_undo_scope_ask(const struct fsd_job *job, struct fsd_setup_request *request)

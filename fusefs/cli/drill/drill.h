@@ -44,7 +44,7 @@ struct fsd_drill_move {
 	json_t *left_behind;	       /* the message of the condition about that */
 	json_t *depends_on; /* the instance's connections to other members, as an array of "HOST:PORT" */
 	bool lacks_condition; /* the visit is skipped for a cause that no condition reports */
-	bool is_hurried;      /* see fsd_drill_hurry() */
+	bool is_hurried;      /* the wait for the ports is shorter than `timeout_ms` */
 	char reason[FSD_SHOWN_SIZE];
 };
 

@@ -19,7 +19,7 @@ static json_t *end_visit(struct fsd_drill *d, enum fsd_drill_result result, bool
 	json_object_set_new(visit, "depends_on",
 			    d->move.depends_on ? json_incref(d->move.depends_on) : json_array());
 	fsd_drill_print_visit(d, visit);
-	/* The return prints only its own time, which is just the end of this outage. */
+	/* Clients also wait during a failed visit, and the time of the move back does not include that. */
 	if (result == FSD_DRILL_FAILED && d->move.handover_ms && !json_is_true(d->move.reached))
 		fsd_drill_say(d, "clients may have got no answer for %.1f s so far",
 			      (double)fsd_drill_elapsed_ms(d) / FSD_SECOND_MS);

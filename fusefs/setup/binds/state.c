@@ -212,7 +212,7 @@ static enum fate ask_about(const struct fsd_job *job, const json_t *place)
 static bool ask(struct fsd_job *job, const json_t *places)
 {
 	if (has_asked || job->request->is_dry_run || job->stage == FSD_STAGE_MOVING ||
-	    !isatty(STDIN_FILENO) || !isatty(STDERR_FILENO) || !options_for(job, places)[0])
+	    !fsd_setup_can_ask() || !options_for(job, places)[0])
 		return false;
 	has_asked = true;
 	fprintf(stderr,

@@ -114,8 +114,7 @@ static bool user_keeps(const struct fsd_job *job, const char *const *dropped)
 {
 	const char *answer;
 
-	if (job->request->is_dry_run || job->request->is_json || !isatty(STDIN_FILENO) ||
-	    !isatty(STDERR_FILENO))
+	if (job->request->is_dry_run || job->request->is_json || !fsd_setup_can_ask())
 		return false;
 	answer = fsd_setup_ask(fsd_setup_text(
 		"An earlier setup gave%s.\nKeep that beside the new mount options? [Y/n]",

@@ -31,7 +31,7 @@ static bool offer_directory(struct fsd_job *job)
 {
 	const char *answer = "";
 
-	if (!job->request->is_dry_run && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
+	if (!job->request->is_dry_run && fsd_setup_can_ask())
 		answer = fsd_setup_ask("Replicate PHP's sessions in " FSD_PHP_SESSIONS
 				       ", so that a failover logs nobody out? [y/N]");
 	if (answer[0] && !strncasecmp(answer, "yes", strlen(answer))) {

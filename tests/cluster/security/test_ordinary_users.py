@@ -190,7 +190,7 @@ def test_run_follows_the_node_through_a_kill_and_does_not_keep_it_mounted(node):
     assert run(command(node, user(BOB), "status", "--check")).code == 1
     node.start()
     until("it finds the new daemon", lambda: role() == ["role leader"])
-    # It connects once more when it notices the new mount, and a connection is made from inside.
+    # `run` connects again when it notices the new mount, from a child that is briefly inside it.
     until("the mount is free", lambda: run(["umount", node.mnt]).code == 0)
     assert node.wait_ended() == 0
     until("it reports the unmount", lambda: role() == ["role down"])
