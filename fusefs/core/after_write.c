@@ -9,6 +9,7 @@
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "core/pages.h"
 #include "core/pending.h"
 #include "mount/guard.h"
 #include "mount/session.h"
@@ -33,31 +34,30 @@
  * The last page, if the write does not cover all of it, is locked until the answer when it was not up to date.
  * Then nobody reads it, and dropping it would wait for the answer. mincore(2) tells the two cases apart.
  *
- * Before the answer also because a page must not be dropped while another write to it is on its way to the daemon:
- * a read in between would bring the former content back into the cache, where it stayed. Until the answer
- * the writer has the kernel's lock of the file, and there is no other write. (Of a page that is written back from a
- * mapping the answer comes first: dropping it waits for that.)
+ * For a page that is written back from a mapping, the answer comes first: dropping it waits for that.
  *
  * Where a whole transaction is taken back with the write (wrep_op.forget_file), the cache loses all of the file in the
  * same way, but for that last page.
  *
- * A write that succeeds comes here too if it leaves the cache outdated. A cached one then drops its pages in that way, or
- * all of the file (cache.c). A direct one drops the pages that it wrote: the kernel does not (before Linux 6.6), or does so too early, or at
+ * A write that succeeds comes here too if it leaves the cache outdated. A cached one then drops its pages in that way
+ * (refill.h), or all of the file (cache.c). A direct one drops the pages that it wrote: the kernel does not (before Linux 6.6), or does so too early, or at
  * the offset that it expected for an append.
  *
  * Dropping waits for a READ of the page that is on its way. That may wait for a place in a ring that refused
  * writes occupy. So no thread that serves requests, nor any that ends them, does it. One task, the cleaner, drops and
  * answers, one request after the other. A request that it has not come to in LATE_MS the timer answers,
- * and the cleaner drops its pages when it comes to it.
+ * and the cleaner drops its pages when it comes to it. A refilled write never succeeds before its drop, because its writer
+ * would build on the previous content. It fails after GIVE_UP_MS.
  */
 
 #define LATE_MS 1000
+#define GIVE_UP_MS 30000
 #define PAGE_BYTES ((uint64_t)getpagesize())
 
 static void drop(struct fsd *fs, uint64_t ino, uint64_t off, uint64_t len)
 {
 	static struct fsd_log_limit limit;
-	int rv = fsd_session_invalidate(fs->session, ino, off, len);
+	int rv = fsd_pages_drop(fs, ino, off, len);
 
 	/* These errors are harmless: the kernel has nothing of the file (ENOENT), or has lost all of it. */
 	if (rv && rv != -ENOENT && rv != -ENOTCONN && rv != -ENODEV)
@@ -100,21 +100,47 @@ static int is_readable(struct fsd *fs, uint64_t ino, uint64_t off)
 	return rv;
 }
 
+static void reply(struct fsd_pend *pend, int error)
+{
+	if (pend->write.cached && !pend->write.from_mapping)
+		fsd_pages_write_end(pend->handle->inode);
+	if (pend->write.is_withdrawn)
+		fsd_cache_set_lacks_write(pend->handle->inode, false);
+	if (pend->op.hides_growth)
+		wrep_file_show_growth(pend->handle->inode->file);
+	if (error || !pend->bytes) /* a fallocate has none */
+		fuse_reply_err(pend->req, error);
+	else
+		fuse_reply_write(pend->req, pend->size);
+}
+
 /* Replies, unless another thread has. */
 static int answer(void *arg)
 {
 	struct fsd_pend *pend = arg;
 
+	if (!atomic_exchange(&pend->held.answered, true))
+		reply(pend, pend->held.error);
+	return FSD_TASK_IDLE;
+}
+
+/* Fails a write that has taken effect, unless another thread has replied. EIO leaves the outcome of its commit unknown. */
+static int give_up(void *arg)
+{
+	struct fsd_pend *pend = arg;
+	struct wrep_op op = {.handle = pend->op.handle, .tid = pend->tid};
+
 	if (atomic_exchange(&pend->held.answered, true))
 		return FSD_TASK_IDLE;
-	if (pend->write.is_withdrawn)
-		fsd_cache_set_lacks_write(pend->handle->inode, false);
-	if (pend->op.hides_growth)
-		wrep_file_show_growth(pend->handle->inode->file);
-	if (pend->held.error || !pend->bytes) /* a fallocate has none */
-		fuse_reply_err(pend->req, pend->held.error);
-	else
-		fuse_reply_write(pend->req, pend->size);
+	fsd_log('E', "write failed: the kernel does not drop its outdated pages inode=%llu",
+		(unsigned long long)pend->ino);
+	if (fsd_enter_as(pend->fs, pend->req, false)) {
+		wrep_file_refuse_bytes(pend->handle->inode->file, pend->size, -EIO, &op);
+		if (op.forget_file)
+			fsd_cache_outdate(pend->fs, pend->handle->inode);
+		fsd_leave(pend->fs);
+	}
+	reply(pend, EIO);
 	return FSD_TASK_IDLE;
 }
 
@@ -161,13 +187,26 @@ static void clean(struct fsd_pend *pend)
 	if (readable > 0)
 		drop(fs, pend->ino, last, pend->size - open);
 	if (pend->held.repeats && readable >= 0) {
-		pend->write.is_unlocked = readable;
+		pend->write.is_unlocked |= readable;
 		return;
 	}
 	answer(pend);
 	/* The file cannot be opened: another has its name, or the daemon ends. No write to it is accepted any more. */
 	if (readable < 0)
 		drop(fs, pend->ino, last, pend->size - open);
+}
+
+/* See fsd_refusals_probe(). Pages that the write has filled leave the cache before its EINTR, as those of any refused one. */
+static void probe(struct fsd_pend *pend)
+{
+	const uint64_t open = open_bytes(pend);
+
+	pend->write.is_unlocked = is_readable(pend->fs, pend->ino, behind(pend) - PAGE_BYTES) > 0;
+	if (pend->write.is_unlocked)
+		return;
+	if (open)
+		drop(pend->fs, pend->ino, pend->off, open);
+	answer(pend);
 }
 
 static void finish(struct fsd_pend *pend)
@@ -178,7 +217,12 @@ static void finish(struct fsd_pend *pend)
 
 void fsd_refusals_clean(struct fsd_pend *pend)
 {
-	clean(pend);
+	const bool is_probe = pend->held.repeats && pend->held.error == EINTR;
+
+	if (is_probe)
+		probe(pend);
+	else
+		clean(pend);
 	if (pend->held.repeats)
 		fsd_task_stop(&pend->held.late);
 	if (!pend->held.repeats || atomic_load(&pend->held.answered)) {
@@ -186,15 +230,34 @@ void fsd_refusals_clean(struct fsd_pend *pend)
 		return;
 	}
 	pend->held.repeats = false;
-	pend->write.is_withdrawn = true;
+	pend->write.is_withdrawn |= !is_probe;
 	pend->request.resume(&fsd_pend_ref(pend)->request, WREP_AGAIN);
+}
+
+/* Hands the request to the cleaner, which repeats it or answers it with `error`. */
+static void push_to_repeat(struct fsd_pend *pend, int error)
+{
+	pend->held.repeats = true;
+	fsd_refusals_push(pend, error);
+	fsd_pend_unref(pend);
 }
 
 void fsd_refusals_withdraw(struct fsd_pend *pend)
 {
-	pend->held.repeats = true;
-	fsd_refusals_push(pend, EBUSY);
-	fsd_pend_unref(pend);
+	push_to_repeat(pend, EBUSY);
+}
+
+bool fsd_refusals_must_probe(const struct fsd_pend *pend)
+{
+	/* A write that cache.h counts has begun as one to a regular file. */
+	return pend->write.refilled == FSD_REFILLED_LAST && open_bytes(pend) < pend->size &&
+	       !pend->write.holds_pages && !pend->write.is_withdrawn;
+}
+
+int fsd_refusals_probe(struct fsd_pend *pend)
+{
+	push_to_repeat(pend, EINTR);
+	return WREP_PENDING;
 }
 
 void fsd_refusals_push(struct fsd_pend *pend, int error)
@@ -204,6 +267,8 @@ void fsd_refusals_push(struct fsd_pend *pend, int error)
 	pend->held.error = error;
 	if (pend->write.written_back)
 		answer(pend);
+	else if (!error && pend->write.refilled)
+		fsd_task_start(&pend->held.late, FSD_ON_WORKER, give_up, pend, GIVE_UP_MS);
 	else
 		fsd_task_start(&pend->held.late, FSD_ON_TIMER, answer, pend, LATE_MS);
 	if (!fsd_errands_push(pend->fs->refusals, pend))

@@ -4,6 +4,8 @@
 #ifndef FUSEFS_CORE_AFTER_WRITE_H
 #define FUSEFS_CORE_AFTER_WRITE_H
 
+#include <stdbool.h>
+
 struct fsd_pend;
 
 /* ---- dropping pages ----------------------------------------------------------------------------- */
@@ -17,6 +19,13 @@ void fsd_refusals_push(struct fsd_pend *pend, int error);
  * for others to close the database. It must end in fsd_refusals_push(). If the pages cannot be dropped, it gets EBUSY.
  * Takes over the request's reference. [any thread; waits for nothing] */
 void fsd_refusals_withdraw(struct fsd_pend *pend);
+
+/* Is the last page of this write either refilled, so that it must be dropped, or locked, so that it cannot be (refill.h)? */
+bool fsd_refusals_must_probe(const struct fsd_pend *pend);
+/* Settles that before a write of SQLite's takes effect. If the page is readable, the write is repeated with `is_unlocked`.
+ * Otherwise its lock may be the write's or a READ's, and nothing tells which. The write then gets EINTR, after which SQLite
+ * makes it again. Takes over the request's reference, and returns WREP_PENDING. [any thread; waits for nothing] */
+int fsd_refusals_probe(struct fsd_pend *pend);
 
 /* Drops the pages of a queued write, and answers or repeats it. [the task of fs->refusals, see pending.h] */
 void fsd_refusals_clean(struct fsd_pend *pend);

@@ -7,8 +7,7 @@
  * in the daemon. If it goes ahead, nobody is handed the outdated pages:
  *
  *  - An open makes the kernel drop them, until the thread has finished.
- *  - The write drops them before it is answered (after_write.c). So does the first write after any drop: the kernel may have
- *    lost the written page on the request's way here, and read the previous content again.
+ *  - The write drops them before it is answered (after_write.c).
  *
  * The thread then tells the kernel the size. A reader's own question is not enough: the next drop can void the answer,
  * and the read would end at the size from before both commits. It must not use stat(2) for that: see size.h.
@@ -37,9 +36,9 @@
 #include "closes.h"
 #include "core/admission.h"
 #include "core/inode.h"
+#include "core/pages.h"
 #include "core/settle.h"
 #include "guarded.h"
-#include "mount/numbers.h"
 #include "mount/session.h"
 #include "node/log.h"
 #include "scope.h"
@@ -47,7 +46,7 @@
 /* The kernel may hold back a drop for a request that has yet to reach the daemon. */
 #define PATIENCE_S 1
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;  /* a leaf; every struct fsd_cache */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;  /* every struct fsd_cache */
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER; /* `attempted`, `dropped` or `writes` */
 static atomic_bool maps_direct;
 
@@ -194,8 +193,7 @@ static off_t size_now(const struct dropper *d)
 	return rv || !S_ISREG(st.st_mode) ? -1 : st.st_size;
 }
 
-/* Is it a database or a side file? Their writes are not counted here, so a drop beside one could
- * leave the previous content in the cache (after_write.c). */
+/* Is it a database or a side file? A refresh of its size leaves its pages in the cache. */
 static bool is_database(const struct dropper *d)
 {
 	bool is;
@@ -227,7 +225,7 @@ static off_t fit_size(const struct dropper *d, off_t raised)
 		return -1;
 	}
 	if (!fits && after == size) { /* a cached page may have served the read */
-		report(d->inode, fsd_forget_inode(d->device_fd, number));
+		report(d->inode, fsd_pages_drop_all(d->inode, d->device_fd));
 		fits = fsd_lower_size(d->fs, number, (uint64_t)size);
 	}
 	/* The read has cached a page, which a handle with a lost lock must not get. */
@@ -264,7 +262,7 @@ static bool try_refresh(const struct dropper *d, bool is_awaited, off_t *size)
 
 	*size = -1;
 	if (has_outdated_pages(&inode->cache)) /* also for a change that only `limit` includes */
-		report(inode, fsd_forget_inode(d->device_fd, inode->id));
+		report(inode, fsd_pages_drop_all(inode, d->device_fd));
 	raised = is_awaited || !has_writes(&inode->cache) ? size_now(d) : -1;
 	if (raised > limit)
 		raised = limit;
@@ -393,7 +391,7 @@ bool fsd_cache_holds_open(fuse_req_t req, struct fsd_inode *inode,
 /* Without a thread the applier drops the pages itself. A write that it then waits for ends at --commit-timeout. */
 static void drop_here(struct fsd *fs, struct fsd_inode *inode)
 {
-	report(inode, fsd_session_invalidate(fs->session, inode->id, 0, 0));
+	report(inode, fsd_pages_drop(fs, inode->id, 0, 0));
 	pthread_mutex_lock(&lock);
 	inode->cache.dropped = inode->cache.outdated;
 	inode->cache.is_dropping = false;
@@ -433,8 +431,8 @@ static void raise_unless_open(struct fsd *fs, struct fsd_inode *inode)
 	if (!c->has_pages && !c->is_dropping)
 		rv = fsd_size_raise(inode, device_fd, ticket, (uint64_t)st.st_size);
 	if (!rv)
-		fsd_forget_inode(device_fd, inode->id); /* the empty page that this leaves */
-	c->has_pages |= rv == -EAGAIN;			/* leaves it to the thread */
+		fsd_pages_drop_all(inode, device_fd); /* the empty page that this leaves */
+	c->has_pages |= rv == -EAGAIN;		      /* leaves it to the thread */
 }
 
 static void drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file)
@@ -462,7 +460,7 @@ static void drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file
 	if (!takes && !fsd_is_settled(inode) && wrep_file_is_regular(file))
 		fsd_cache_outdate(fs, inode);
 	if (!takes) {
-		report(inode, fsd_session_invalidate(fs->session, inode->id, 0, 0));
+		report(inode, fsd_pages_drop(fs, inode->id, 0, 0));
 		LOCK_SCOPE(lock);
 		c->has_applier = false;
 		return;

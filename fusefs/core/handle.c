@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include "core/inode.h"
+#include "core/pages.h"
 #include "core/shm.h"
 #include "guarded.h"
 #include "node/stop.h"
@@ -105,6 +106,23 @@ void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
 	/* What changes is dropped by name (host.c). The backing file of a cached -shm never has anything newer. */
 	fi->keep_cache = handle->io != FSD_IO_PASSTHROUGH && !handle->drops_cache;
 	fi->direct_io = handle->io == FSD_IO_UNCACHED;
+	/* The kernel drops all pages at an open without keep_cache, and at each mmap(2) of a handle that bypasses the cache. */
+	if (handle->drops_cache || (fi->direct_io && (handle->wrep.flags & O_ACCMODE) != O_WRONLY)) {
+		fsd_pages_drop_begin(handle->inode);
+		handle->may_drop = true;
+	}
+}
+
+static void end_drops(struct fsd_handle *handle)
+{
+	if (handle->may_drop && atomic_exchange(&handle->may_drop, false))
+		fsd_pages_drop_end(handle->inode);
+}
+
+void fsd_handle_note_use(struct fsd_handle *handle)
+{
+	if (handle->io == FSD_IO_CACHED)
+		end_drops(handle);
 }
 
 void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
@@ -121,6 +139,7 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	assert(!of_app || atomic_load(&all->of_apps) > 0);
 	if (handle->io == FSD_IO_CACHED_SHM || handle->io == FSD_IO_PASSTHROUGH)
 		fsd_shm_release(fs, req, handle->inode);
+	end_drops(handle);
 	if (handle->is_open)
 		wrep_file_release(handle->inode->file, &handle->wrep, !of_app);
 	if (handle->inode)

@@ -38,6 +38,8 @@ struct fsd_handle {
 	unsigned store_losses;	 /* that of `inode` at the open */
 	/* walrepl counts it as an open of `inode->file`. */
 	bool is_open;
+	/* handle.c's alone: the kernel may drop the file's pages on its behalf (pages.h) */
+	_Atomic bool may_drop;
 	/* size.c's alone: its open(2) sets the kernel's size, and may not have returned */
 	_Atomic bool sets_size;
 	_Atomic bool empties; /* the same for an OPEN with O_TRUNC, from before the truncation on */
@@ -63,6 +65,8 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi);
 /* The handle is complete: tell the kernel its number, and how to treat the file. */
 void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi);
+/* Notes a READ or WRITE through the handle, which shows that its open(2) drops no more pages. [any thread] */
+void fsd_handle_note_use(struct fsd_handle *handle);
 /* Release whatever the handle has acquired so far, and free it; NULL is allowed. `req` is the unanswered RELEASE, or
  * NULL. [any thread, holding no lock] */
 void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req);

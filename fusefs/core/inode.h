@@ -12,6 +12,7 @@
 #include <stdint.h>
 #include "core/cache.h"
 #include "core/name_cache.h"
+#include "core/refill.h"
 #include "mount/fuse.h"
 #include "mount/mount.h"
 #include "walrepl.h"
@@ -49,6 +50,7 @@ struct fsd_inode {
 	_Atomic unsigned unseen_aliases;
 	_Atomic uint64_t known_as;
 	struct fsd_cache cache;
+	struct fsd_refill refill; /* pages.c's alone */
 	struct fsd_kept kept;
 	/* shm.c's alone; -shm only */
 	int backing_id; /* the kernel's for passthrough, else a descriptor of the backing file */

@@ -20,10 +20,10 @@
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
+#include "core/pages.h"
 #include "core/settle.h"
 #include "guarded.h"
 #include "mount/place.h"
-#include "mount/session.h"
 #include "node/log.h"
 #include "node/open_files.h"
 
@@ -268,7 +268,7 @@ static int write_back_all(const struct job *job)
 	for (size_t i = 0; i < job->count && !rv; i++) {
 		struct fsd_inode *inode;
 
-		rv = fsd_session_invalidate(fs->session, job->numbers[i], 0, 0);
+		rv = fsd_pages_drop(fs, job->numbers[i], 0, 0);
 		if (rv == -ENOENT) /* the kernel has no page of it */
 			rv = 0;
 		if (rv || !fsd_enter_as(fs, job->pend->req, false))

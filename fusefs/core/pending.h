@@ -6,6 +6,7 @@
 #include <sys/queue.h>
 #include <sys/stat.h>
 #include "core/killpriv.h"
+#include "core/refill.h"
 #include "locks.h"
 #include "mount/fuse.h"
 #include "mount/mount.h"
@@ -27,10 +28,11 @@ struct fsd_write {
 	bool is_write_back;  /* cache.h counts it among those from a mapping */
 	bool holds_pages;    /* cache.h counts it */
 	bool is_withdrawn;   /* its bytes have left the cache, so that it may wait: after_write.h */
-	bool is_unlocked;    /* it is withdrawn, and keeps no page of the cache locked */
+	bool is_unlocked;    /* it is known to keep no page of the cache locked */
 	int appends;	     /* by the flags of its system call: 1, 0 or WREP_APPEND_UNKNOWN */
 	unsigned padding;    /* bytes at its end that are left out: size.h */
 	uint64_t stale_from; /* it has succeeded, and the cache is outdated from here to its end */
+	enum fsd_refilled refilled;
 };
 
 /* A change of attributes. ops/attr.c changes it. */
@@ -108,7 +110,8 @@ struct fsd_pend {
 	struct fsd_held_reply held;
 	struct fsd_flock_wait flock;
 	struct fsd_own_change change;
-	struct wrep_lock_request lock; /* of an fcntl lock; a FLUSH has the owner's ID here */
+	struct wrep_lock_request
+		lock; /* of an fcntl lock; a FLUSH or READ has only the owner's ID */
 };
 
 static inline struct fsd_pend *fsd_pend_of(struct wrep_op *op)

@@ -14,6 +14,7 @@
 #include "core/cache.h"
 #include "core/inode.h"
 #include "core/moved.h"
+#include "core/pages.h"
 #include "core/reparent.h"
 #include "core/settle.h"
 #include "core/shm.h"
@@ -149,7 +150,7 @@ static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t
 		fsd_cache_drop(fs, file);
 	else
 		report("invalidation", wrep_file_name(file),
-		       fsd_session_invalidate(fs->session, fsd_inode_number(fs, file), off, len));
+		       fsd_pages_drop(fs, fsd_inode_number(fs, file), off, len));
 }
 
 static int settle(void *ctx, struct wrep_file *file, int fd)

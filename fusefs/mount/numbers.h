@@ -62,7 +62,8 @@ void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device);
  * connection's end, and any other `result` as it is. Every notification here but fsd_prune_inode() has called it. */
 int fsd_notify_result(int device, int result);
 
-/* Make the kernel drop content and attributes of one inode. It needs no session. 0 or -errno. */
+/* Make the kernel drop content and attributes of one inode. It needs no session. 0 or -errno.
+ * For a file that may still be written, use core/pages.h. */
 int fsd_forget_inode(int device, uint64_t number);
 
 /* Make the kernel take a regular file for at least `size` bytes long, which is not 0. No cached byte changes. Waits for the lock

@@ -35,7 +35,7 @@ bool fsd_session_is_over_uring(struct fsd_session *s);
 
 /* Drop what the kernel has cached of the inode: its attributes, and these bytes of its content (0: all from `off`
  * on). 0; what the kernel says: -ENOENT, -ENOTCONN and -ENODEV mean that there is nothing of it. Waits for
- * reads of it that are on their way. [any thread that serves no request] */
+ * reads of it that are on their way. For a file's pages, use core/pages.h. [any thread that serves no request] */
 int fsd_session_invalidate(struct fsd_session *s, uint64_t number, uint64_t off, uint64_t len);
 
 /* Ask the kernel for the first `len` bytes of the inode that it has cached. They come to the handler of

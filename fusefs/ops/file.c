@@ -23,6 +23,7 @@
 #include "core/inode.h"
 #include "core/killpriv.h"
 #include "core/mapped.h"
+#include "core/pages.h"
 #include "core/request.h"
 #include "core/settle.h"
 #include "core/shm.h"
@@ -134,7 +135,7 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 {
 	char own_buffer[FSD_MAX_WRITE]; /* not thread-local: every new thread would have to zero it */
 	struct fsd *fs = fsd_of(req);
-	const struct fsd_handle *handle = fsd_handle_of(fs, fi);
+	struct fsd_handle *handle = fsd_handle_of(fs, fi);
 	struct wrep_file *file = handle->inode->file;
 	char *buf = own_buffer, *allocated = NULL;
 	size_t room = sizeof(own_buffer);
@@ -146,8 +147,11 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	}
 	if (!fsd_enter(fs, req))
 		return;
-	if (!fi->lock_owner) /* only a read that bypasses the cache has one */
+	fsd_handle_note_use(handle);
+	if (!fi->lock_owner) { /* only a read that bypasses the cache has one */
 		fsd_size_read(handle->inode, (uint64_t)off, size);
+		fsd_pages_read(handle->inode, (uint64_t)off, size, fuse_req_ctx(req)->pid);
+	}
 	/* Over io_uring the reply's place in the ring is the buffer: no copy. */
 	if (fuse_req_is_uring(req) && fuse_req_get_payload(req, &buf, &room, NULL)) {
 		buf = own_buffer;
@@ -184,6 +188,15 @@ static bool leaves_stale_pages(struct fsd_pend *pend, struct fsd_inode *inode)
 	from = fsd_cache_written(inode, pend->off, pend->off + pend->size);
 	pend->write.stale_from = from < pend->op.offset ? from : pend->op.offset;
 	return !pend->write.cached || (from < pend->off && wrep_file_is_regular(inode->file));
+}
+
+/* Ends the write for pages.h. True: a reader may have brought back the previous content of its pages. */
+static bool is_refilled(struct fsd_pend *pend, struct fsd_inode *inode)
+{
+	if (pend->write.cached && !pend->write.from_mapping)
+		pend->write.refilled = fsd_pages_write_end(inode);
+	pend->write.is_unlocked |= pend->write.refilled == FSD_REFILLED_UNLOCKED;
+	return pend->write.refilled != FSD_REFILLED_NOTHING;
 }
 
 /* Has the kernel cut a page of a mapping off at an outdated size? It has then zeroed the rest in its cache. */
@@ -234,9 +247,13 @@ static void reply_write(struct fsd_pend *pend, int result)
 {
 	struct fsd_inode *inode = pend->handle->inode;
 	struct wrep_op *op = &pend->op;
-	const bool is_stale = result ? pend->write.cached : leaves_stale_pages(pend, inode);
+	bool is_stale = result ? pend->write.cached : leaves_stale_pages(pend, inode);
 
 	assert(pend->write.cached || !pend->write.holds_pages);
+	if (is_refilled(pend, inode) && !is_stale) {
+		pend->write.stale_from = pend->off;
+		is_stale = true;
+	}
 	end_write_back(pend);
 	fsd_size_changed(inode);
 	if (!pend->write.from_mapping)
@@ -257,7 +274,7 @@ static void reply_write(struct fsd_pend *pend, int result)
 	if (pend->write.holds_pages && fsd_cache_write_end(inode, pend->write.from_mapping))
 		op->forget_file = true;
 	op->forget_file |= pend->write.cached && op->offset != pend->off;
-	op->forget_file |= result && op->spoiled.off;
+	op->forget_file |= (result || pend->write.refilled) && op->spoiled.off;
 	if (result && pend->write.from_mapping)
 		note_lost_store(pend, inode);
 	if (is_stale || op->forget_file)
@@ -446,6 +463,9 @@ static int write_file(struct fsd_pend *pend)
 		return -EIO;
 	if (fsd_pend_is_too_many(pend))
 		return wrep_file_refuse_bytes(file, pend->size, -ENOMEM, &pend->op);
+	if (fsd_refusals_must_probe(pend) && !writes_bytes(pend, file))
+		return fsd_pend_keep_bytes(pend) ? fsd_refusals_probe(pend)
+						 : wrep_file_refuse_bytes(file, pend->size, -ENOMEM, &pend->op);
 	prepare_write(pend, inode);
 	if (pend->request.waits_ms && wrep_flock_await(pend->fs->wrep, &pend->op))
 		return WREP_AGAIN;
@@ -503,11 +523,15 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 	if (!(fi->flags & O_APPEND))
 		fsd_activity_note();
 	fsd_size_heard_handle(handle);
-	if (!fi->writepage) /* what is written back from a mapping comes without the lock */
+	if (!fi->writepage) { /* what is written back from a mapping comes without the lock */
 		fsd_settle_heard(fsd_of(req), handle->inode);
+		fsd_handle_note_use(handle);
+	}
 	pend = fsd_pend_new(req, &args);
 	if (!pend)
 		pend = fsd_pend_spare(req, &args);
+	if (pend && args.write.cached && !fi->writepage)
+		pend->write.refilled = fsd_pages_write_begin(handle->inode, args.off, size, pend->tid);
 	if (pend)
 		fsd_request_run(pend, &kind);
 	else /* and another one waits to be refused for that */

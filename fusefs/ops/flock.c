@@ -154,7 +154,8 @@ static void resume_read(struct fsd_pend *pend, int result)
 		fuse_reply_err(pend->req, -result);
 	else
 		fsd_op_read(pend->req, pend->ino, pend->size, (off_t)pend->off,
-			    &(struct fuse_file_info){.fh = pend->handle->number});
+			    &(struct fuse_file_info){.fh = pend->handle->number,
+						     .lock_owner = pend->lock.owner.id});
 }
 
 static void resume_fsync(struct fsd_pend *pend, int result)
@@ -191,7 +192,8 @@ void fsd_op_locked_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 				  &(struct fsd_pend){.ino = ino,
 						     .handle = handle,
 						     .off = (uint64_t)off,
-						     .size = size});
+						     .size = size,
+						     .lock.owner.id = fi->lock_owner});
 	else
 		fsd_op_read(req, ino, size, off, fi);
 }

@@ -58,12 +58,14 @@ enum wrep_fate {
 	WREP_FATE_KILLED, /* by a signal */
 };
 
+#define WREP_BEYOND_ALL_PAGES (1ULL << 62) /* `invalidate` there drops only the attributes */
+
 struct wrep_host {
 	/* Open `name` through the mount (the private clone): locks taken on this descriptor meet those
 	 * of applications. A file descriptor or -errno. [applier] */
 	int (*mounted_open)(void *ctx, const char *name, int flags);
 	/* Drop `len` bytes at `off` (len 0: everything) of `file`, and its attributes, from the
-	 * kernel's cache; no read that starts after the return sees what was cached. [applier] */
+	 * kernel's cache; no read that starts after the return sees what was cached. It is safe beside a write. [applier] */
 	void (*invalidate)(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len);
 	/* Makes the kernel accept that `file` has grown: afterwards no late answer can bring a
 	 * former size back. `fd` is its descriptor from `mounted_open`. 0 or -errno. [applier] */

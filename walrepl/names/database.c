@@ -64,7 +64,6 @@ static void hand_to_fence(struct wrep *w, struct wrep_db *db)
 /* ---- the work ---------------------------------------------------------------------------------------- */
 
 #define SETTLE_MS 2 /* between looks at whether a transaction has been decided */
-#define BEYOND_ALL_PAGES (1ULL << 62) /* an invalidation there drops only the attributes */
 
 struct change_work {
 	struct wrep_work work; /* first */
@@ -240,7 +239,7 @@ void wrep_hard_link_changed(struct wrep_db *db)
 		utimensat(data_fd, file->name,
 			  (struct timespec[]){st.st_atim, {.tv_nsec = UTIME_OMIT}},
 			  AT_SYMLINK_NOFOLLOW);
-	wrep_db_invalidate(file, WREP_DB, BEYOND_ALL_PAGES, 1);
+	wrep_db_invalidate(file, WREP_DB, WREP_BEYOND_ALL_PAGES, 1);
 }
 
 static int read_back(int fd, const uint8_t *content, size_t len)
@@ -500,7 +499,7 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 	}
 	wrep_attr_report(w, db->name, rc);
 	if (!c->work.op) /* an application's own change the kernel knows by the reply */
-		wrep_db_invalidate(db, WREP_DB, 0, 0);
+		wrep_db_invalidate(db, WREP_DB, WREP_BEYOND_ALL_PAGES, 1);
 	wrep_work_end(&c->work, rc);
 }
 

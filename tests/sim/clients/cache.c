@@ -11,6 +11,7 @@
 #include <sys/param.h>
 #include "clients/freshness.h"
 #include "clients/kernel.h"
+#include "closes.h"
 
 #define REQUEST_BYTES (32 * PAGE_BYTES)
 #define UNUSED_INODES_MAX 12
@@ -222,9 +223,13 @@ void inode_invalidate(struct inode *inode, uint64_t off, uint64_t len)
 	const size_t end = len ? (off + len - 1) / PAGE_BYTES + 1 : SIZE_MAX;
 
 	inode_forget_stat(inode);
+	if (off >= WREP_BEYOND_ALL_PAGES)
+		return;
+	fsd_refill_drop_begin(&inode->refill);
 	for (size_t i = off / PAGE_BYTES; i < end && i < inode->page_slots; i++)
 		if (page_await(inode, i))
 			page_drop(inode, i);
+	fsd_refill_drop_end(&inode->refill);
 }
 
 void inode_drop(struct inode *inode)
@@ -245,6 +250,8 @@ static int page_fill(struct open_file *f, size_t index)
 	ssize_t got;
 
 	page->is_locked = true;
+	fsd_refill_read(&inode->refill, (struct fsd_extent){off, off + PAGE_BYTES},
+			process_visible_tid());
 	got = request_read(f, page->bytes, PAGE_BYTES, off);
 	if (got >= 0 && (size_t)got < PAGE_BYTES) {
 		memset(page->bytes + got, 0, PAGE_BYTES - (size_t)got);
@@ -346,20 +353,42 @@ static void store_spoiled(struct inode *inode, uint64_t end, struct wrep_spoiled
 	inode->st.st_size = (off_t)MAX(size_of(inode), spoiled.end);
 }
 
-/* A refused write leaves the cache before it is answered, as in fusefs/core/after_write.c. */
+/* Sends a write whose bytes are in the cache, as fusefs/ops/file.c and fsd_refusals_probe(). */
+static int send_cached(struct open_file *f, struct write_request *w)
+{
+	struct inode *inode = f->inode;
+	const struct fsd_extent bytes = {w->off, w->off + w->len};
+	const enum fsd_refilled refilled =
+		fsd_refill_write_begin(&inode->refill, bytes, process_visible_tid());
+	const struct page *last = page_at(inode, (bytes.end - 1) / PAGE_BYTES);
+
+	if (refilled == FSD_REFILLED_LAST && (bytes.end % PAGE_BYTES || w->len < PAGE_BYTES) &&
+	    (!last || last->is_locked) && !wrep_file_is_ordinary(inode->file) &&
+	    !wrep_handle_may_upload(inode->file, &f->handle, w->len)) {
+		sim_count("writes that SQLite has to repeat after a drop");
+		return -EINTR;
+	}
+	return request_write(f, w);
+}
+
+/* A refused or refilled write leaves the cache before it is answered, as in fusefs/core/after_write.c. */
 static int write_one(struct open_file *f, struct write_request *w)
 {
 	struct inode *inode = f->inode;
 	const unsigned drops = inode->drops;
 	const bool has_locked = w->is_cached && fill_request(inode, w);
 	const uint64_t end = w->off + w->len;
-	const int rv = request_write(f, w);
+	const int rv = w->is_cached ? send_cached(f, w) : request_write(f, w);
+	const enum fsd_refilled refilled = fsd_refill_write_end(&inode->refill);
 
+	assert(!has_locked || refilled != FSD_REFILLED_UNLOCKED);
+	if (refilled)
+		sim_count("writes whose pages a reader may have refilled");
 	if (has_locked)
 		page_unlock(inode, (end - 1) / PAGE_BYTES, false);
-	if (w->forget_file || drops != inode->drops || (rv && w->spoiled.off))
+	if (w->forget_file || drops != inode->drops || ((rv || refilled) && w->spoiled.off))
 		inode_invalidate(inode, 0, 0);
-	else if (rv || !w->is_cached)
+	else if (rv || refilled || !w->is_cached)
 		inode_invalidate(inode, w->off, w->len);
 	else if (w->spoiled.off)
 		store_spoiled(inode, end, w->spoiled);
@@ -367,6 +396,7 @@ static int write_one(struct open_file *f, struct write_request *w)
 		store_zeros(inode, end, w->longer);
 	if (w->hides_growth)
 		request_show_growth(f);
+	fsd_refill_write_end(&inode->refill);
 	return rv;
 }
 

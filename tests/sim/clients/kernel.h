@@ -25,6 +25,7 @@
 #include <pthread.h>
 #include <sys/queue.h>
 #include "clients/sys.h"
+#include "core/refill.h"
 #include "locks.h"
 
 #define PROCESS_FDS 64
@@ -66,6 +67,7 @@ struct inode {
 	struct page **pages;
 	size_t page_slots;
 	unsigned drops; /* calls of inode_drop() */
+	struct fsd_refill refill;
 
 	LIST_HEAD(, byte_lock) locks;
 };

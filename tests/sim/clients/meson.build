@@ -1,6 +1,7 @@
 # The applications of the simulated world, their kernel, and the checker of their history.
 
 world_sources += files(
+  '../../../fusefs/core/refill.c',
   'appends.c',
   'bystanders.c',
   'cache.c',
