@@ -124,8 +124,21 @@ static void attempt_main(void *arg)
 	a->missing = a->run(a->arg);
 }
 
-/* `node` NULL: on the leader. */
-static void eventually(struct sim_node *node, attempt_fn *run, void *arg)
+static bool votes(struct sim_node *node)
+{
+	struct rlog_status status;
+
+	if (!sim_node_status(node, &status))
+		return false;
+	for (unsigned i = 0; i < status.member_count; i++)
+		if (status.members[i].id == node->id)
+			return status.members[i].role == RLOG_VOTER;
+	return false;
+}
+
+/* Repeats an attempt until it succeeds. `node` NULL: on the leader. With `needs_vote`, it also ends when the node has no vote:
+ * such a node cannot write, and one that has replaced a voter gives the vote back after the faults (docs/cluster.md). */
+static void eventually(struct sim_node *node, bool needs_vote, attempt_fn *run, void *arg)
 {
 	const uint64_t until = sim_now() + PROGRESS_NS;
 
@@ -133,6 +146,8 @@ static void eventually(struct sim_node *node, attempt_fn *run, void *arg)
 		struct sim_node *where = node ? node : sim_leader();
 		struct attempt a = {run, arg, "no node serves the request"};
 
+		if (needs_vote && !votes(node))
+			return;
 		if (where)
 			process_run(where,
 				    &(struct program){"check", attempt_main, &a, .spared = true});
@@ -146,25 +161,12 @@ static void eventually(struct sim_node *node, attempt_fn *run, void *arg)
 	}
 }
 
-static bool votes(struct sim_node *node)
-{
-	struct rlog_status status;
-
-	if (!sim_node_status(node, &status))
-		return false;
-	for (unsigned i = 0; i < status.member_count; i++)
-		if (status.members[i].id == node->id)
-			return status.members[i].role == RLOG_VOTER;
-	return false;
-}
-
 void eventually_on_each_writer(attempt_fn *attempt, void *arg)
 {
 	for (unsigned i = 0; i < sim_server_count && sim_all_may_write(); i++)
-		if (&sim_nodes[i] != sim_leader() && !sim_daemons[i].stands_by &&
-		    votes(&sim_nodes[i]))
-			eventually(&sim_nodes[i], attempt, arg);
-	eventually(NULL, attempt, arg);
+		if (&sim_nodes[i] != sim_leader() && !sim_daemons[i].stands_by)
+			eventually(&sim_nodes[i], true, attempt, arg);
+	eventually(NULL, false, attempt, arg);
 }
 
 void expect_no_error(const char *path, const char *what)
@@ -180,7 +182,7 @@ void eventually_on_each_node(attempt_fn *attempt, void *arg)
 {
 	for (unsigned i = 0; i < sim_server_count; i++)
 		if (sim_nodes[i].wrep)
-			eventually(&sim_nodes[i], attempt, arg);
+			eventually(&sim_nodes[i], false, attempt, arg);
 }
 
 void clients_finish(void)
