@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include "clients/history.h"
 #include "clients/workloads.h"
 
 #define READ_BYTES (64u << 10)
@@ -37,7 +38,7 @@ bool bytes_are_database(struct bytes b)
 	return b.len >= sizeof(magic) && !memcmp(b.data, magic, sizeof(magic));
 }
 
-int write_all(int fd, struct bytes content, uint64_t off)
+static int write_pieces(int fd, struct bytes content, uint64_t off, struct copy_span *span)
 {
 	static const size_t pieces[] = {1000, 4096, 32768, 1 << 20};
 	const size_t piece = MAX(ONE_OF(pieces), content.len / 16);
@@ -48,9 +49,16 @@ int write_all(int fd, struct bytes content, uint64_t off)
 
 		if (n < 0 && n != -EINTR)
 			return (int)n;
+		if (span && !done && n > 0)
+			span->first_at = history_now();
 		done += (size_t)MAX(n, 0);
 	}
 	return 0;
+}
+
+int write_all(int fd, struct bytes content, uint64_t off)
+{
+	return write_pieces(fd, content, off, NULL);
 }
 
 int read_file(const char *path, struct bytes *out)
@@ -73,7 +81,8 @@ int read_file(const char *path, struct bytes *out)
 	return (int)n;
 }
 
-static int copy(const char *path, struct bytes content, bool *written, bool cleans_up)
+/* Only a copy with a `span` cleans up. */
+static int copy(const char *path, struct bytes content, bool *written, struct copy_span *span)
 {
 	const struct wrep_attr times = {
 		.valid = WREP_ATTR_TIMES,
@@ -88,12 +97,16 @@ static int copy(const char *path, struct bytes content, bool *written, bool clea
 		*written = false;
 	if (fd < 0)
 		return fd;
-	process_defer_kill(cleans_up); /* a killed copier could not clean up */
-	rv = write_all(fd, content, 0);
+	process_defer_kill(span); /* a killed copier could not clean up */
+	if (span)
+		*span = (struct copy_span){process_node()->life, SIM_NEVER, SIM_NEVER};
+	rv = write_pieces(fd, content, 0, span);
 	if (written)
 		*written = !rv;
-	if (rv && cleans_up)
+	if (rv && span)
 		sys_ftruncate(fd, 0);
+	if (span)
+		span->last_at = history_now();
 	process_defer_kill(false);
 	if (!rv && sim_one_in(4))
 		rv = sys_fsetattr(fd, &times);
@@ -105,10 +118,11 @@ static int copy(const char *path, struct bytes content, bool *written, bool clea
 
 int copy_file(const char *path, struct bytes content, bool *written)
 {
-	return copy(path, content, written, false);
+	return copy(path, content, written, NULL);
 }
 
-int copy_file_or_nothing(const char *path, struct bytes content, bool *written)
+int copy_file_or_nothing(const char *path, struct bytes content, bool *written,
+			 struct copy_span *span)
 {
-	return copy(path, content, written, true);
+	return copy(path, content, written, span);
 }

@@ -174,7 +174,8 @@ static void copy_over(struct database *d)
 	else
 		g->outcome = OUTCOME_UNKNOWN;
 	if (timeline_may_be_void(&d->timeline) && workloads_replicate_files())
-		rv = copy_file_or_nothing(d->timeline.path, image, &written);
+		rv = copy_file_or_nothing(d->timeline.path, image, &written,
+					  &d->fillings[process_node()->index]);
 	else
 		rv = copy_file(d->timeline.path, image, &written);
 	generation_end(g, !rv		       ? OUTCOME_ACKNOWLEDGED

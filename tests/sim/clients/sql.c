@@ -59,14 +59,37 @@ static bool is_revoked_by_import(struct connection *c)
 	       !sim_node_reads_fresh(process_node()) && has_moved(c, 0);
 }
 
+/* A connection to an empty file reads the unfinished copy that its node then writes into it, as on a local disk
+ * (docs/reference/sqlite.md). The call in question began after `since`. */
+static bool meets_unfinished_copy(const struct connection *c, uint64_t since)
+{
+	const struct sim_node *node = process_node();
+
+	for (unsigned i = 0; i < count_of(c); i++) {
+		const struct copy_span *copy = &c->databases[i]->fillings[node->index];
+
+		if (copy->life == node->life && c->opened_at < copy->first_at &&
+		    since < copy->last_at)
+			return true;
+	}
+	return false;
+}
+
 static int judge(struct connection *c, const char *sql, int rc)
 {
+	const uint64_t since = c->returned_at;
+
+	c->returned_at = history_now();
 	if (rc == SQLITE_OK || rc == SQLITE_ROW || rc == SQLITE_DONE)
 		return rc;
 	sim_trace("%.60s: %s (%d)", sql, sqlite3_errmsg(c->db), sqlite3_extended_errcode(c->db));
 	if ((rc == SQLITE_CORRUPT || rc == SQLITE_NOTADB || rc == SQLITE_ERROR) &&
 	    may_mix_databases(c))
 		return SQLITE_IOERR;
+	if (rc == SQLITE_CORRUPT && meets_unfinished_copy(c, since)) {
+		sim_count("known limit: a connection to an empty file met an unfinished copy");
+		return SQLITE_IOERR;
+	}
 	/* docs/guarantees.md lists these. */
 	if (rc != SQLITE_BUSY && rc != SQLITE_FULL && rc != SQLITE_IOERR && rc != SQLITE_CANTOPEN &&
 	    rc != SQLITE_READONLY && rc != SQLITE_PROTOCOL)

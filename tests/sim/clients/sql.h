@@ -34,6 +34,8 @@ struct database {
 		bool runs;
 		uint64_t failed_at;
 	} revocable[SIM_NODES_MAX];
+	/* Each node's last copy into a file that may have been empty. */
+	struct copy_span fillings[SIM_NODES_MAX];
 };
 
 struct connection {
@@ -47,6 +49,7 @@ struct connection {
 
 	struct sqlite3 *db;
 	uint64_t opened_at;
+	uint64_t returned_at; /* of its previous call of SQLite */
 	/* The results of the last transaction, in the first database; or NULL. */
 	struct version *seen, *written;
 	struct version *committed[2]; /* its last commit to each database; or NULL */

@@ -77,7 +77,16 @@ int read_file(const char *path, struct bytes *out);
 /* Writes a file as cp does, sometimes with its times or an fsync. 0 or -errno. `*written`, unless NULL, is set to
  * whether the open and all writes succeeded. */
 int copy_file(const char *path, struct bytes content, bool *written);
-/* The same, but after a failed write it empties the file. A new file would keep the part, as on a local disk. */
-int copy_file_or_nothing(const char *path, struct bytes content, bool *written);
+
+/* When the first and the last write of a copy returned, by history_now(). SIM_NEVER: not yet. */
+struct copy_span {
+	unsigned life; /* of the node; 0: there was no copy */
+	uint64_t first_at, last_at;
+};
+
+/* As copy_file(), but after a failed write it empties the file. A new file would keep the part, as on a local disk. Keeps `*span`
+ * current from the open on. */
+int copy_file_or_nothing(const char *path, struct bytes content, bool *written,
+			 struct copy_span *span);
 
 #endif
