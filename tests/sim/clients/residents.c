@@ -48,7 +48,7 @@ static bool has_listed_cause(const struct resident *r, bool is_database)
 	const struct sim_node *node = process_node();
 
 	if (!daemon_runs() || process_self()->mount->evictions_queued != r->evictions_done ||
-	    node->flipped_since || node->failed_since)
+	    node->flipped_since || node->failed_since || node->skipped_life)
 		return true;
 	return is_database && (r->has_kept_waiting || r->may_have_journal);
 }

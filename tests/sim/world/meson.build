@@ -54,6 +54,6 @@ world_wraps += [
   'rlog_uring_submit', 'rmdir', 'sched_setscheduler', 'send', 'sendfile64', 'sendmsg', 'setpriority',
   'setsockopt', 'shutdown', 'socket', 'socketpair', 'stat64', 'statx', 'strdup', 'strndup', 'symlinkat',
   'sync_file_range', 'time', 'timer_create', 'timer_delete', 'timer_settime', 'unlinkat', 'usleep',
-  'utimensat', 'wrep_damage_found', 'wrep_fetch_offered', 'wrep_fetch_wanted', 'wrep_pages_are_sound',
-  'wrep_manifest_add_xattrs', 'wrep_queue_push', 'wrep_settings_announce', 'write',
+  'utimensat', 'wrep_damage_found', 'wrep_damage_mark_set', 'wrep_fetch_offered', 'wrep_fetch_wanted',
+  'wrep_pages_are_sound', 'wrep_manifest_add_xattrs', 'wrep_queue_push', 'wrep_settings_announce', 'write',
 ]

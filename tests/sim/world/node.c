@@ -403,6 +403,7 @@ void sim_node_wipe(struct sim_node *node)
 	/* The last digit is the index, for whoever reads a trace. */
 	node->id = sim_between(1, 0xffff) << 16 | generation++ << 4 | node->index;
 	node->full_since = node->failed_since = node->flipped_since = 0;
+	node->skipped_life = 0;
 	d->cluster_id = 0;
 	d->log_is_damaged = d->refuses_log = false;
 	sim_volume_format(&sim_machines[node->index].data, false);

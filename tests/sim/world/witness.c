@@ -4,7 +4,8 @@
  *  - All nodes deliver the same entry at an index, in order and without gaps.
  *  - No node marks its log as contradicted by a leader. No simulated disk goes back to an old copy.
  *  - No node finds a database damaged unless its disk has flipped a bit or failed a call. Otherwise the repair from
- *    another node would hide every mistake in what a crash leaves behind.
+ *    another node would hide every mistake in what a crash leaves behind. The exception is a file that a snapshot transfer
+ *    has skipped, because such a disk had damaged the leader's copy.
  */
 #include "repair/mender.h"
 #include "world/witness.h"
@@ -14,6 +15,7 @@
 #include <string.h>
 #include <xxhash.h>
 #include "db/db.h"
+#include "db/state_files.h"
 #include "inspect.h"
 #include "log/log.h"
 #include "repair/fetch.h"
@@ -29,6 +31,8 @@ struct entry {
 static struct entry *entries; /* by index */
 static uint64_t entry_room, last_index;
 static uint64_t *leaders, leader_room; /* by term */
+static bool *is_harmed;		       /* by file ID: a faulty disk has damaged a copy */
+static uint64_t harmed_room;
 static bool has_left;
 
 static struct {
@@ -223,15 +227,44 @@ void __wrap_wrep_fetch_offered(struct wrep *w, uint64_t leader)
 	__real_wrep_fetch_offered(w, leader);
 }
 
+static bool has_sound_disk(const struct sim_node *node)
+{
+	return !node->flipped_since && !node->failed_since;
+}
+
+static bool *harmed(uint64_t id)
+{
+	is_harmed = reach(is_harmed, &harmed_room, id, sizeof *is_harmed);
+	return &is_harmed[id];
+}
+
+/* On a sound disk, a file gets its first mark from a snapshot transfer that skips it. */
+SIM_WRAPS(wrep_damage_mark_set);
+int __wrap_wrep_damage_mark_set(struct wrep *w, uint64_t id)
+{
+	struct sim_node *node = sim_machine()->node;
+
+	if (has_sound_disk(node) && !*harmed(id))
+		sim_finding("file %" PRIu64 " is marked as damaged, and no disk has harmed it", id);
+	if (has_sound_disk(node) && !node->skipped_life) {
+		node->skipped_life = node->life;
+		sim_count("disk: nodes whose transfer skipped a damaged file");
+	}
+	return __real_wrep_damage_mark_set(w, id);
+}
+
 static void judge_damage(const char *reason, const struct wrep_db *db)
 {
 	const struct sim_node *node = sim_machine()->node;
 
-	if (db && !node->flipped_since && !node->failed_since)
+	if (!db)
+		return;
+	if (has_sound_disk(node) &&
+	    !(node->skipped_life && db->local.is_suspect && *harmed(db->id)))
 		sim_finding("%s is found damaged on a sound disk: %s", db->name,
 			    reason ? reason : "again");
-	if (db)
-		sim_count("disk: damage found");
+	*harmed(db->id) = true;
+	sim_count("disk: damage found");
 }
 
 SIM_WRAPS(wrep_damage_found);

@@ -136,6 +136,8 @@ struct sim_node {
 		wrep; /* set from clients_node_up() until clients_node_stopped() returns or a crash */
 	/* Since when, by sim_now(), its disk has misbehaved; 0: never. Reset by a wipe. */
 	uint64_t full_since, failed_since, flipped_since;
+	/* The first life in which a snapshot transfer skipped a file that was damaged on the leader; 0: none. Reset by a wipe. */
+	unsigned skipped_life;
 	void *clients; /* theirs */
 };
 
