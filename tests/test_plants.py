@@ -13,12 +13,14 @@ pytest_plugins = ["soak_marker"]
 SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "dqlitefs-world"
 SEEDS = 1000  # at most: a run ends at its first finding
 NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited"]
-NAMED += ["tiebreaker-keeps-lead", "settings-not-in-snapshot"]
+NAMED += ["tiebreaker-keeps-lead", "settings-not-in-snapshot", "refill-unnoticed", "touch-drops-pages"]
 BRIEF = [f"--set={setting}" for setting in "nodes=3 gentle=0 seconds=5 others=0 databases=1".split()]
 # The plants that need another mode than the default, or a narrower search.
 SETTINGS = {
     "ack-before-majority": BRIEF,
     "lost-journal": BRIEF,
+    "refill-unnoticed": [*BRIEF, "--set=housekeeping=1"],
+    "touch-drops-pages": [*BRIEF, "--set=housekeeping=1", "--set=faults=0", "--set=drop-odds=0"],
     "writer-not-parked": ["--set", "cluster-locks=1"],
     "stale-node-serves": ["--set", "strict=1"],
     "watch-not-recalled": ["--set", "others=0", "--set", "trees=1", "--set", "faults=0"],
@@ -113,6 +115,12 @@ def test_higher_seeds_have_a_tiebreaker_and_settings():
     # Whether a drawn tiebreaker wins an election depends on the order of all threads, so transfers make it lead.
     status, output = simulate("--first", 10_000_000, "--seeds", 5, "--counts", *SETTINGS["tiebreaker-keeps-lead"])
     assert status == 0 and "tiebreaker: terms led" in output, output
+
+
+def test_highest_seeds_have_bystanders_that_meet_writes():
+    status, output = simulate("--first", 20_000_000, "--seeds", 25, "--counts", *BRIEF)
+    assert status == 0, output
+    assert "attributes that a bystander has changed" in output and "has to repeat after a drop" in output
 
 
 def test_seed_repeats_its_trace():

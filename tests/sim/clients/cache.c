@@ -239,6 +239,25 @@ void inode_drop(struct inode *inode)
 	pages_cut(inode, 0);
 }
 
+/* Now and then takes the unlocked pages around `off` out of the cache. That is either a drop or the kernel's reclaim. The
+ * daemon does not see a reclaim, which spares the pages of a write. */
+static void drop_at_random(struct inode *inode, uint64_t off)
+{
+	const size_t index = off / PAGE_BYTES;
+
+	if (!inode->mount->drop_odds || !sim_one_in(inode->mount->drop_odds))
+		return;
+	if (inode->users < 0 || sim_one_in(2)) {
+		fsd_refill_drop_begin(&inode->refill);
+		fsd_refill_drop_end(&inode->refill);
+	}
+	sim_trace("drops pages of inode %llu around page %zu", (unsigned long long)inode->number,
+		  index);
+	for (size_t i = index - MIN(index, 2); i < MIN(index + 4, inode->page_slots); i++)
+		if (inode->pages[i] && !inode->pages[i]->is_locked)
+			page_drop(inode, i);
+}
+
 /* ---- reading ---- */
 
 /* A short answer tells where the file ends. */
@@ -276,6 +295,7 @@ ssize_t cache_read(struct open_file *f, void *buf, size_t len, uint64_t off)
 		rv = strict_admit_read(inode);
 		return rv ? rv : request_read(f, buf, len, off);
 	}
+	drop_at_random(inode, off);
 	if (off + len > size_of(inode))
 		rv = inode_stat(inode, false, &st);
 	while (!rv && done < len && off + done < size_of(inode)) {
@@ -353,15 +373,30 @@ static void store_spoiled(struct inode *inode, uint64_t end, struct wrep_spoiled
 	inode->st.st_size = (off_t)MAX(size_of(inode), spoiled.end);
 }
 
+/* The time between the copy into the cache and the request's arrival. */
+static void travel(struct inode *inode, uint64_t off)
+{
+	drop_at_random(inode, off);
+	inode->written_at = off;
+	if (!inode->is_write_awaited)
+		return;
+	inode->is_write_awaited = false;
+	sim_wake(&inode->written_at);
+	if (sim_one_in(2))
+		sim_sleep(sim_below(5 * SIM_MS));
+}
+
 /* Sends a write whose bytes are in the cache, as fusefs/ops/file.c and fsd_refusals_probe(). */
 static int send_cached(struct open_file *f, struct write_request *w)
 {
 	struct inode *inode = f->inode;
 	const struct fsd_extent bytes = {w->off, w->off + w->len};
-	const enum fsd_refilled refilled =
-		fsd_refill_write_begin(&inode->refill, bytes, process_visible_tid());
-	const struct page *last = page_at(inode, (bytes.end - 1) / PAGE_BYTES);
+	enum fsd_refilled refilled;
+	const struct page *last;
 
+	travel(inode, w->off);
+	refilled = fsd_refill_write_begin(&inode->refill, bytes, process_visible_tid());
+	last = page_at(inode, (bytes.end - 1) / PAGE_BYTES);
 	if (refilled == FSD_REFILLED_LAST && (bytes.end % PAGE_BYTES || w->len < PAGE_BYTES) &&
 	    (!last || last->is_locked) && !wrep_file_is_ordinary(inode->file) &&
 	    !wrep_handle_may_upload(inode->file, &f->handle, w->len)) {

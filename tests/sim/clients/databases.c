@@ -92,6 +92,9 @@ static void work(struct database *d, bool only_reads)
 		 * then trust its cache of a transaction that it could not roll back. */
 		if (rc == SQLITE_BUSY || rc == SQLITE_FULL || (!c.is_exclusive && sim_one_in(3)))
 			rc = SQLITE_OK;
+		/* Only a connection that reads its pages again meets a wrong one in the kernel's cache. */
+		if (workloads_include(&housekeeping_workload) && sim_one_in(2))
+			sqlite3_db_release_memory(c.db);
 		process_sleep(sim_below(pace_ns + 1));
 	}
 	connection_close(&c);
@@ -136,6 +139,11 @@ static void watcher_main(void *arg)
 }
 
 /* ---- keepers ---- */
+
+const char *database_any_path(void)
+{
+	return databases[sim_below(database_count)].timeline.path;
+}
 
 bool database_is_lasting(const char *path)
 {

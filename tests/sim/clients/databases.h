@@ -11,6 +11,8 @@ void database_create(struct database *d);
 /* An attempt_fn: does this node show everything that is committed to the struct database? */
 const char *database_is_current(void *database);
 
+/* The path of a random database of databases_workload, which must be running. */
+const char *database_any_path(void);
 /* Is it the path of a database that no program replaces or removes? */
 bool database_is_lasting(const char *path);
 

@@ -102,6 +102,8 @@ static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t
 		return;
 	sim_trace("invalidates inode %llu, %llu bytes at %llu", (unsigned long long)inode->number,
 		  (unsigned long long)len, (unsigned long long)off);
+	if (off == WREP_BEYOND_ALL_PAGES && sim_planted("touch-drops-pages"))
+		off = len = 0;
 	inode_get(inode);
 	if (!len && wrep_delegating(inode->mount->wrep) && wrep_file_is_ordinary(file))
 		inode_drop(inode);

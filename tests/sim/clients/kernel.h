@@ -68,6 +68,8 @@ struct inode {
 	size_t page_slots;
 	unsigned drops; /* calls of inode_drop() */
 	struct fsd_refill refill;
+	uint64_t written_at;   /* the offset of the last cached write */
+	bool is_write_awaited; /* see sys_await_write() */
 
 	LIST_HEAD(, byte_lock) locks;
 };
@@ -123,6 +125,7 @@ struct mount {
 	TAILQ_HEAD(, open_file) closed_files; /* their RELEASE is under way */
 
 	bool caches_appends; /* as before Linux 6.6 */
+	unsigned drop_odds; /* pages leave the cache at one in so many reads and writes; 0: never */
 	bool can_trace, traces;
 	uint64_t traced_byte;
 	STAILQ_HEAD(, traced_call) traced;

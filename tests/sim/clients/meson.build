@@ -12,6 +12,7 @@ world_sources += files(
   'freshness.c',
   'history.c',
   'host.c',
+  'housekeeping.c',
   'imports.c',
   'invariants.c',
   'ledger.c',
@@ -41,6 +42,7 @@ world_sources += files(
 )
 
 world_wraps += [
+  'fsd_refill_read',
   'rlog_submit',
   'rlog_sync',
   'wrep_assume_source',

@@ -40,7 +40,7 @@ static bool remove_leftovers(int parent_fd, const char *name)
 
 static void configure_mount(struct sim_node *node, struct wrep_config *config)
 {
-	static const unsigned quiet_ms[] = {0, 50, 1000};
+	static const unsigned quiet_ms[] = {0, 50, 1000}, drop_odds[] = {0, 10, 100};
 	struct mount *m = sim_alloc(sizeof(*m));
 
 	m->node = node;
@@ -49,6 +49,8 @@ static void configure_mount(struct sim_node *node, struct wrep_config *config)
 	m->caches_appends = sim_one_in(3) && !sim_has_strict_reads();
 	m->keeps_names = sim_setting("name-cache", !sim_one_in(5)) && !sim_has_strict_reads();
 	m->quiet_ms = ONE_OF(quiet_ms);
+	if (workloads_include(&housekeeping_workload))
+		m->drop_odds = (unsigned)sim_setting("drop-odds", ONE_OF(drop_odds));
 	TAILQ_INIT(&m->inodes);
 	TAILQ_INIT(&m->own_files);
 	TAILQ_INIT(&m->closed_files);

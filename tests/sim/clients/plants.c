@@ -1,6 +1,7 @@
 /* Faults planted in walrepl's rules for transactions, names and several writing nodes. Each must lead to a finding. */
 #include <errno.h>
 #include <inttypes.h>
+#include "core/refill.h"
 #include "db/shm.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
@@ -43,6 +44,8 @@ const struct sim_plant clients_plants[] = {
 	{"source-not-checked", "a rename or removal does not tell the log which name it has meant"},
 	{"writer-not-parked", "with cluster locks, a lock call fails where it should wait"},
 	{"stale-node-serves", "with strict reads, a stale node answers"},
+	{"refill-unnoticed", "a write leaves the previous content that a reader has brought back"},
+	{"touch-drops-pages", "the same, and another node's change of attributes drops all pages"},
 	{NULL, NULL},
 };
 
@@ -211,6 +214,15 @@ void __wrap_wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flo
 {
 	c->is_local |= sim_planted("flock-on-one-node");
 	__real_wrep_flock_claims_ask(all, c, now_ms);
+}
+
+/* ---- the page cache ---- */
+
+WRAP(fsd_refill_read);
+void __wrap_fsd_refill_read(struct fsd_refill *r, struct fsd_extent pages, pid_t tid)
+{
+	if (!sim_planted("refill-unnoticed") && !sim_planted("touch-drops-pages"))
+		__real_fsd_refill_read(r, pages, tid);
 }
 
 /* ---- fresh reads ---- */

@@ -74,6 +74,8 @@ bool sys_is_being_cut(int fd); /* is another program in truncate(2) of this file
 int sys_dup(int fd);
 ssize_t sys_pread(int fd, void *buf, size_t len, uint64_t off);
 ssize_t sys_pwrite(int fd, const void *buf, size_t len, uint64_t off);
+/* No system call: waits up to `ns` until a write to the file is in the page cache. Returns the offset of the last such write. */
+uint64_t sys_await_write(int fd, uint64_t ns);
 int sys_ftruncate(int fd, uint64_t size);
 int sys_fsync(int fd);
 int sys_fstat(int fd, struct stat *st);

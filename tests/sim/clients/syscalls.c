@@ -254,6 +254,15 @@ ssize_t sys_pwrite(int fd, const void *buf, size_t len, uint64_t off)
 	return rv;
 }
 
+uint64_t sys_await_write(int fd, uint64_t ns)
+{
+	struct inode *inode = enter(fd, STEP_PLAIN)->inode;
+
+	inode->is_write_awaited = true;
+	sim_wait(&inode->written_at, sim_now() + ns);
+	return inode->written_at;
+}
+
 int sys_ftruncate(int fd, uint64_t size)
 {
 	struct open_file *f = enter(fd, STEP_DECISIVE);

@@ -5,16 +5,17 @@
 #include <stdio.h>
 #include "clients/invariants.h"
 #include "clients/sqlite_os.h"
+#include "seeds.h"
 #include "world/node.h"
 
 #define PROGRESS_NS (120 * SIM_S)
 
 static const struct workload *const workloads[] = {
-	&databases_workload, &huge_workload,	&imports_workload, &trees_workload,
-	&publish_workload,   &ledger_workload,	&locals_workload,  &browser_workload,
-	&operator_workload,  &appends_workload, &winners_workload, &refs_workload,
-	&mutex_workload,     &posix_workload,	&turns_workload,   &residents_workload,
-	&relay_workload,     &stores_workload,
+	&databases_workload, &huge_workload,	&imports_workload,	&trees_workload,
+	&publish_workload,   &ledger_workload,	&locals_workload,	&browser_workload,
+	&operator_workload,  &appends_workload, &winners_workload,	&refs_workload,
+	&mutex_workload,     &posix_workload,	&turns_workload,	&residents_workload,
+	&relay_workload,     &stores_workload,	&housekeeping_workload,
 };
 
 static bool is_chosen[COUNT_OF(workloads)];
@@ -201,6 +202,13 @@ void clients_finish(void)
 
 /* ---- the beginning ---- */
 
+/* Two seeds in five have it. Their numbers decide, because a draw would change the runs of the others. */
+static bool has_housekeeping(void)
+{
+	return sim_setting(housekeeping_workload.name,
+			   sim_seed() >= SIM_FIRST_HOUSEKEEPING_SEED && sim_seed() % 5 < 2);
+}
+
 void clients_begin(void)
 {
 	static const uint64_t reader_limits_ms[] = {50, 300, 1500, 0};
@@ -216,6 +224,8 @@ void clients_begin(void)
 		const struct workload *w = workloads[i];
 
 		if (w == &relay_workload && !sim_has_cluster_locks())
+			continue;
+		if (w == &housekeeping_workload && !has_housekeeping())
 			continue;
 		is_chosen[i] = sim_setting(w->name, sim_below(100) < w->percent && runs_others) &&
 			       (rules.replicates_files || !w->needs_files);
