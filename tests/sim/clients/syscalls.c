@@ -382,6 +382,20 @@ static int look_up(const struct place *at, struct inode **out, struct stat *st)
 	return rv;
 }
 
+static void lock_for_lookup(struct inode *directory, bool creates)
+{
+	const uint64_t began_at = sim_now();
+
+	(creates ? inode_lock : inode_lock_shared)(directory);
+	if (process_self())
+		process_self()->directory_wait_ns += sim_now() - began_at;
+}
+
+uint64_t sys_directory_wait_ns(void)
+{
+	return process_self()->directory_wait_ns;
+}
+
 static int resolve_once(const char *path, struct inode **out, struct stat *st)
 {
 	struct place at;
@@ -390,7 +404,7 @@ static int resolve_once(const char *path, struct inode **out, struct stat *st)
 	*out = NULL;
 	if (rv)
 		return rv;
-	inode_lock_shared(at.parent);
+	lock_for_lookup(at.parent, false);
 	rv = look_up(&at, out, st);
 	inode_unlock(at.parent);
 	inode_put(at.parent);
@@ -433,7 +447,7 @@ static int open_once(const char *path, int flags, mode_t mode, struct open_file 
 
 	if (rv)
 		return rv;
-	(flags & O_CREAT ? inode_lock : inode_lock_shared)(at.parent);
+	lock_for_lookup(at.parent, flags & O_CREAT);
 	rv = look_up(&at, &inode, &st);
 	if (rv == -ENOENT && (flags & O_CREAT)) {
 		rv = request_create(&at, flags, mode, out);

@@ -23,7 +23,7 @@
 	(100 * SIM_MS) /* another node's turn: SQLite's longest sleep between two attempts */
 #define BUSY_TIMEOUT_MS 20000
 
-/* What the programs of the sick node are doing with a right that they have got. */
+/* What the programs of a node are doing with a right that they have got, perhaps before the node fell sick. */
 struct use {
 	bool goes_on;
 	uint64_t ended_at;
@@ -35,7 +35,7 @@ static struct wait {
 	uint64_t began_at, others_ns;
 } waits[SIM_NODES_MAX];
 
-static struct use transaction, lock;
+static struct use transactions[SIM_NODES_MAX], locks[SIM_NODES_MAX];
 static const char *journal_mode;
 static int64_t acknowledged;
 
@@ -44,25 +44,34 @@ static uint64_t ms_since(uint64_t at)
 	return (sim_now() - at) / SIM_MS;
 }
 
-static void note_use(struct use *use, bool goes_on)
+static void note_use(struct use uses[], bool goes_on)
 {
-	if (process_node() == sim_sickness()->node && (goes_on || use->goes_on))
+	struct use *use = &uses[process_node()->index];
+
+	if (goes_on || use->goes_on)
 		*use = (struct use){goes_on, sim_now(), use->wrote_at};
+}
+
+static uint64_t sick_wait_max_ns(void)
+{
+	return sim_sickness()->timeouts * MAX(sim_election_ns(), TIMEOUT_MIN_NS);
 }
 
 /* A program on a slow disk holds its right for longer, as it would on one machine. */
 static void check_wait(const char *what, uint64_t began_at, uint64_t extra_ns,
-		       const struct use *use)
+		       const struct use uses[])
 {
 	const struct sim_sickness *s = sim_sickness();
-	const uint64_t bound_ns = s->timeouts * MAX(sim_election_ns(), TIMEOUT_MIN_NS) + extra_ns;
+	const uint64_t bound_ns = sick_wait_max_ns() + extra_ns;
 	uint64_t since = began_at > s->since ? began_at : s->since;
+	const struct use *use;
 
 	if (!s->node || s->node == process_node() || began_at > s->until)
 		return;
 	/* The parts of a huge transaction then fill the links between the healthy nodes. */
 	if (sim_net_is_slow() && workloads_include(&huge_workload))
 		return;
+	use = &uses[s->node->index];
 	if (s->is_slow && (use->goes_on || use->ended_at > since))
 		since = use->goes_on ? sim_now() : use->ended_at;
 	since = MAX(since, use->wrote_at);
@@ -106,7 +115,7 @@ static void credit_waiting_writers(uint64_t locked_at)
 static int insert(sqlite3 *db)
 {
 	struct wait *wait = &waits[process_node()->index];
-	const uint64_t began_at = sim_now();
+	const uint64_t began_at = sim_now(), directory_ns = sys_directory_wait_ns();
 	const int64_t before = acknowledged;
 	uint64_t turns, locked_at, others_ns;
 	int rc;
@@ -116,17 +125,19 @@ static int insert(sqlite3 *db)
 	turns = (uint64_t)(acknowledged - before);
 	locked_at = sim_now();
 	others_ns = MIN(turns, sim_node_count) * TURN_NS + wait->others_ns;
-	note_use(&transaction, !rc);
+	note_use(transactions, !rc);
 	if (!rc)
 		rc = sqlite3_exec(db, "INSERT INTO t VALUES(1); COMMIT", NULL, NULL, NULL);
 	acknowledged += !rc;
 	if (!rc)
 		credit_waiting_writers(locked_at);
-	note_use(&transaction, false);
+	note_use(transactions, false);
 	sim_trace(DATABASE ": an insert ends with %d after %" PRIu64 " ms", rc, ms_since(began_at));
 	if (rc == SQLITE_IOERR)
 		expect_no_error(DATABASE, sqlite3_errmsg(db));
-	check_wait("a writer", began_at, others_ns, &transaction);
+	/* Another program's change of a name keeps the directory locked while it waits for the sick node. */
+	others_ns += MIN(sys_directory_wait_ns() - directory_ns, sick_wait_max_ns());
+	check_wait("a writer", began_at, others_ns, transactions);
 	return rc;
 }
 
@@ -171,13 +182,12 @@ static void locker_main(void *arg)
 
 		sim_trace(LOCKED ": flock ends with %d after %" PRIu64 " ms", rv,
 			  ms_since(began_at));
-		check_wait("a locker", began_at, LEASE_NS, &lock);
-		note_use(&lock, !rv);
-		if (!rv && sys_pwrite(fd, &began_at, sizeof began_at, 0) > 0 &&
-		    process_node() == sim_sickness()->node)
-			lock.wrote_at = sim_now();
+		check_wait("a locker", began_at, LEASE_NS, locks);
+		note_use(locks, !rv);
+		if (!rv && sys_pwrite(fd, &began_at, sizeof began_at, 0) > 0)
+			locks[process_node()->index].wrote_at = sim_now();
 		sys_flock(fd, LOCK_UN);
-		note_use(&lock, false);
+		note_use(locks, false);
 		process_sleep(sim_below(SIM_S));
 	}
 	if (fd >= 0)
