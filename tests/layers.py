@@ -49,7 +49,7 @@ FLOORS = {
 # The order within a folder that has subfolders, lowest first. To all other folders they are one.
 ROOMS = {
     "fusefs/cli": ". drill",
-    "fusefs/backup": "tree archive . take",
+    "fusefs/backup": "tree archive . take restore copy",
     "fusefs/supervise": "base containers systemd . run",
     "fusefs/setup": "base data units binds survey .",
 }

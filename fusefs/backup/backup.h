@@ -1,4 +1,4 @@
-/* The work of the commands backup, archive, restore, import and export. Each has its file in this folder, and
+/* The work of the commands backup (take/), archive (archiver.c), restore (restore/), import and export (copy/).
  * point_in_time.c says which files of an archive a restore reads. */
 #ifndef FUSEFS_BACKUP_BACKUP_H
 #define FUSEFS_BACKUP_BACKUP_H

@@ -1,0 +1,15 @@
+/* Exports one file. The copy of a database shows it between two transactions, while applications continue. Each copy
+ * replaces an earlier one atomically. */
+#ifndef FUSEFS_BACKUP_COPY_EXPORT_FILE_H
+#define FUSEFS_BACKUP_COPY_EXPORT_FILE_H
+
+#include "backup/copy/job.h"
+
+/* The `file` of struct fsd_copy for an export. */
+int fsd_copy_export_file(struct fsd_copy *c, struct fsd_entry *e);
+
+/* The `hard_link` of struct fsd_copy for an export. */
+int fsd_copy_export_hard_link(struct fsd_copy *c, struct fsd_entry *e,
+			      const struct fsd_sink *first);
+
+#endif
