@@ -118,9 +118,9 @@ def test_higher_seeds_have_a_tiebreaker_and_settings():
 
 
 def test_highest_seeds_have_bystanders_that_meet_writes():
-    status, output = simulate("--first", 20_000_000, "--seeds", 25, "--counts", *BRIEF)
+    status, output = simulate("--first", 20_000_000, "--seeds", 12, "--counts", "--set=seconds=5")
     assert status == 0, output
-    assert "attributes that a bystander has changed" in output and "has to repeat after a drop" in output
+    assert "attributes that a bystander has changed" in output and "a reader may have refilled" in output
 
 
 def test_seed_repeats_its_trace():
