@@ -3,6 +3,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <pthread.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <unistd.h>
@@ -46,8 +47,10 @@
  * Dropping waits for a READ of the page that is on its way. That may wait for a place in a ring that refused
  * writes occupy. So no thread that serves requests, nor any that ends them, does it. One task, the cleaner, drops and
  * answers, one request after the other. A request that it has not come to in LATE_MS the timer answers,
- * and the cleaner drops its pages when it comes to it. A refilled write never succeeds before its drop, because its writer
- * would build on the previous content. It fails after GIVE_UP_MS.
+ * and the cleaner drops its pages when it comes to it.
+ *
+ * No timer lets a refilled write succeed, because its writer would build on the previous content. It fails after GIVE_UP_MS.
+ * Such writes have a cleaner of their own, which drops nothing after an answer: that drop could wait for the next write.
  */
 
 #define LATE_MS 1000
@@ -87,17 +90,54 @@ static uint64_t behind(const struct fsd_pend *pend)
 	return (pend->off + pend->size + PAGE_BYTES - 1) / PAGE_BYTES * PAGE_BYTES;
 }
 
+static void *close_main(void *fd)
+{
+	close((int)(intptr_t)fd);
+	return NULL;
+}
+
+/* Before Linux 5.16, a close waits for the kernel's lock of the file, which the writer holds until its reply. */
+static void close_beside_write(const struct fsd *fs, int fd)
+{
+	pthread_t thread;
+
+	// NOLINTNEXTLINE(performance-no-int-to-ptr): it only carries the number
+	if (!fs->can_omit_flush && !pthread_create(&thread, NULL, close_main, (void *)(intptr_t)fd))
+		pthread_detach(thread);
+	else
+		close(fd);
+}
+
 /* Is the page at `off` in the cache, for everybody to read? -errno: not known. */
 static int is_readable(struct fsd *fs, uint64_t ino, uint64_t off)
 {
+	static pthread_mutex_t guard_lock = PTHREAD_MUTEX_INITIALIZER;
 	const int fd = fsd_open_internal(fs, ino);
 	int rv;
 
 	if (fd < 0)
 		return fd;
+	pthread_mutex_lock(&guard_lock);
 	rv = fsd_guard_has_page(fs->guard, fd, off);
-	close(fd);
+	pthread_mutex_unlock(&guard_lock);
+	close_beside_write(fs, fd);
 	return rv;
+}
+
+static bool needs_own_cleaner(const struct fsd_pend *pend)
+{
+	return pend->held.is_probe || (pend->write.refilled && !pend->held.error);
+}
+
+/* Has another thread drop all of the file soon. The request may have its answer, and so no handle. */
+static void outdate(const struct fsd_pend *pend)
+{
+	struct fsd_inode *inode = fsd_inode_find(pend->fs, pend->ino);
+
+	if (!inode)
+		return;
+	fsd_cache_outdate(pend->fs, inode);
+	fsd_inode_unref(pend->fs, inode);
 }
 
 static void reply(struct fsd_pend *pend, int error)
@@ -124,7 +164,7 @@ static int answer(void *arg)
 	return FSD_TASK_IDLE;
 }
 
-/* Fails a write that has taken effect, unless another thread has replied. EIO leaves the outcome of its commit unknown. */
+/* Fails a refilled write, unless another thread has replied. EIO leaves the outcome of its commit unknown. */
 static int give_up(void *arg)
 {
 	struct fsd_pend *pend = arg;
@@ -136,8 +176,7 @@ static int give_up(void *arg)
 		(unsigned long long)pend->ino);
 	if (fsd_enter_as(pend->fs, pend->req, false)) {
 		wrep_file_refuse_bytes(pend->handle->inode->file, pend->size, -EIO, &op);
-		if (op.forget_file)
-			fsd_cache_outdate(pend->fs, pend->handle->inode);
+		outdate(pend);
 		fsd_leave(pend->fs);
 	}
 	reply(pend, EIO);
@@ -190,9 +229,11 @@ static void clean(struct fsd_pend *pend)
 		pend->write.is_unlocked |= readable;
 		return;
 	}
+	/* A page that may be locked can only go after the answer. */
+	if (readable < 0 && needs_own_cleaner(pend))
+		outdate(pend);
 	answer(pend);
-	/* The file cannot be opened: another has its name, or the daemon ends. No write to it is accepted any more. */
-	if (readable < 0)
+	if (readable < 0 && !needs_own_cleaner(pend))
 		drop(fs, pend->ino, last, pend->size - open);
 }
 
@@ -217,9 +258,7 @@ static void finish(struct fsd_pend *pend)
 
 void fsd_refusals_clean(struct fsd_pend *pend)
 {
-	const bool is_probe = pend->held.repeats && pend->held.error == EINTR;
-
-	if (is_probe)
+	if (pend->held.is_probe)
 		probe(pend);
 	else
 		clean(pend);
@@ -230,7 +269,8 @@ void fsd_refusals_clean(struct fsd_pend *pend)
 		return;
 	}
 	pend->held.repeats = false;
-	pend->write.is_withdrawn |= !is_probe;
+	pend->write.is_withdrawn |= !pend->held.is_probe;
+	pend->held.is_probe = false;
 	pend->request.resume(&fsd_pend_ref(pend)->request, WREP_AGAIN);
 }
 
@@ -256,6 +296,7 @@ bool fsd_refusals_must_probe(const struct fsd_pend *pend)
 
 int fsd_refusals_probe(struct fsd_pend *pend)
 {
+	pend->held.is_probe = true;
 	push_to_repeat(pend, EINTR);
 	return WREP_PENDING;
 }
@@ -267,11 +308,12 @@ void fsd_refusals_push(struct fsd_pend *pend, int error)
 	pend->held.error = error;
 	if (pend->write.written_back)
 		answer(pend);
-	else if (!error && pend->write.refilled)
+	else if (needs_own_cleaner(pend))
 		fsd_task_start(&pend->held.late, FSD_ON_WORKER, give_up, pend, GIVE_UP_MS);
 	else
 		fsd_task_start(&pend->held.late, FSD_ON_TIMER, answer, pend, LATE_MS);
-	if (!fsd_errands_push(pend->fs->refusals, pend))
+	if (!fsd_errands_push(needs_own_cleaner(pend) ? pend->fs->refills : pend->fs->refusals,
+			      pend))
 		finish(pend);
 }
 

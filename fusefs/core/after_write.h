@@ -22,12 +22,12 @@ void fsd_refusals_withdraw(struct fsd_pend *pend);
 
 /* Is the last page of this write either refilled, so that it must be dropped, or locked, so that it cannot be (refill.h)? */
 bool fsd_refusals_must_probe(const struct fsd_pend *pend);
-/* Settles that before a write of SQLite's takes effect. If the page is readable, the write is repeated with `is_unlocked`.
+/* Settles that before a write to a database or side file takes effect. If the page is readable, the write is repeated with `is_unlocked`.
  * Otherwise its lock may be the write's or a READ's, and nothing tells which. The write then gets EINTR, after which SQLite
  * makes it again. Takes over the request's reference, and returns WREP_PENDING. [any thread; waits for nothing] */
 int fsd_refusals_probe(struct fsd_pend *pend);
 
-/* Drops the pages of a queued write, and answers or repeats it. [the task of fs->refusals, see pending.h] */
+/* Drops the pages of a queued write, and answers or repeats it. [the tasks of fs->refusals and fs->refills, see pending.h] */
 void fsd_refusals_clean(struct fsd_pend *pend);
 
 /* ---- storing pages ahead ------------------------------------------------------------------------ */

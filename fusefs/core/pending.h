@@ -47,7 +47,8 @@ struct fsd_setattr {
 /* A reply that waits until pages are dropped. Only after_write.c uses it. */
 struct fsd_held_reply {
 	int error;
-	bool repeats; /* the write is repeated instead, if the drop succeeds */
+	bool repeats;  /* the write is repeated instead, if the drop succeeds */
+	bool is_probe; /* see fsd_refusals_probe() */
 	_Atomic bool answered;
 	struct fsd_task late;
 };

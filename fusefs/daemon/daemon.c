@@ -98,6 +98,7 @@ struct fsd *fsd_new(void)
 	fs->handles = fsd_handles_new();
 	fs->catch_up = fsd_catch_up_new();
 	fs->refusals = fsd_errands_new(fsd_refusals_clean);
+	fs->refills = fsd_errands_new(fsd_refusals_clean);
 	fs->ahead = fsd_errands_new(fsd_ahead_store);
 	fs->caught_up = fsd_errands_new(fsd_fresh_resume);
 	fs->settling = fsd_settling_new();
@@ -115,7 +116,7 @@ struct fsd *fsd_new(void)
 					  .quorum = fsd_control_quorum,
 					  .is_revoked_in_use = fsd_revoked_in_use};
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->revoked && fs->admission &&
-	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->ahead &&
+	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->refills && fs->ahead &&
 	    fs->caught_up && fs->settling && d->host && d->wish && d->follow && d->questions &&
 	    d->events && fsd_monitor_init(&d->monitor))
 		return fs;
@@ -126,6 +127,7 @@ void fsd_end_session(struct fsd *fs)
 {
 	fsd_name_cache_stop(fs);
 	fsd_errands_stop(fs->refusals); /* while the requests are served that they may wait for */
+	fsd_errands_stop(fs->refills);
 	fsd_errands_stop(fs->ahead);
 	fsd_errands_stop(fs->caught_up);
 	fsd_mapped_stop();

@@ -33,6 +33,7 @@
 #include <limits.h>
 #include <poll.h>
 #include <pthread.h>
+#include <sched.h>
 #include <semaphore.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -154,10 +155,11 @@ static int next_message(struct message *message, int *fd)
 	return got > 0 ? message->kind : -1;
 }
 
-/* The child answers first. Its exit unmaps the page, and may wait for the daemon. */
+/* The child answers first. Its exit unmaps the page, and may wait for the daemon. Before Linux 5.16 a close waits for the
+ * file's writer, so the child shares the guard's descriptors, and closes the file for both. */
 static void probe(struct message *message, int fd)
 {
-	const pid_t child = _Fork();
+	const long child = syscall(SYS_clone, CLONE_FILES | SIGCHLD, NULL, NULL, NULL, NULL);
 	unsigned char is_there = 0;
 	void *page;
 
@@ -167,11 +169,12 @@ static void probe(struct message *message, int fd)
 		message->result =
 			page == MAP_FAILED || mincore(page, 1, &is_there) ? -errno : is_there & 1;
 	}
-	if (child <= 0)
-		send(SOCKET, message, sizeof(*message), MSG_NOSIGNAL);
+	if (child > 0)
+		return;
+	send(SOCKET, message, sizeof(*message), MSG_NOSIGNAL);
+	close(fd);
 	if (!child)
 		_exit(0);
-	close(fd);
 }
 
 /* Until the daemon stops, or is dead. Which? */

@@ -59,7 +59,7 @@ struct fsd {
 	struct fsd_inodes *inodes;
 	struct fsd_handles *handles;
 	struct fsd_catch_up *catch_up;
-	struct fsd_errands *refusals, *ahead, *caught_up;
+	struct fsd_errands *refusals, *refills, *ahead, *caught_up;
 	struct fsd_settling *settling;
 
 	struct fsd_daemon *daemon; /* daemon/ */

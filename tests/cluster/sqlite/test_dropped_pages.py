@@ -135,6 +135,19 @@ def test_storm_of_drops_and_reads_costs_no_commit(shared_node, db, mode, page_by
     assert sql(shared_node, db, "PRAGMA integrity_check") == "ok"
 
 
+def test_nodes_that_take_turns_beside_a_reader_lose_no_commit(shared_cluster, db):
+    """Each commit of the other node drops the last page of the -wal, which the next frame shares."""
+    node, other = shared_cluster.wait_leader(), shared_cluster.followers()[0]
+    with Connection(node, db, busy_ms=10000) as writer:
+        prepare(writer, "wal")
+        with Connection(node, db, busy_ms=10000) as reader, Connection(other, db, busy_ms=10000) as second:
+            for count in range(1, 40, 2):
+                second.execute(COUNT_UP)
+                assert_file_shows(reader, count)
+                writer.execute(COUNT_UP)
+                assert_file_shows(reader, count + 1)
+
+
 def test_attributes_from_another_node_leave_the_pages_in_the_cache(shared_cluster, db):
     node, other = shared_cluster.wait_leader(), shared_cluster.followers()[0]
     with Connection(node, db, busy_ms=10000) as writer:
