@@ -21,7 +21,7 @@ bool wrep_setting_get(struct wrep *w, const char *name, char out[WREP_SETTING_SI
 /* Proposes a value; NULL or "" removes it. Returns WREP_PENDING, -EOPNOTSUPP below the format level, -E2BIG or -ENOMEM.
  * `op` ends within the commit timeout: with 0 when this node shows the value; -EROFS without a leader; -ENOSPC if the settings
  * or the leader's disk have no room; or -EIO if the outcome is unknown. It is also unknown to a node that lags by more
- * than that timeout, or gets a snapshot meanwhile. */
+ * than that timeout, or gets a snapshot meanwhile. A snapshot ends a change that was not sent yet with -EROFS. */
 int wrep_setting_set(struct wrep *w, const char *name, const char *value, struct wrep_op *op);
 
 /* The Raft log index of the last entry that may have changed data, among those delivered since the daemon started; or 0.

@@ -230,12 +230,16 @@ static void check_answer(const struct sim_node *node, const struct change *c)
 {
 	const bool lacked_room = c->result == -ENOSPC && c->is_committed;
 	const bool missed_outcome = c->result == -EIO && has_lagged(node, c);
+	/* A node that installs a snapshot refuses what it has not sent yet. */
+	const bool met_snapshot =
+		c->result == -EROFS && sim_daemons[node->index].installed_ns >= c->submitted_ns;
 
 	sim_trace("the setting %s=\"%.8s\": %s", names[c->name], c->value, strerror(-c->result));
 	if (c->took_effect ? is_refused(c) : !c->result)
 		sim_finding("a change of the setting %s has %s effect, but its answer is: %s",
 			    names[c->name], c->took_effect ? "taken" : "no", strerror(-c->result));
-	if (c->result && !lacked_room && !missed_outcome && sim_node_is_undisturbed(node))
+	if (c->result && !lacked_room && !missed_outcome && !met_snapshot &&
+	    sim_node_is_undisturbed(node))
 		sim_finding("a setting cannot be changed on a node that has a majority: %s",
 			    strerror(-c->result));
 	sim_count(c->result ? "settings: changes that failed" : "settings: changes acknowledged");
