@@ -136,7 +136,7 @@ def print_totals(run: Run, seconds: float, notes: list[str]) -> None:
         print(f"failed: {name}")
         for reason in reasons[:10]:
             print(f"     | {reason[:1200]}")
-    for note in notes:
+    for note in [*notes, *(f"NOT TESTED: {what}" for what in run.untested)]:
         print(note)
     skipped = f", {run.total.skipped} skipped" if run.total.skipped else ""
     print(f"{run.total.passed} passed, {run.total.failed} failed{skipped}", flush=True)

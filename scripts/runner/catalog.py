@@ -88,7 +88,9 @@ NEED_FORMER = (
     "test_former_landing",
     "test_open_during_transfer",
     "test_previous_release",
+    "test_tiebreaker",
     "test_upgrade",
+    "test_upgrade_under_load",
 )
 
 # The cluster tests that run under ThreadSanitizer. Many others measure memory, count threads or preload a library.

@@ -38,6 +38,7 @@ class Run:
         self.count = 0
         self.total = Result()
         self.broken: list[tuple[str, list[str]]] = []
+        self.untested: list[str] = []  # what a step could not build here, and why
         self.interrupted = False
         self.signals: list[int] = []  # those that the running suites have not got yet
         self.times = read_times()
@@ -50,6 +51,7 @@ class Run:
         cost = f"({suite.took():.0f} s, works {suite.worked:.0f} s)"
         if suite.is_step and not result.failed:
             print(f"{partly or 'made':<4} {suite.name:<63} {cost}", flush=True)
+            self.untested += re.findall("^# SKIP (.*)", text_of(suite.log), re.M)
             return
         self.count += 1
         print(

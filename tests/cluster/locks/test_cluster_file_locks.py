@@ -200,11 +200,11 @@ def test_lock_file_that_the_other_mode_has_left_is_replicated_or_refused(node, a
 
 
 @pytest.mark.limit(600)  # it may have to build the release
-@pytest.mark.parametrize("level", former.levels(6, 8, 9))
+@pytest.mark.parametrize("level", former.levels(6, 8, 9, former.LAST))
 def test_leader_of_the_previous_release_serves_the_locks(workspace, agents, level):
     cluster = Cluster(workspace)
     old, *new = cluster.nodes
-    old.program = former.program(level)
+    old.program, level = former.program(level), former.level_of(level)
     for node in new:
         node.options.append(CLUSTER)
     cluster.start()

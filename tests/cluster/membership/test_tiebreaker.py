@@ -400,7 +400,7 @@ def test_one_server_among_tiebreakers_is_at_risk(workspace):
 def test_servers_of_the_previous_release_avoid_it_and_do_not_warn(workspace):
     trio = Trio(workspace, ["--mode=all"])
     for node in trio.servers:
-        node.program = former.program()
+        node.program = former.program(former.LOWER)
     leader, other = trio.start().leader_and_other()
     assert "WARNING" not in succeeds(run([leader.program, "status", leader.mnt, "--check=cluster"]))
     refuses(run([leader.program, "transfer", leader.mnt, "--to", trio.tiebreaker.address]), "is drained")

@@ -1,14 +1,14 @@
 """The programs of earlier releases, for tests that run them beside this tree's. Each is built from its commit,
 once, into build/former/COMMIT/dqlitefs, with the dependencies in build/third-party.
 
-The default run builds only the newest release, and holds it at a lower format level where a test needs one. The
-other releases belong to --soak. A test names its releases with `levels()`, which marks them accordingly.
+The default run builds two: LAST, from which users upgrade, and LOWER, for the tests in which the format level rises.
+The other releases belong to --soak. A test names its releases with `levels()`, which marks them accordingly.
 
-`/usr/bin/python3 tests/cluster/support/former.py [--all]` builds the newest release, or all.
+`/usr/bin/python3 tests/cluster/support/former.py [--last | --all]` builds those two, the last one, or all.
 scripts/test does so first.
 
-A change that adds a format level adds the release before it to RELEASES, and makes it NEWEST.
-See also tests/fixtures/README.md.
+The first change after a release adds it to RELEASES, and makes it LAST. A change that adds a format level also moves
+LOWER. See also tests/fixtures/README.md.
 """
 
 import fcntl
@@ -31,8 +31,10 @@ RELEASES = {
     8: "908bd8b874b936b511b8ff41502e54dea4cf93ea",  # the last one without the cluster's settings
     9: "737df24bfe157525434a5cbf24bfa2b1d014f3a3",  # 0.6.0
     "0.7.0": "e7335fc22531f10df1675d98cc0dfb5919a79c9f",
+    "0.8.0": "4447b0384fef034a05f18db620a090f99235331a",
 }
-NEWEST = 8  # of those that read a lower level than this tree
+LAST = "0.8.0"
+LOWER = 8  # the newest of those that read a lower level than this tree
 BUILT = TOP / "build" / "former"
 THIRD = TOP / "build" / "third-party"
 LIMIT = 900  # seconds, for one step on a busy machine
@@ -134,7 +136,7 @@ def built(level):
     return str(found)
 
 
-def program(level=NEWEST):
+def program(level=LAST):
     """As built(), in a test."""
     try:
         return built(level)
@@ -150,11 +152,12 @@ def level_of(release):
 
 def levels(*wanted):
     """Parameters for the releases that read these levels."""
-    return [pytest.param(level, marks=() if level == NEWEST else pytest.mark.soak) for level in wanted]
+    return [pytest.param(level, marks=() if level in (LAST, LOWER) else pytest.mark.soak) for level in wanted]
 
 
 if __name__ == "__main__":
     try:
-        print(*map(built, RELEASES if sys.argv[1:] == ["--all"] else [NEWEST]), sep="\n")
+        wanted = {"": [LAST, LOWER], "--last": [LAST], "--all": RELEASES}[" ".join(sys.argv[1:])]
+        print(*map(built, wanted), sep="\n")
     except Unavailable as error:
-        print(f"# SKIP {error}")
+        print(f"# SKIP clusters with members of an earlier release: {error}")

@@ -2,7 +2,7 @@
 on the wire and on the disk, in all roles; so a cluster is upgraded node by node, and back.
 
 This tree writes no newer form before all members read it, so the release never meets one here. A node that starts
-alone is held for that. The default run holds the newest release at level 1, and --soak runs the release of that level.
+alone is held for that. The default run holds the last release at level 1, and --soak runs the release of that level.
 """
 
 import json
@@ -25,8 +25,8 @@ KINDS = {
 
 # The release, and the version that begins. In the default run that is this tree, which is the one that can change.
 PAIRS = [
-    pytest.param(level, first, marks=() if (level, first) == (former.NEWEST, "present") else pytest.mark.soak)
-    for level in (1, former.NEWEST)
+    pytest.param(level, first, marks=() if (level, first) == (former.LAST, "present") else pytest.mark.soak)
+    for level in (1, former.LOWER, former.LAST)
     for first in ("former", "present")
 ]
 
@@ -88,7 +88,7 @@ def test_data_directory_is_read_by_the_other_version_and_back(workspace, program
     reader = programs[other(writer)]
     node = Node(workspace, "n1")
     node.program = programs[writer]
-    node.hold_level(level).start()
+    node.hold_level(former.level_of(level)).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     names = write_all_kinds(node, db)
     contents = {name: sql(node, name, ".sha3sum --schema", busy_ms=5000) for name in names}

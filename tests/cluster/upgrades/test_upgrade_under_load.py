@@ -1,4 +1,4 @@
-"""The steps of docs/upgrading.md, from the newest release, back to it and up again, with writers on all nodes."""
+"""The steps of docs/upgrading.md, from an earlier release, back to it and up again, with writers on all nodes."""
 
 import os
 import threading
@@ -10,8 +10,6 @@ import former
 from counters import Load
 from harness import LEVEL, PROGRAM, Cluster, run, until
 from releases import no_complaints
-
-RELEASE_LEVEL = former.NEWEST
 
 
 class FileWriter:
@@ -97,16 +95,17 @@ def restart_all(program, counters, files):
         wait_for_writers(counters, files)
 
 
-@pytest.mark.soak
+@pytest.mark.soak(unless=["last-defaults"])
 @pytest.mark.limit(1200)  # it may have to build the release
 @pytest.mark.parametrize("options", [[], ["--locks=cluster", "--log-size=4M"]], ids=["defaults", "cluster_locks"])
-def test_release_is_upgraded_rolled_back_and_upgraded_again(workspace, options):
-    release = former.program()
+@pytest.mark.parametrize("which", [former.LAST, former.LOWER], ids=["last", "lower"])
+def test_release_is_upgraded_rolled_back_and_upgraded_again(workspace, which, options):
+    release, level = former.program(which), former.level_of(which)
     cluster = Cluster(workspace, options=options)
     for node in cluster.nodes:
         node.program = release
     first, second, _ = cluster.start().nodes
-    until("the log has the release's level", lambda: levels(cluster) == {RELEASE_LEVEL})
+    until("the log has the release's level", lambda: levels(cluster) == {level})
     counters, backup = Load(cluster), workspace.base / "before.tar"
     with ThreadPoolExecutor() as pool:
         files = [FileWriter(pool, node) for node in cluster.nodes]
@@ -117,7 +116,7 @@ def test_release_is_upgraded_rolled_back_and_upgraded_again(workspace, options):
                 if program == PROGRAM:
                     succeeds(PROGRAM, "upgrade", "hold", first.mnt)
                 restart_all(program, counters, files)
-                assert levels(cluster) == {RELEASE_LEVEL}
+                assert levels(cluster) == {level}
             succeeds(PROGRAM, "upgrade", "finalize", second.mnt)
             until("the log has the newest level", lambda: levels(cluster) == {LEVEL})
             wait_for_writers(counters, files)
