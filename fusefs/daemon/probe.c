@@ -125,10 +125,27 @@ static void probe_system(struct fsd_findings *f)
 				 "/proc is not mounted");
 }
 
+/* Adds a finding if the guard could not abort the mount's connection. */
+static void probe_fusectl(struct fsd_findings *f)
+{
+	const int fd = fsd_kernel_open_in("fusectl", ".", O_PATH);
+
+	if (fd >= 0)
+		close(fd);
+	else
+		fsd_findings_add(
+			f, "fusectl",
+			limited("a daemon that is killed can hang, and is then not restarted",
+				"bind the host's " FSD_FUSECTL " into the container"),
+			"fusectl is not mounted, and cannot be: %s", strerror(-fd));
+}
+
 void fsd_probe_needs(struct fsd_findings *f, struct fsd_fuse_support *fuse)
 {
 	probe_system(f);
 	probe_fuse(f, fuse);
+	if (fuse->works)
+		probe_fusectl(f);
 }
 
 /* ---- capabilities (node/privileges.c lists what each is for) ------------------------------------- */

@@ -8,7 +8,7 @@
  * The same API makes the tmpfs for the backing files of -shm: a file system that no path leads to
  * cannot be full of another program's files, needs no cleaning up after a crash, and works where
  * /run lies on a disk. And the same gives an instance of fusectl, whether or not one is mounted at
- * /sys/fs/fuse/connections.
+ * /sys/fs/fuse/connections. The root of a user namespace gets none, and uses the one that the host has put there.
  */
 #include "mount/kernel.h"
 
@@ -21,12 +21,14 @@
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 #include "mount/fuse.h"
 #include "mount/syscalls.h"
 #include "raftlog.h"
 
 #define ENABLE_URING "/sys/module/fuse/parameters/enable_uring"
+#define FUSECTL_MAGIC 0x65735543 /* fs/fuse/control.c */
 
 /* Since Linux 6.9; Debian 12's headers end at 6.1. */
 #define INIT_PASSTHROUGH (1ULL << 37)
@@ -252,11 +254,27 @@ int fsd_kernel_tmpfs(char errmsg[FSD_ERRMSG_SIZE])
 			strerror(-mount));
 }
 
+/* The fusectl that is mounted at its usual place, or `error`. The empty directory beneath it would deny every connection. */
+static int open_mounted_fusectl(int error)
+{
+	const int fd = open(FSD_FUSECTL, O_PATH | O_DIRECTORY | O_CLOEXEC);
+	struct statfs fs;
+
+	if (fd < 0)
+		return error;
+	if (!fstatfs(fd, &fs) && fs.f_type == FUSECTL_MAGIC)
+		return fd;
+	close(fd);
+	return error;
+}
+
 int fsd_kernel_open_in(const char *type, const char *path, int flags)
 {
-	const int mount = mount_detached(type, NULL, 0);
+	int mount = mount_detached(type, NULL, 0);
 	int fd;
 
+	if (mount < 0 && !strcmp(type, "fusectl"))
+		mount = open_mounted_fusectl(mount);
 	if (mount < 0)
 		return mount;
 	fd = openat(mount, path, flags | O_CLOEXEC);

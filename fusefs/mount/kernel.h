@@ -6,6 +6,8 @@
 #include "node/log.h"
 #include "raftlog.h"
 
+#define FSD_FUSECTL "/sys/fs/fuse/connections"
+
 /* Whether to use a kernel feature that has a fallback: where it exists, always (or fail), or never. */
 enum fsd_use { FSD_USE_AUTO, FSD_USE_ON, FSD_USE_OFF };
 
@@ -29,8 +31,8 @@ int fsd_kernel_tmpfs(char errmsg[FSD_ERRMSG_SIZE]);
  * the fork of a process with threads. A descriptor or -errno. */
 int fsd_kernel_open_abort(unsigned connection);
 
-/* Open `path` in a new instance of a file system of the kernel's, such as tracefs, that nobody else sees. A descriptor,
- * or -errno. */
+/* Open `path` in a new instance of a file system of the kernel's, such as tracefs, that nobody else sees. Where the
+ * kernel refuses a new fusectl, the one at FSD_FUSECTL serves. A descriptor, or -errno. */
 int fsd_kernel_open_in(const char *type, const char *path, int flags);
 
 #endif
