@@ -10,7 +10,7 @@ from debian import output
 COMMITS = {
     "0.5.0": "930a4d5957d0fa2dea95875950a743c502d48cdd",
     "0.6.0": former.RELEASES[9],
-    "0.7.0": former.RELEASES["0.7.0"],
+    **{version: commit for version, commit in former.RELEASES.items() if isinstance(version, str)},
 }
 
 
@@ -19,12 +19,13 @@ def make(commit, top, scratch):
     former.unpack(source, commit)
     (source / "build/third-party").mkdir(parents=True)
     output("cp", "-a", former.THIRD / "sqlite", source / "build/third-party")  # saves its download
-    output("env", "DEBFULLNAME=dqlitefs tests", "DEBEMAIL=tests@example.org", source / "scripts/package")
+    maintainer = ["DEBFULLNAME=dqlitefs tests", "DEBEMAIL=tests@example.org"]
+    output("env", "CI=false", *maintainer, source / "scripts/package")  # a later compiler may have new warnings
     (package,) = source.glob("build/dqlitefs_*.deb")
     shutil.copy(package, top / "old.deb")
 
 
-def of(release):
+def of(release=former.LAST):
     """Returns the file's path. The first call for a release takes some minutes."""
     commit = COMMITS[release]
     return debian.cached(f"package-{commit}", functools.partial(make, commit)) / "old.deb"

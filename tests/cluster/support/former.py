@@ -4,7 +4,7 @@ once, into build/former/COMMIT/dqlitefs, with the dependencies in build/third-pa
 The default run builds two: LAST, from which users upgrade, and LOWER, for the tests in which the format level rises.
 The other releases belong to --soak. A test names its releases with `levels()`, which marks them accordingly.
 
-`/usr/bin/python3 tests/cluster/support/former.py [--last | --all]` builds those two, the last one, or all.
+`/usr/bin/python3 tests/cluster/support/former.py [--all]` builds those two, or all.
 scripts/test does so first.
 
 The first change after a release adds it to RELEASES, and makes it LAST. A change that adds a format level also moves
@@ -109,7 +109,7 @@ def compile_tree(folder, commit):
     shutil.rmtree(source)
 
 
-def built(level):
+def built(level=LAST):
     """The path of the release that reads this level. Builds it where it is not there yet."""
     commit = RELEASES[level]
     found = BUILT / commit / "dqlitefs"
@@ -157,7 +157,6 @@ def levels(*wanted):
 
 if __name__ == "__main__":
     try:
-        wanted = {"": [LAST, LOWER], "--last": [LAST], "--all": RELEASES}[" ".join(sys.argv[1:])]
-        print(*map(built, wanted), sep="\n")
+        print(*map(built, RELEASES if sys.argv[1:] == ["--all"] else [LAST, LOWER]), sep="\n")
     except Unavailable as error:
         print(f"# SKIP clusters with members of an earlier release: {error}")

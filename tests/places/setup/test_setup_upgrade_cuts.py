@@ -1,5 +1,6 @@
-"""The leader loses power during an upgrade from 0.7.0, and again during the rollback."""
+"""The leader loses power during an upgrade from an earlier release, and again during the rollback."""
 
+import former
 import pytest
 from lan import boot
 from proofs import renew_proofs, uses
@@ -100,8 +101,9 @@ def assert_tours(apps, command):
     assert_strict_check_and_archive(apps)
 
 
-def test_from_0_7_and_back_with_a_ban_a_schedule_and_power_cuts(directory):
-    with servers(directory, "0.7.0") as apps:
+@pytest.mark.parametrize("release", ["0.7.0", pytest.param(former.LAST, id="last")])
+def test_upgrade_and_rollback_with_a_ban_a_schedule_and_power_cuts(directory, release):
+    with servers(directory, release) as apps:
         first, _, third = apps
         install = f"dpkg -i /srv/{first.name}"
         provide_packages(first, [app.machine for app in apps])
@@ -125,7 +127,7 @@ def test_from_0_7_and_back_with_a_ban_a_schedule_and_power_cuts(directory):
         assert_tours(apps, manual(first, "dqlitefs drill"))
         put_version(third, 1)
 
-        first.machine.sh(manual(first, "--url ''"))
+        first.must("--url ''")
         first.machine.sh(manual(first, "dqlitefs verify"))
         assert_ban_and_schedule(first, apps)
         change_all_with_a_power_cut(apps, "old")
