@@ -4,6 +4,7 @@ import argparse
 import math
 import os
 import random
+import re
 from pathlib import Path
 from typing import Iterator, NamedTuple, Sequence
 
@@ -17,6 +18,7 @@ PYTEST = [*PYTHON, "scripts/runner/pytest_main.py", "-v", "-rs", "-p", "no:cache
 SEED = "SEED"  # in a command or a variable of the soak: stands for the suite's first seed
 SOAK_LIMIT = 600  # seconds for a suite of the soak. Size one for half of that.
 CORE = 3  # the -j places of one core. In the soak, a suite that never waits occupies as many.
+MACHINES = 2  # the places of a set of machines in the soak. They mostly wait, so three sets share two cores.
 
 # The minutes of each kind in a soak. Builds, and another budget, change all of them in proportion.
 SOAK_SHARES = dict(alone=4, delays=4, sim=23, unit=4, fuzz=4, torture=4, tools=3, sweep=7, compat=5)
@@ -76,6 +78,7 @@ SECONDS = {
     "test_tls_expiry": 25,
     "test_torture": 25,
     "test_unchanged": 45,
+    "test_upgrade_under_load": 60,
     "test_verify": 35,
     "test_without_fsync": 70,
     "test_without_journal": 80,
@@ -215,6 +218,20 @@ class Catalog:
     def former(self) -> Suite:
         which = ["--all"] if self.soak else []
         return self.step("former", [*PYTHON, "tests/cluster/support/former.py", *which], 100)
+
+    def preparation(self, call: str) -> Suite:
+        """A step that evaluates MODULE.CALL, for a module of the tests that caches what it downloads or builds."""
+        command = [*PYTHON, "-c", f"import {call.partition('.')[0]}; {call}"]
+        path = "tests/places:tests/places/software:tests/cluster/support"
+        return self.step("build/" + "-".join(re.findall(r"\w+", call)), command, 300, PYTHONPATH=path)
+
+    def slots_of(self, source: Path) -> int:
+        """The -j places that a file of tests/cluster or tests/places occupies."""
+        if source.stem in PLACES_ON_TWO_CORES:
+            return 2 * self.core
+        if self.soak and source.stem in CORES_IN_SOAK:
+            return CORE * CORES_IN_SOAK[source.stem]
+        return MACHINES if self.soak and source.is_relative_to(TOP / "tests/places") else 1
 
     def mounting_needs(self) -> list[Suite]:
         """The applications of some tests use another SQLite. No test has the time to compile it."""
@@ -389,8 +406,7 @@ class Catalog:
                     suite = self.pytest(f"{folder}/{name}-{number}", files, share)
                 suite.guess, suite.needs = guess / count, needs
                 suite.env |= env
-                if self.soak and folder == "cluster" and name in CORES_IN_SOAK:
-                    suite.slots = CORE * CORES_IN_SOAK[name]
+                suite.slots = self.slots_of(files[0]) if folder == "cluster" else 1
                 yield suite
 
     def cluster(self) -> Iterator[Suite]:
@@ -469,18 +485,14 @@ class Catalog:
                 yield self.script(f"{name}-sqlite-{number}", "compat", [*words, "--mptest"], 180, needs)
 
     def places(self) -> Iterator[Suite]:
-        for suite in self.pytest_folder("places", 60):
-            suite.slots = self.core
-            name = suite.name.removeprefix("places/")
+        for source in sorted(TOP.glob("tests/places/**/test_*.py")):
+            name = source.stem
+            suite = self.pytest(f"places/{name}", [source])
+            suite.guess, suite.slots = 60, self.slots_of(source)
             if name == "test_kernels" and not self.soak:
                 continue
             if self.soak:
                 suite.env["DQLITEFS_LATE_START"] = os.getenv("DQLITEFS_LATE_START", SEED)
-            if name in PLACES_ON_TWO_CORES:
-                suite.slots = 2 * self.core
             if name in PLACES_BUILD and self.soak and not self.options.k:  # with -k, the test builds it if it runs
-                module = PLACES_BUILD[name]
-                command = [*PYTHON, "-c", f"import {module}; {module}.build()"]
-                path = "tests/places:tests/places/software:tests/cluster/support"
-                suite.needs = [self.step(f"build/{module}", command, 300, PYTHONPATH=path)]
+                suite.needs = [self.preparation(f"{PLACES_BUILD[name]}.build()")]
             yield suite

@@ -44,6 +44,14 @@ def read_journal(suite: Suite) -> dict[str, list[str]]:
     return tests
 
 
+def keep_log(suite: Suite, folder: Path) -> str:
+    """Copies its output there, because the next run overwrites the original. Returns a line that names the copy."""
+    folder.mkdir(exist_ok=True)
+    copy = folder / f"{time.strftime('%Y%m%d-%H%M%S')}-{suite.name.replace('/', '-')}.log"
+    copy.write_bytes(b"".join(file.read_bytes() for file in (suite.log, *reports_beside(suite.log))))
+    return f"the output is kept in {copy.relative_to(TOP)}"
+
+
 class Soak(Run):
     def __init__(self, suites: list[Suite], jobs: int, ledger: Ledger, name: str, minutes: float) -> None:
         """Continues the ledger's soak of this name, if there is one."""
@@ -119,8 +127,10 @@ class Soak(Run):
         print(f"{max(0, self.budget - self.progress.spent) / 60:.1f} of {self.budget / 60:g} minutes are left")
 
     def head(self, kind: str, waiting: list[Suite], seconds: float) -> Optional[Suite]:
-        """The kind's next suite. None runs after its build has failed, which leaves an old program."""
-        suites = (suite for suite in waiting if suite.kind == kind and self.unbuilt.isdisjoint(suite.needs))
+        """The kind's next suite. One whose build still runs lets the others go first. None runs after its build has
+        failed, which leaves an old program."""
+        unready = self.unbuilt.union(self.running)
+        suites = (suite for suite in waiting if suite.kind == kind and unready.isdisjoint(suite.needs))
         return next((suite for suite in sorted(suites, key=self.lateness) if self.fits(suite, seconds)), None)
 
     def next(self) -> Optional[Suite]:
@@ -130,8 +140,7 @@ class Soak(Run):
         for kind in sorted(self.kinds, key=self.rank):
             if suite := self.head(kind, self.waiting, self.seconds_left()):
                 suite = next((need for need in suite.needs if not need.ended), suite)
-                if suite not in self.running:
-                    return suite if self.has_slots(suite) else None
+                return suite if self.has_slots(suite) else None
         return None
 
     def start(self, suite: Suite, scratch: Path) -> None:
@@ -167,7 +176,7 @@ class Soak(Run):
         if result:
             self.tell(suite, result, problem, "cut" if is_cut else "part" if tests["postponed"] else "")
         if result and result.failed:
-            self.keep_log(suite)
+            self.broken[-1][1].insert(0, keep_log(suite, KEPT))
             self.unbuilt |= {suite} if suite.is_step else set()
         if suite.count is count_pytest or not (suite.is_step or is_cut):  # another suite starts again after a cut
             self.attempts[suite].tests += tests["passed"] + tests["failed"] + tests["skipped"] + tests["interrupted"]
@@ -193,13 +202,6 @@ class Soak(Run):
         if has_ended:
             entry.seen_at, entry.seconds = time.time(), attempt.seconds
             entry.seed = entry.seed if entry.has_failed else None
-
-    def keep_log(self, suite: Suite) -> None:
-        """The next run overwrites the original."""
-        KEPT.mkdir(exist_ok=True)
-        copy = KEPT / f"{time.strftime('%Y%m%d-%H%M%S')}-{suite.name.replace('/', '-')}.log"
-        copy.write_bytes(b"".join(file.read_bytes() for file in (suite.log, *reports_beside(suite.log))))
-        self.broken[-1][1].insert(0, f"the output is kept in {copy.relative_to(TOP)}")
 
     def wait(self) -> None:
         super().wait()

@@ -16,7 +16,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from booted import PATIENCE, Systemd
-from debian import TOP, output
+from debian import TOP, locked, output
 from harness import run, until
 
 CLONE_NEWNET = 0x40000000
@@ -53,10 +53,11 @@ def packed(script, pattern):
     """What scripts/`script` makes of build/ as it is. A file that is newer than the program and its units will do."""
     sources = [TOP / "build/dqlitefs", TOP / "scripts" / script, *(TOP / "packaging").rglob("*")]
     changed = max(path.stat().st_mtime for path in sources)
-    for path in (TOP / "build").glob(pattern):
-        if path.stat().st_mtime > changed:
-            return path
-    printed = output("env", "DPKG_DEB_COMPRESSOR_TYPE=none", TOP / "scripts" / script, "--no-build", timeout=600)
+    with locked(script):
+        for path in (TOP / "build").glob(pattern):
+            if path.stat().st_mtime > changed:
+                return path
+        printed = output("env", "DPKG_DEB_COMPRESSOR_TYPE=none", TOP / "scripts" / script, "--no-build", timeout=600)
     return Path(printed.splitlines()[-1].removeprefix(f"{script}: "))
 
 

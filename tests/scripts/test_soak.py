@@ -1,6 +1,7 @@
 """The soak spends its budget on every kind of suite, in rotation, and calls nothing passed that has not ended."""
 
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -170,6 +171,23 @@ def test_half_of_places_end_though_their_share_is_too_small(tree):
         write_place(tree, f"setup{number}", 1, 7)
     status, _, output = soak(tree, "--places", "--sweep")
     assert status == 0 and len([name for name in suites("ok", output) if name.startswith("places/")]) >= 6
+
+
+def test_three_sets_of_machines_run_at_once_and_none_waits_for_the_build_of_another(tree):
+    """Each of the three ends only after all have begun."""
+    with open(tree / "scripts/runner/load.py", "a") as source:
+        source.write("Load.has_room = lambda _: True\n")
+    meet = "    os.makedirs('met/{}')\n    for _ in range(600): time.sleep(0.1 * (len(os.listdir('met')) < 3))\n"
+    meet += "    assert len(os.listdir('met')) == 3\n"
+    for name in "xyz":
+        write(tree, f"tests/places/test_{name}.py", f"import os, time\ndef test_it():\n{meet.format(name)}")
+    assert soak(tree, "--places", "-j7")[0] == 0
+
+    shutil.rmtree(tree / "met")
+    (tree / "tests/places/test_z.py").unlink()
+    write(tree, "tests/places/old_package.py", f"import os, time\ndef build():\n{meet.format('build')}")
+    write_place(tree, "setup_upgrade", 1, 0)
+    assert soak(tree, "--places", "-j7")[:2] == (0, ["setup_upgrade0"])
 
 
 def test_suites_that_run_alone_come_in_a_row_with_nothing_beside_them(tree):
