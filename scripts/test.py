@@ -12,10 +12,10 @@ from pathlib import Path
 from runner import builds, coverage, quick
 from runner.catalog import SOAK_SHARES, SUBJECTS, SWITCHES, Catalog
 from runner.ledger import Ledger, Unreadable
-from runner.run import DELAY_VARIABLES, Run
-from runner.scratch import Scratch
+from runner.run import DELAY_VARIABLES, JOBS, Run
+from runner.scratch import Scratch, why_nothing_mounts
 from runner.soak import KEPT, SEED_VARIABLES, Soak
-from runner.suite import OUT, TOP, Suite, processor_seconds
+from runner.suite import OUT, Suite
 
 NOT_IN_ALL = ("lint", "address", "threads", "alone", "delays")
 MOUNTING = ("cluster", "torture", "sweep", "tools", "compat", "places", "address", "threads")
@@ -41,7 +41,7 @@ def parse_options() -> argparse.Namespace:
     for switch in SWITCHES:
         parser.add_argument(f"--{switch.replace('_', '-')}", choices=["on", "off"])
     parser.add_argument("--locks", choices=["node", "cluster"])
-    parser.add_argument("-j", type=int, default=3 * len(os.sched_getaffinity(0)) + 1, metavar="N")
+    parser.add_argument("-j", type=int, default=JOBS, metavar="N")
     parser.add_argument("-k", metavar="EXPR")
     parser.add_argument("subjects", nargs="*", metavar="SUBJECT")
     options = parser.parse_intermixed_args()
@@ -99,13 +99,6 @@ def soak_of(suites: list[Suite], options: argparse.Namespace) -> Soak:
     return Soak(suites, options.j, ledger, name, minutes)
 
 
-def why_nothing_mounts() -> str:
-    """Empty on a machine that can run the cluster tests."""
-    script = TOP / "tests/cluster/support/requirements.py"
-    check = subprocess.run([sys.executable, "-B", script], stderr=subprocess.PIPE)
-    return f"these tests cannot run here: {check.stderr.decode().strip()}" if check.returncode else ""
-
-
 def prepare(options: argparse.Namespace) -> Run:
     for switch, variable in SWITCHES.items():
         if wish := getattr(options, switch):
@@ -127,19 +120,6 @@ def prepare(options: argparse.Namespace) -> Run:
     if hindrance:
         run.missing(", ".join(mounting), hindrance)
     return run
-
-
-def print_totals(run: Run, seconds: float, notes: list[str]) -> None:
-    worked = processor_seconds()
-    print(f"{run.count} suites, up to {run.jobs} at once, in {seconds:.0f} s; processors worked {worked:.0f} s")
-    for name, reasons in run.broken:  # once more, where one looks first
-        print(f"failed: {name}")
-        for reason in reasons[:10]:
-            print(f"     | {reason[:1200]}")
-    for note in [*notes, *(f"NOT TESTED: {what}" for what in run.untested)]:
-        print(note)
-    skipped = f", {run.total.skipped} skipped" if run.total.skipped else ""
-    print(f"{run.total.passed} passed, {run.total.failed} failed{skipped}", flush=True)
 
 
 def main() -> int:
@@ -171,7 +151,7 @@ def main() -> int:
     notes, is_complete = [quick.LEFT_OUT] * options.quick, True
     if isinstance(run, Soak):
         notes, is_complete = run.close(wants_all=bool(options.suite))
-    print_totals(run, time.monotonic() - begun, notes)
+    run.print_totals(time.monotonic() - begun, notes)
     return 130 if run.interrupted else 1 if run.total.failed else 0 if is_complete else INCOMPLETE
 
 

@@ -32,7 +32,8 @@ class Division:
         self.option = session.config.option
         names = set(map(name_of, items))
         if not session.testsfailed and (stale := sorted(set(self.option.only) - names)):
-            raise pytest.UsageError(f"no such test, or it is marked soak; correct tests/quick.list: {' '.join(stale)}")
+            remedy = "correct tests/quick.list or .ci/release.list"
+            raise pytest.UsageError(f"no such test, or it is marked soak; {remedy}: {' '.join(stale)}")
         chosen = set(self.option.only or names) - set(self.option.without)
         session.config.hook.pytest_deselected(items=[item for item in items if name_of(item) not in chosen])
         items[:] = [item for item in items if name_of(item) in chosen]

@@ -15,9 +15,10 @@ from pathlib import Path
 from typing import Optional
 
 from .results import Result, text_of
-from .suite import TOP, Suite
+from .suite import TOP, Suite, processor_seconds
 
 TIMES = TOP / "build" / "test.seconds"
+JOBS = 3 * len(os.sched_getaffinity(0)) + 1  # the default of -j: suites mostly wait
 SHOWN = 200  # lines of the output of a suite that failed
 DELAY_VARIABLES = ("DQLITEFS_DELAYS", "DQLITEFS_LATE_START")  # seeds that the suites do not print
 
@@ -145,6 +146,18 @@ class Run:
         while self.running:
             self.wait()
             self.fill(scratch)
+
+    def print_totals(self, seconds: float, notes: list[str]) -> None:
+        worked = processor_seconds()
+        print(f"{self.count} suites, up to {self.jobs} at once, in {seconds:.0f} s; processors worked {worked:.0f} s")
+        for name, reasons in self.broken:  # once more, where one looks first
+            print(f"failed: {name}")
+            for reason in reasons[:10]:
+                print(f"     | {reason[:1200]}")
+        for note in [*notes, *(f"NOT TESTED: {what}" for what in self.untested)]:
+            print(note)
+        skipped = f", {self.total.skipped} skipped" if self.total.skipped else ""
+        print(f"{self.total.passed} passed, {self.total.failed} failed{skipped}", flush=True)
 
     def keep_times(self) -> None:
         TIMES.write_text(json.dumps(self.times, indent=1, sort_keys=True) + "\n")

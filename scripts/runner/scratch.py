@@ -1,15 +1,18 @@
-"""The directory below which all suites work.
+"""Where the suites work: a machine that can mount, and one directory for all of them.
 
-Where the machine has the memory for it, that is an ext4 on a disk in memory, so that no suite waits for a real disk.
---soak uses the real disk, and DQLITEFS_TMP names another directory.
+Where the machine has the memory for it, the directory is an ext4 on a disk in memory, so that no suite waits for a real
+disk. --soak and .ci/release use the real disk, and DQLITEFS_TMP names another directory.
 """
 
 import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
+
+from .suite import TOP
 
 MEMORY_DISK = 4 << 30  # bytes at most: four times what a run takes, as what is removed is given back
 
@@ -27,6 +30,13 @@ def memory_bytes() -> int:
         return 0
     about = os.statvfs("/dev/shm")
     return min(about.f_bavail * about.f_bsize, int(available[1]) << 10)
+
+
+def why_nothing_mounts() -> str:
+    """Empty on a machine that can run the cluster tests."""
+    script = TOP / "tests/cluster/support/requirements.py"
+    check = subprocess.run([sys.executable, "-B", script], stderr=subprocess.PIPE)
+    return f"these tests cannot run here: {check.stderr.decode().strip()}" if check.returncode else ""
 
 
 class Scratch:
