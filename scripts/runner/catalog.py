@@ -439,7 +439,7 @@ class Catalog:
         """A short run leaves the other faults and workloads to the simulator and the cluster tests."""
         runs = {"torture": ["--seconds", "0", "--seed", "1"]}
         runs["torture"] += ["--nemesis", "kill,stop,partition,absence,transfer,clients"]
-        runs["torture"] += ["--workload", "sql,server,files,shared,names,copies,tenants"]
+        runs["torture"] += ["--workload", "sql,server,files,shared,names,copies,tenants,counters,bystanders"]
         if self.soak:
             long = ["--seconds", "120", "--seed", SEED]
             runs = {f"torture-{nodes}": [*long, "--nodes", nodes] for nodes in ("3", "5")}

@@ -11,6 +11,8 @@ import sys
 import time
 from pathlib import Path
 
+from bystanders import Bystanders
+from counters import Counters
 from history import Journal
 from lifecycles import Copies, Names, Tenants
 from maintenance import Maintenance
@@ -20,11 +22,12 @@ from server import Server
 from shared_files import SharedFiles
 from transactions import Transactions
 
-WORKLOADS = {
-    each.name: each
-    for each in (Transactions, Server, RegularFiles, SharedFiles, Names, Copies, Tenants, PosixCalls, Maintenance)
-}
-PAUSE_SECONDS = {Transactions.name: 0.04, Maintenance.name: 1.5}  # the longest rest between two steps
+# A client's seed follows from its place in this order, so a new workload goes to the end.
+KINDS = (Transactions, Server, RegularFiles, SharedFiles, Names, Copies, Tenants, PosixCalls, Maintenance)
+KINDS += (Counters, Bystanders)
+WORKLOADS = {each.name: each for each in KINDS}
+# The longest rest between two steps.
+PAUSE_SECONDS = {Transactions.name: 0.04, Maintenance.name: 1.5, Counters.name: 0.04, Bystanders.name: 0.02}
 OTHER_PAUSE_SECONDS = 0.15
 
 

@@ -66,6 +66,19 @@ def create_tables(connection, schema="main"):
         connection.execute(f"CREATE TABLE IF NOT EXISTS {schema}.{table}")
 
 
+def create_counters(connection, rows, row_bytes):
+    """Adds a table in which each transaction has to count up every row."""
+    connection.execute("CREATE TABLE IF NOT EXISTS counters(number INTEGER PRIMARY KEY, count INTEGER, bytes BLOB)")
+    connection.executemany("REPLACE INTO counters VALUES(?, 0, zeroblob(?))", [(i, row_bytes) for i in range(rows)])
+
+
+def counters_problem(connection):
+    """Returns None if every counter equals the number of transactions."""
+    query = "SELECT min(count), max(count), (SELECT ifnull(max(position), 0) FROM log) FROM counters"
+    least, most, commits = connection.execute(query).fetchall()[0]
+    return None if least == most == commits else f"its counters are {least} to {most} after {commits} commits"
+
+
 def apply(connection, id, schema="main"):
     """Adds an operation inside the open transaction. Returns its position, from 1. Each write depends on a read."""
     moves, pad, size = effects(id)
@@ -105,6 +118,8 @@ def parse_database(connection):
     wanted = {(pad, id, padding(id, size)) for pad, (id, size) in pads.items()}
     if set(connection.execute("SELECT number, id, bytes FROM pads")) != wanted:
         return ids, "its pads do not follow from its log"
+    if connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'counters'").fetchall():
+        return ids, counters_problem(connection)
     return ids, None
 
 

@@ -6,6 +6,9 @@ fresh unless their node's status says otherwise. Away from partitions and stoppe
 node must get no I/O error. With --locks cluster the nodes also have --reads=strict, so no read may be stale, and
 writers use a plain BEGIN.
 
+The bystanders change no content. On every node they set times, modes, owners and extended attributes of the files that
+the others write, and lock, map, read and back up those files. Each of these must succeed on each node.
+
 The run lasts until --seconds have passed and each nemesis has struck. After each fault a write must succeed. After the
 last, each workload must succeed on each node, and 40 times in all (posix: 10 rounds). The last line reads
 "N passed, N failed". A finding makes the exit code 1, and keeps the logs and the clients' journals.
@@ -29,7 +32,9 @@ import promises
 import requirements
 import verdict
 from arena import ENDING_SIGNALS, Arena, Fault, guarded_workspace, wait
+from bystanders import ACTIVITIES, Bystanders
 from client import WORKLOADS
+from counters import Counters
 from harness import SqlError
 from history import ACKNOWLEDGED, OUTCOMES
 from maintenance import COMMANDS, Maintenance
@@ -45,6 +50,10 @@ PLANTS = {
 NAME_CACHES = ("0", "1s", "0", "off")  # the seed chooses; with 0, the kernels also keep busy directories
 QUOTA = 40
 SHOWN_FINDINGS = 3  # of one workload
+
+
+def writers(workloads):
+    return {name for name in workloads if WORKLOADS[name].writes}
 
 
 def parse_arguments():
@@ -81,14 +90,25 @@ def parse_arguments():
     options.nemesis = possible if options.nemesis is None else options.nemesis
     if not 0 <= options.seconds < float("inf"):
         parser.error("--seconds must be a number from 0 on")
-    if not set(options.workload) - {Maintenance.name}:
+    if not writers(options.workload):
         parser.error("--workload must name a workload that writes")
+    if Bystanders.name in options.workload and Counters.name not in options.workload:
+        parser.error(f"the workload {Bystanders.name} needs the workload {Counters.name}")
     for name in set(options.nemesis) - set(possible):
         parser.error(f"the nemesis {name} needs --nodes {NEMESES[name].least_nodes} or more")
     return options
 
 
+def has_xattrs(options):
+    """One seed in three keeps the mount's default."""
+    return Bystanders.name in options.workload and options.seed % 3 != 0
+
+
 def mount_options(options):
+    return cache_options(options) + ("--xattrs",) * has_xattrs(options)
+
+
+def cache_options(options):
     if options.plant == "stale-reads":
         return ("--reads=eventual",)
     if options.locks == "cluster":
@@ -96,18 +116,27 @@ def mount_options(options):
     return (f"--name-cache={NAME_CACHES[options.seed % len(NAME_CACHES)]}",)
 
 
+def wait_clients(arena, what, check):
+    """Until the history passes the check, or has a finding: a damaged database might never pass."""
+
+    def is_over():
+        arena.check_processes()
+        return arena.history.refresh().findings or check()
+
+    wait(what, is_over)
+
+
 def wait_progress(arena, everywhere):
     """Until a write that begins after now is acknowledged; with `everywhere`, one of each workload on each node."""
     now = time.monotonic()
-    pairs = set(itertools.product(set(arena.workloads) - {Maintenance.name}, (node.name for node in arena.nodes)))
+    pairs = set(itertools.product(writers(arena.workloads), (node.name for node in arena.nodes)))
 
     def has_progress():
-        arena.check_processes()
-        missing = pairs - arena.history.refresh().acknowledged_since(now)
+        missing = pairs - arena.history.acknowledged_since(now)
         assert not missing or (missing != pairs and not everywhere), f"none of {sorted(missing)}"
         return True
 
-    wait("writes are acknowledged", has_progress)
+    wait_clients(arena, "writes are acknowledged", has_progress)
 
 
 def quota(workload):
@@ -116,40 +145,50 @@ def quota(workload):
 
 def wait_quota(arena, since=0, but=()):
     """A slow machine makes the run longer, not weaker."""
-    names = set(arena.workloads) - {Maintenance.name, *but}
+    names = writers(arena.workloads) - set(but)
 
     def has_quota():
-        arena.check_processes()
-        operations = arena.history.refresh().operations.values()
+        operations = arena.history.operations.values()
         counts = Counter(each.workload for each in operations if each.outcome == ACKNOWLEDGED and each.began > since)
         assert all(counts[name] >= quota(name) for name in names), dict(counts)
         return True
 
-    wait("each workload has its quota of acknowledged operations", has_quota)
+    wait_clients(arena, "each workload has its quota of acknowledged operations", has_quota)
 
 
 def wait_calm_reads(arena):
     """Most faults make nodes stale, so some reads come before the first fault."""
 
     def has_reads():
-        arena.check_processes()
-        moments = [read["began"] for read in arena.history.refresh().reads]
+        moments = [read["began"] for read in arena.history.reads]
         return len(moments) >= QUOTA and max(moments) - min(moments) > 1.5 * promises.RETURN_SECONDS
 
     if set(arena.workloads) & set(promises.READERS):
-        wait(f"{QUOTA} reads are recorded", has_reads)
+        wait_clients(arena, f"{QUOTA} reads are recorded", has_reads)
 
 
 def wait_maintenance(arena):
     def has_succeeded():
-        arena.check_processes()
-        groups = arena.history.refresh().by_target(Maintenance.name)
+        groups = arena.history.by_target(Maintenance.name)
         for command in COMMANDS:
             operations = groups.get(command, [])
             assert any(each.outcome == ACKNOWLEDGED for each in operations), f"{command}: {operations[-1:]}"
         return True
 
-    wait("each maintenance command succeeds once", has_succeeded)
+    wait_clients(arena, "each maintenance command succeeds once", has_succeeded)
+
+
+def wait_bystanders(arena, options):
+    activities = [activity for activity in ACTIVITIES if activity != "xattrs" or has_xattrs(options)]
+    pairs = set(itertools.product(activities, (node.name for node in arena.nodes)))
+
+    def have_succeeded():
+        operations = arena.history.of(Bystanders.name)
+        missing = pairs - {(each.target, each.node) for each in operations if each.outcome == ACKNOWLEDGED}
+        assert not missing, f"none of {sorted(missing)}"
+        return True
+
+    wait_clients(arena, "each activity of the bystanders succeeds on each node", have_succeeded)
 
 
 def strike(arena, name, names, choice, struck):
@@ -209,6 +248,8 @@ def torture(arena, options, struck):
         else:
             wait_progress(arena, everywhere=False)
     arena.say("all faults are healed")
+    if Bystanders.name in options.workload:
+        wait_bystanders(arena, options)
     wait_progress(arena, everywhere=True)
     wait_quota(arena, began, but=[PosixCalls.name])
     # Faults spoil most of its rounds, so it is the last. The others would only slow it down.
@@ -221,16 +262,16 @@ def torture(arena, options, struck):
     if options.plant == "lost-acknowledged":
         go_back(arena)
     arena.stop_clients()
-    arena.say("checking")
+    arena.say("checking, after a finding of a client" if arena.history.findings else "checking")
 
 
 def print_account(arena, struck):
     counts = Counter(
-        (each.target if each.workload == Maintenance.name else each.workload, each.outcome)
+        (each.workload if WORKLOADS[each.workload].writes else each.target, each.outcome)
         for each in arena.history.operations.values()
     )
     print(f"\n{'':10}" + "".join(f"{outcome:>14}" for outcome in OUTCOMES))
-    for row in sorted({row for row, _ in counts}, key=[*WORKLOADS, *COMMANDS].index):
+    for row in sorted({row for row, _ in counts}, key=[*WORKLOADS, *COMMANDS, *ACTIVITIES].index):
         print(f"{row:10}" + "".join(f"{counts[row, outcome]:14}" for outcome in OUTCOMES))
     print(f"\nreads checked: {len(arena.history.sights)}")
     print(f"faults: {', '.join(f'{count} {name}' for name, count in sorted(struck.items())) or 'none'}")

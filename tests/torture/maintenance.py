@@ -26,6 +26,7 @@ def unpack(backup, directory):
 
 class Maintenance(Workload):
     name = "maintenance"
+    writes = False
 
     def __init__(self, *arguments):
         super().__init__(*arguments)

@@ -26,6 +26,7 @@ class Transactions(Workload):
     def __init__(self, *arguments):
         super().__init__(*arguments)
         self.connections = {}
+        self.steps = 0
         self.seen = {}  # the last position that each open connection has read or written
 
     @classmethod
@@ -72,6 +73,10 @@ class Transactions(Workload):
     def step(self):
         name = self.choice.choice(list(DATABASES))
         self.write(name)
+        self.steps += 1
+        if self.steps % 2 and name in self.connections:
+            with self.tolerating(name):
+                self.connections[name].execute("PRAGMA shrink_memory")  # it has to read its pages again from the file
         name = self.choice.choice(list(DATABASES))
         with self.tolerating(name):
             self.read(name)

@@ -75,6 +75,7 @@ class Workload:
     unmounted mount point, so a write cannot succeed there by mistake."""
 
     name = ""
+    writes = True  # if not, its operations are no sign of progress
 
     def __init__(self, journal, choice, mounts, home, scratch):
         self.journal = journal

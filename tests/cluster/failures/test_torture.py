@@ -11,11 +11,19 @@ from contextlib import closing
 
 import pytest
 
+import former
 from harness import PROGRAM, TOP, mounts_under, namespaces_under, run, until
 from sampling import seed_for
 
 TORTURE = TOP / "scripts" / "torture"
-WRITERS = ("sql", "files", "names", "copies", "tenants")
+WRITERS = ("sql", "files", "names", "copies", "tenants", "counters")
+ONE_COMMIT = """
+import content, counters, pathlib, sys
+counters.Counters.prepare(pathlib.Path(sys.argv[1]))
+connection = content.connect(sys.argv[1] + "/wal.db")
+content.apply(connection, "c1-1")
+connection.execute("UPDATE counters SET count = count + 1")
+"""
 
 
 @pytest.mark.limit(400)
@@ -39,6 +47,17 @@ def test_stale_reads_are_found(workspace):
     options = ["--seconds", "30", "--nemesis", "none", "--workload", "sql,shared", "--plant", "stale-reads"]
     result = run([TORTURE, *options], 380, env={"DQLITEFS": PROGRAM, "DQLITEFS_TMP": str(workspace.base)})
     assert result.code == 1 and re.search(r"^FINDING stale: a reader of ", result.out, re.M), result
+
+
+@pytest.mark.soak
+@pytest.mark.limit(400)
+def test_bystanders_find_the_commits_that_release_0_8_0_loses(workspace, soak):
+    """There, a drop of cached pages beside a write can leave the previous page. The run ends at its first finding."""
+    options = ["--seconds", "150", "--nemesis", "none", "--workload", "counters,bystanders", "--seed", seed_for(soak)]
+    env = {"DQLITEFS": former.program("0.8.0"), "DQLITEFS_TMP": workspace.base, "DQLITEFS_LOGS": workspace.base}
+    result = run([TORTURE, *options], 380, env=env)
+    assert result.code == 1, result
+    assert re.search(r"^FINDING .*(its counters are|its own commit|\.db lost )", result.out, re.M), result
 
 
 @pytest.mark.soak(unless=["SIGKILL"])
@@ -71,6 +90,8 @@ def test_interrupted_run_leaves_nothing(workspace, number, soak):
         (["--nemesis", "flood"], "'flood' is not one of kill"),
         (["--nodes", "2", "--nemesis", "wipe"], "needs --nodes 3"),
         (["--workload", "maintenance"], "a workload that writes"),
+        (["--workload", "bystanders"], "a workload that writes"),
+        (["--workload", "sql,bystanders"], "needs the workload counters"),
     ],
 )
 def test_run_that_would_prove_nothing_is_refused(options, why):
@@ -105,6 +126,20 @@ def test_survey_compares_what_posix_calls_write_under_the_name_of_a_database(tmp
     found = [json.loads(result.out)[f"posix/{i}/c.db"] for i in range(len(contents))]
     assert {entry["kind"] for entry in found} == {"file"}
     assert len({entry["problem"] for entry in found}) == len(contents)
+
+
+def test_survey_finds_a_lost_update_that_passes_the_integrity_check(tmp_path):
+    def problem():
+        result = survey(tmp_path)
+        assert result.code == 0, result
+        return json.loads(result.out)["counters/wal.db"]["problem"]
+
+    result = run([sys.executable, "-B", "-c", ONE_COMMIT, tmp_path / "counters"], cwd=TOP / "tests" / "torture")
+    assert result.code == 0, result
+    assert problem() is None
+    with closing(sqlite3.connect(tmp_path / "counters/wal.db")) as connection:
+        connection.executescript("UPDATE counters SET count = 0 WHERE number = 7")
+    assert problem() == "its counters are 0 to 1 after 1 commits"
 
 
 def test_survey_finds_a_damaged_database_wherever_it_is(tmp_path, image):
