@@ -571,7 +571,9 @@ static void fill_status(struct wrep_db *db, struct wrep_db_status *s) REQUIRES(d
 	s->behind = wrep_db_lag(db);
 	s->backlog_bytes = wrep_backlog_bytes(db);
 	wrep_delegation_describe(db->w, db->id, &s->delegation);
-	s->damaged = db->local.is_unrepaired;
+	s->repair = db->local.obstacle;
+	if (db->local.damaged && !s->repair)
+		s->repair = WREP_REPAIR_RUNNING;
 	s->cipher_refusal = wrep_encrypted_refusal(db);
 	s->uncommitted = db->txn.kind == WREP_TXN_UNJOURNALED && db->overlay;
 	s->mode = !db->state.sum.page_count ? "empty"

@@ -205,7 +205,7 @@ static int check(struct node *n)
 			n->hidden_databases += is_hidden(n, all[i].name);
 			n->r->has_torn_database |= fsd_file_is_torn(n->data_fd, all[i].name);
 		}
-		if (!all[i].damaged && !all[i].behind)
+		if (!all[i].repair && !all[i].behind)
 			continue;
 		fsd_complain("%s does not match the Raft log", all[i].name);
 		rv = -EUCLEAN;

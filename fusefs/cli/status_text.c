@@ -486,6 +486,8 @@ static void print_databases(json_t *status)
 		       fsd_number_at(db, "pages"), fsd_client_text(db, "mode", mode),
 		       fsd_flag_at(db, "damaged") ? " DAMAGED" : "",
 		       fsd_flag_at(db, "uncommitted") ? " UNCOMMITTED" : "");
+		if (json_is_string(fsd_at(db, "repair")) && !fsd_flag_at(db, "damaged"))
+			printf(" REPAIR %s", fsd_client_text(db, "repair", mode));
 		if (fsd_number_at(db, "behind"))
 			printf(" BEHIND by %" PRIu64, fsd_number_at(db, "behind"));
 		if (fsd_number_at(db, "long_wal_bytes"))

@@ -2,25 +2,67 @@
 #include "conditions/predicates.h"
 #include "node/values.h"
 
-/* Adds an entry for the first database whose `key` is set. If there is none, the status' flag named `unlisted` tells of the
- * databases that a redacted or a brief status leaves out; "": there is no such flag. */
-static void find_database(struct fsd_inquiry *q, const char *key, const char *unlisted,
-			  const char *what)
+/* Adds an entry for `db`. If that is NULL, the status' flag named `unlisted` tells of the databases that a redacted or a brief
+ * status leaves out; "": there is no such flag. */
+static void add_entry(struct fsd_inquiry *q, const json_t *db, const char *unlisted,
+		      const char *what)
 {
-	const json_t *databases = fsd_at(q->status, "databases");
-
-	FSD_EACH(db, databases) {
-		const json_t *value = fsd_at(db, key);
-
-		if (json_is_true(value) || json_is_string(value) || fsd_number_of(value)) {
-			fsd_found(q, NULL, "%s: %s", what, fsd_text_at(db, "name"));
-			return;
-		}
-	}
-	if (fsd_flag_at(fsd_at(q->status, "withheld"), unlisted))
+	if (db)
+		fsd_found(q, NULL, "%s: %s", what, fsd_text_at(db, "name"));
+	else if (fsd_flag_at(fsd_at(q->status, "withheld"), unlisted))
 		fsd_found(q, NULL, "%s: a database that you may not read", what);
 	else
 		fsd_found_if(q, fsd_flag_at(fsd_at(q->status, "unlisted"), unlisted));
+}
+
+/* As add_entry(), for the first database whose `key` is set. */
+static void find_database(struct fsd_inquiry *q, const char *key, const char *unlisted,
+			  const char *what)
+{
+	FSD_EACH(db, fsd_at(q->status, "databases")) {
+		const json_t *value = fsd_at(db, key);
+
+		if (json_is_true(value) || json_is_string(value) || fsd_number_of(value)) {
+			add_entry(q, db, unlisted, what);
+			return;
+		}
+	}
+	add_entry(q, NULL, unlisted, what);
+}
+
+/* The first database of the status for which `holds` is true, or NULL. */
+static const json_t *first_database(const struct fsd_inquiry *q, bool (*holds)(const json_t *))
+{
+	FSD_EACH(db, fsd_at(q->status, "databases"))
+		if (holds(db))
+			return db;
+	return NULL;
+}
+
+bool fsd_repair_waits(const json_t *database)
+{
+	return fsd_says_at(database, "repair", "member-silent");
+}
+
+bool fsd_repair_has_failed(const json_t *database)
+{
+	return fsd_says_at(database, "repair", "disk-full") ||
+	       fsd_says_at(database, "repair", "failed");
+}
+
+void fsd_find_repair_waits(struct fsd_inquiry *q)
+{
+	add_entry(q, first_database(q, fsd_repair_waits), "repair_waits", q->row->summary);
+}
+
+void fsd_find_repair_failed(struct fsd_inquiry *q)
+{
+	const json_t *db = first_database(q, fsd_repair_has_failed);
+
+	add_entry(q, db, "repair_failed",
+		  fsd_says_at(db, "repair", "disk-full")
+			  ? "the disk has no room to repair a damaged file"
+			  : q->row->summary);
 }
 
 void fsd_find_database_damaged(struct fsd_inquiry *q)

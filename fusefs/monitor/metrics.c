@@ -252,7 +252,7 @@ static uint64_t value_of(const struct wrep_db_status *db, size_t metric)
 				   (uint64_t)db->page_size * db->page_count,
 				   db->behind,
 				   db->backlog_bytes,
-				   db->damaged,
+				   db->repair == WREP_REPAIR_NO_COPY,
 				   db->delegation.is_held,
 				   db->delegation.waits_ms > 0};
 

@@ -26,6 +26,7 @@
 struct known {
 	char *name;
 	bool damaged;
+	bool is_file; /* a regular one, which is listed only while it is damaged or lags */
 };
 
 struct listing {
@@ -35,7 +36,8 @@ struct listing {
 	bool has_looked;
 	uint64_t next_ms;
 	_Atomic bool has_damage, has_backlog, has_refusal; /* in any of them */
-	_Atomic uint64_t waits_ms;			   /* the longest wait for a delegation */
+	_Atomic bool has_waiting_repair, has_failed_repair;
+	_Atomic uint64_t waits_ms; /* the longest wait for a delegation */
 };
 
 static int by_name(const void *a, const void *b)
@@ -53,17 +55,23 @@ static void let_go(struct known *all, size_t count)
 static void sum_up(struct listing *l, const struct wrep_db_status *dbs, size_t count)
 {
 	bool has_damage = false, has_backlog = false, has_refusal = false;
+	bool has_waiting_repair = false, has_failed_repair = false;
 	uint64_t waits_ms = 0;
 
 	for (size_t i = 0; i < count; i++) {
 		if (dbs[i].delegation.waits_ms > waits_ms)
 			waits_ms = dbs[i].delegation.waits_ms;
-		has_damage |= dbs[i].damaged;
+		has_damage |= dbs[i].repair == WREP_REPAIR_NO_COPY;
+		has_waiting_repair |= dbs[i].repair == WREP_REPAIR_MEMBER_SILENT;
+		has_failed_repair |= dbs[i].repair == WREP_REPAIR_DISK_FULL ||
+				     dbs[i].repair == WREP_REPAIR_FAILED;
 		has_backlog |= dbs[i].backlog_bytes > 0;
 		has_refusal |= dbs[i].cipher_refusal != NULL;
 	}
 	l->waits_ms = waits_ms;
 	l->has_damage = has_damage;
+	l->has_waiting_repair = has_waiting_repair;
+	l->has_failed_repair = has_failed_repair;
 	l->has_backlog = has_backlog;
 	l->has_refusal = has_refusal;
 }
@@ -80,7 +88,8 @@ static struct known *list(struct listing *l, size_t *count)
 	sum_up(l, dbs, *count);
 	all = calloc(*count + 1, sizeof(*all));
 	for (size_t i = 0; all && i < *count; i++) {
-		all[i] = (struct known){strdup(dbs[i].name), dbs[i].damaged};
+		all[i] = (struct known){strdup(dbs[i].name), dbs[i].repair == WREP_REPAIR_NO_COPY,
+					!strcmp(dbs[i].mode, "file")};
 		if (all[i].name)
 			continue;
 		let_go(all, i);
@@ -118,9 +127,9 @@ static void compare(struct listing *l, const struct known *now, size_t count)
 				  : j == count	? -1
 						: strcmp(l->all[i].name, now[j].name);
 
-		if (order < 0)
+		if (order < 0 && !l->all[i].is_file)
 			tell_change(l, &events, "database-removed", l->all[i].name);
-		else if (order > 0)
+		else if (order > 0 && !now[j].is_file)
 			tell_change(l, &events, "database-made", now[j].name);
 		if (order >= 0 && now[j].damaged && (order > 0 || !l->all[i].damaged))
 			tell_change(l, &events, "database-damaged", now[j].name);
@@ -224,8 +233,9 @@ json_t *fsd_monitor_unlisted(const struct fsd_monitor *m)
 {
 	const struct listing *l = &m->watch->databases;
 
-	return json_pack("{s:b, s:b, s:b}", "damaged", (int)l->has_damage, "backlog",
-			 (int)l->has_backlog, "refused", (int)l->has_refusal);
+	return json_pack("{s:b, s:b, s:b, s:b, s:b}", "damaged", (int)l->has_damage, "backlog",
+			 (int)l->has_backlog, "refused", (int)l->has_refusal, "repair_waits",
+			 (int)l->has_waiting_repair, "repair_failed", (int)l->has_failed_repair);
 }
 
 uint64_t fsd_monitor_longest_wait_ms(const struct fsd_monitor *m)

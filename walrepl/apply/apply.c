@@ -396,7 +396,7 @@ static void advance(struct wrep_db *db, const struct wrep_gathered *g, uint64_t 
  * the queue. That also holds after a restart or a fetch: the pages may be newer, but both versions begin at the manifest's.
  *
  * The reason for a skip lasts until the database is gone, so all later transactions are skipped too. The database is removed
- * or retired. Or its file is gone, no other node has a copy, and an earlier one was skipped for that (wrep_cannot_apply()),
+ * or retired. Or its file is gone, no other node votes, and an earlier one was skipped for that (wrep_cannot_apply()),
  * even if somebody has put the file back since. */
 bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version)
 {

@@ -189,7 +189,7 @@ static bool prove_all(struct wrep *w)
 		bool sound;
 
 		pthread_mutex_lock(&db->lock);
-		sound = db->life != WREP_LIVE || db->local.is_unrepaired ||
+		sound = db->life != WREP_LIVE || db->local.obstacle ||
 			(wrep_version_verify(&db->state) && !db->local.lost && !db->local.damaged &&
 			 file_is_whole(db) && !db->local.is_suspect);
 		pthread_mutex_unlock(&db->lock);

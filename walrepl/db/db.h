@@ -179,7 +179,7 @@ struct wrep_db_local {
 	bool left_behind;  /* the file is gone, and the applier skips all further transactions */
 	bool lost;	   /* its backing file is a substitute, perhaps without a name */
 	bool damaged;	   /* nobody can open or read it until its repair (repair/mender.h) */
-	bool is_unrepaired; /* it is damaged, and the last attempt at a repair has failed */
+	enum wrep_repair_state obstacle; /* why the last attempt at its repair has failed, or NONE */
 	bool is_suspect;   /* damage was reported, so no snapshot transfer keeps it */
 	uint8_t set_attributes; /* WREP_ATTR_ bits of the entries applied since the mender asked a member */
 };

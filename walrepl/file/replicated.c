@@ -126,7 +126,7 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 		rc = internal ? wrep_file_opened(f, flags, true, op) : wrep_file_admit_open(f);
 		if (rc == -ESTALE && !internal && wrep_file_await_rename(db, op))
 			rc = WREP_AGAIN;
-		else if (rc == -EBADMSG && !internal && !db->local.is_unrepaired && op->request &&
+		else if (rc == -EBADMSG && !internal && !db->local.obstacle && op->request &&
 			 !wrep_wait_is_late(op))
 			rc = wrep_wait_change(op, NULL, 0, REPAIR_POLL_MS);
 		else if (rc && (flags & O_TRUNC))

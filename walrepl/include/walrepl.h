@@ -625,6 +625,17 @@ struct wrep_delegation_counts {
 };
 void wrep_delegations_count(struct wrep *w, struct wrep_delegation_counts *out); /* [any thread] */
 
+/* Why a file is out of service on this node. From MEMBER_SILENT on, the last attempt at a repair has failed. Each further
+ * attempt can lead to any of those states, or to NONE. */
+enum __attribute__((packed)) wrep_repair_state {
+	WREP_REPAIR_NONE,	   /* it is in service */
+	WREP_REPAIR_RUNNING,	   /* its first attempt is queued, or under way */
+	WREP_REPAIR_MEMBER_SILENT, /* a member that may have a copy does not answer, or lags */
+	WREP_REPAIR_DISK_FULL,
+	WREP_REPAIR_FAILED,  /* for another reason, which the daemon log has */
+	WREP_REPAIR_NO_COPY, /* each member has said that it has none */
+};
+
 struct wrep_db_status {
 	const char *name; /* freed with the list */
 	uint64_t version, checksum;
@@ -632,7 +643,7 @@ struct wrep_db_status {
 	const char *mode;	/* "wal", "delete" (any rollback journal), "empty", "file" */
 	uint64_t behind;	/* committed transactions that its files here do not show yet */
 	uint64_t backlog_bytes; /* what that takes on disk, beside the log */
-	bool damaged;		/* its file is, no other node has a copy, and nobody can open it */
+	enum wrep_repair_state repair;
 	/* Bytes of a -wal that grows, since a program reads in it for long, or nobody checkpoints it; else 0. */
 	uint64_t long_wal_bytes;
 	/* Who keeps its files behind, or that -wal long: "4711 (sqlite3)"; "" where that is not known. */

@@ -1422,9 +1422,17 @@ static bool can_wait(struct wrep *w, struct wrep_db *db)
 	return db && wrep_is_ready(w) && is_last(w);
 }
 
+static bool is_only_member(struct wrep *w)
+{
+	struct rlog_status status;
+
+	rlog_status(w->log, &status);
+	return status.member_count == 1;
+}
+
 void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 {
-	const bool is_new = reason;
+	const bool is_new = reason, is_alone = is_only_member(w);
 	bool first, given_up = false;
 
 	if (!reason)
@@ -1437,8 +1445,9 @@ void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 	first = wrep_phase_can_be_unfit(w);
 	if (first && db && wrep_has_only_copy(w)) {
 		pthread_mutex_lock(&db->lock);
-		given_up = !db->local.is_unrepaired;
-		db->local.damaged = db->local.is_unrepaired = true;
+		given_up = !db->local.obstacle;
+		db->local.damaged = true;
+		db->local.obstacle = is_alone ? WREP_REPAIR_NO_COPY : WREP_REPAIR_FAILED;
 		pthread_mutex_unlock(&db->lock);
 		first = false;
 	}
@@ -1447,7 +1456,12 @@ void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db)
 	else
 		first = false;
 	pthread_mutex_unlock(&w->lock);
-	if (given_up)
+	if (given_up && !is_alone)
+		wrep_damagef(w, is_new,
+			     "%s, and the only voter cannot get a snapshot transfer: mount again, "
+			     "which repairs it from the other nodes database=%s",
+			     reason, db->name);
+	if (given_up && is_alone)
 		wrep_damagef(
 			w, is_new,
 			"%s, and no other node has a copy: check the disk and mount again; if the "

@@ -8,7 +8,7 @@ struct wrep_db;
 
 /* Requests a snapshot transfer, because this node's files are unfit: no entry is delivered any
  * more, and the applier gets them from the leader. `db`: whose file is damaged, or NULL. Where no
- * other node has a copy, that database alone is taken out of service. `reason` NULL: wrep_damagef()
+ * other node votes, that database alone is taken out of service. `reason` NULL: wrep_damagef()
  * has told of the damage to `db`. No lock held. [any thread] */
 void wrep_fetch_wanted(struct wrep *w, const char *reason, struct wrep_db *db);
 /* Starts a transfer if node `leader` answers. It has reported, perhaps repeatedly, that it leads and that its

@@ -1,4 +1,5 @@
-/* See mender.h. Every step returns 0; -EBUSY: the file is changing; -ENODATA: no member has what it lacks; or -errno. */
+/* See mender.h. Every step returns 0; -EBUSY: the file is changing; -ENODATA: no member has supplied what it lacks; or
+ * -errno. */
 #include "repair/mender.h"
 
 #include <errno.h>
@@ -48,8 +49,10 @@
 /* One pass over the damaged files. */
 struct round {
 	struct wrep *w;
-	struct rlog_status status; /* a member that does not answer loses `connected` */
+	struct rlog_status status;
 	struct wrep_wire wires[RLOG_MEMBERS_MAX];
+	bool has_timed_out[RLOG_MEMBERS_MAX]; /* so the round does not ask that member again */
+	bool lacks_answer; /* to a question of the current attempt */
 	bool has_waited; /* for LAG_MS in vain, which further files do not repeat */
 	uint8_t page[PAGE_MAX];
 };
@@ -87,12 +90,14 @@ static void hang_up(struct wrep_wire *wire)
 static const struct wrep_wire *ask(struct round *round, unsigned i, enum wrep_wire_type type,
 				   const void *question, size_t len)
 {
-	struct rlog_member *member = &round->status.members[i];
+	const struct rlog_member *member = &round->status.members[i];
 	struct wrep_wire *wire = &round->wires[i];
 	char errmsg[RLOG_ERRMSG_SIZE];
 
+	if (member->is_self)
+		return NULL;
 	/* Twice, because a member ends a connection that is idle, or on which it has refused something. */
-	for (int tries = 0; tries < 2 && member->connected && !member->is_self; tries++) {
+	for (int tries = 0; tries < 2 && member->connected && !round->has_timed_out[i]; tries++) {
 		int rc;
 
 		if (wire->fd < 0)
@@ -103,18 +108,26 @@ static const struct wrep_wire *ask(struct round *round, unsigned i, enum wrep_wi
 			rc = wrep_wire_receive(wire);
 		if (!rc)
 			return wire;
-		member->connected = rc != -ETIMEDOUT && rc != -ECANCELED;
+		round->has_timed_out[i] = rc == -ETIMEDOUT || rc == -ECANCELED;
 		hang_up(wire);
 	}
+	round->lacks_answer = true;
 	return NULL;
 }
 
-static bool have_all_answered(const struct round *round)
+/* Reads the members again, because a round can take minutes. */
+static void update_members(struct round *round)
 {
-	for (unsigned i = 0; i < round->status.member_count; i++)
-		if (!round->status.members[i].connected)
-			return false;
-	return true;
+	struct rlog_status now;
+
+	rlog_status(round->w->log, &now);
+	for (unsigned i = 0; i < now.member_count; i++) {
+		if (now.members[i].id == round->status.members[i].id)
+			continue;
+		hang_up(&round->wires[i]);
+		round->has_timed_out[i] = false;
+	}
+	round->status = now;
 }
 
 static bool is_alone(const struct round *round)
@@ -135,6 +148,27 @@ static const struct wrep_wire *ask_sums(struct repair *r, unsigned i, uint32_t f
 		return NULL;
 	return answer->type == WREP_STREAM_SUMS || answer->type == WREP_STREAM_DAMAGED ? answer
 										       : NULL;
+}
+
+/* Counts the members that call their copy sound (WREP_STREAM_SUMS), or damaged or missing (WREP_STREAM_DAMAGED). A member that
+ * does not know the file counts as neither: it lags, or gets a snapshot transfer, which may spare a good copy. */
+static unsigned count_answers(struct repair *r, enum wrep_wire_type type)
+{
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < r->round->status.member_count; i++) {
+		const struct wrep_wire *answer = ask_sums(r, i, WREP_STREAM_ATTRIBUTES);
+
+		count += answer && answer->type == type;
+	}
+	return count;
+}
+
+/* Has each member answered all questions of this attempt, and said that it has no sound copy? */
+static bool have_all_denied(struct repair *r)
+{
+	return count_answers(r, WREP_STREAM_DAMAGED) + 1 == r->round->status.member_count &&
+	       !r->round->lacks_answer;
 }
 
 /* Only a backing file stores mode, owner and time, so they are lost with it. Takes those of a member whose file has all
@@ -585,7 +619,8 @@ static int return_to_service(struct repair *r)
 	wrep_db_invalidate(db, WREP_DB, 0, 0);
 	wrep_fences_settle_later(db->w);
 	LOCK_SCOPE(db->lock);
-	db->local.damaged = db->local.is_unrepaired = db->local.lost = db->local.is_suspect = false;
+	db->local.damaged = db->local.lost = db->local.is_suspect = false;
+	db->local.obstacle = WREP_REPAIR_NONE;
 	return 0;
 }
 
@@ -617,7 +652,7 @@ static int inherit_attributes(struct repair *r)
 	const char *name = db->name, *slash = strrchr(name, '/');
 	int rc;
 
-	if (!have_all_answered(r->round))
+	if (!have_all_denied(r))
 		return -ENODATA;
 	*(char *)mempcpy(path, name, slash ? (size_t)(slash - name) : 0) = '\0';
 	rc = wrep_dir_lookup(db->w, path, &parent) ? wrep_top_stat(db->w, &r->st)
@@ -652,7 +687,7 @@ static int rescue_pages(struct repair *r, int fd)
 			continue;
 		if (llabs(time(NULL) - named.st_ctime) <
 		    QUIET_S) /* `cp` would overwrite the page */
-			return -ENODATA;
+			return -EBUSY;
 		rc = rlog_write_all(fd, r->round->page, r->page_size,
 				    (uint64_t)(pgno - 1) * r->page_size);
 	}
@@ -728,6 +763,8 @@ static int attempt(struct repair *r)
 	uint64_t version;
 	int rc;
 
+	update_members(r->round);
+	r->round->lacks_answer = false;
 	pthread_mutex_lock(&db->lock);
 	rc = await_rest(db);
 	if (!rc)
@@ -747,27 +784,45 @@ static int attempt(struct repair *r)
 	return rc == -ENODATA && db->state.version != version ? -EBUSY : rc;
 }
 
-static void report_failure(const struct repair *r, int rc)
+static enum wrep_repair_state obstacle_of(struct repair *r, int rc)
 {
-	struct wrep_db *db = r->db;
+	if (rc == -ENOSPC || rc == -EDQUOT)
+		return WREP_REPAIR_DISK_FULL;
+	if (rc == -ENODATA && have_all_denied(r))
+		return WREP_REPAIR_NO_COPY;
+	return rc == -ENODATA || rc == -EAGAIN ? WREP_REPAIR_MEMBER_SILENT : WREP_REPAIR_FAILED;
+}
 
-	if (rc != -ENODATA)
-		wrep_damagef(db->w, false,
-			     "cannot repair a damaged file; trying again database=%s error=\"%s\"",
-			     db->name, strerror(-rc));
-	else if (!have_all_answered(r->round))
-		wrep_damagef(
-			db->w, false,
-			"the database file is damaged, and no node that answers has a copy: start "
-			"the other nodes database=%s",
-			db->name);
-	else
+/* Notes the obstacle that has ended the repair with `rc`, and logs it unless the last attempt met the same. */
+static void note_failure(struct repair *r, int rc)
+{
+	const enum wrep_repair_state obstacle = obstacle_of(r, rc);
+	struct wrep_db *db = r->db;
+	bool is_known;
+
+	pthread_mutex_lock(&db->lock);
+	is_known = db->local.obstacle == obstacle;
+	db->local.obstacle = obstacle;
+	pthread_mutex_unlock(&db->lock);
+	if (is_known)
+		return;
+	if (obstacle == WREP_REPAIR_NO_COPY)
 		wrep_damagef(
 			db->w, false,
 			"the database file is damaged, and no other node has a copy: check the disk "
 			"and mount again; if the damage stays, save a copy of the data directory "
 			"before you restore a backup database=%s",
 			db->name);
+	else if (obstacle == WREP_REPAIR_MEMBER_SILENT)
+		wrep_damagef(db->w, false,
+			     "the database file is damaged, and a node that may have a copy is down "
+			     "or lags: start the other nodes database=%s",
+			     db->name);
+	else
+		wrep_damagef(db->w, false,
+			     "cannot repair a damaged file; trying again%s database=%s error=\"%s\"",
+			     obstacle == WREP_REPAIR_DISK_FULL ? ": free some space" : "", db->name,
+			     strerror(-rc));
 }
 
 /* Returns the page that was last reported as damaged, once, if it is of this file. Otherwise 0. */
@@ -792,9 +847,9 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 	pthread_mutex_lock(&db->lock);
 	before = db->local;
 	pthread_mutex_unlock(&db->lock);
-	if (!before.damaged || (before.is_unrepaired && !retries))
+	if (!before.damaged || (before.obstacle && !retries))
 		return before.damaged;
-	r.needs_attributes = before.is_unrepaired || before.is_suspect;
+	r.needs_attributes = before.obstacle || before.is_suspect;
 	r.spot = before.is_suspect ? 0 : take_spot(db);
 	r.substitute_fd = wrep_substitute_open(db->w, db->id, false);
 	for (int i = 0; i < ATTEMPTS && rc == -EBUSY; i++)
@@ -814,11 +869,9 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 		wrep_fatalf(db->w,
 			    "cannot repair a damaged file name=%s error=\"%s\"; %s and mount again",
 			    db->name, strerror(-rc), wrep_remedy(rc));
-	pthread_mutex_lock(&db->lock);
-	db->local.is_unrepaired = true;
-	pthread_mutex_unlock(&db->lock);
-	if (!before.is_unrepaired)
-		report_failure(&r, rc);
+	/* A file that is changing tells nothing new about its obstacle. */
+	if (rc != -EBUSY || !before.obstacle)
+		note_failure(&r, rc);
 	return true;
 }
 
@@ -838,7 +891,6 @@ static bool mend_all(struct wrep *w, bool retries)
 	if (!round)
 		return true;
 	round->w = w;
-	rlog_status(w->log, &round->status);
 	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
 		wrep_wire_init(&round->wires[i], -1, has_ended, w);
 	WREP_EACH_DB(db, w)

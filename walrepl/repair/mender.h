@@ -8,8 +8,8 @@
  * One bad page must not stop a large file for long. So the pages around it, the *spot*, come first, and the file serves while
  * the others are compared.
  *
- * If no member supplies a page, the file is *unrepaired*, which the status shows. Nothing is discarded then: the mender tries
- * again until the file is whole or removed.
+ * After a failed attempt the file is *unrepaired*, and the status shows the obstacle (enum wrep_repair_state). "No node has a
+ * copy" needs the word of each member. The mender tries again until the file is whole or removed.
  */
 #ifndef WALREPL_REPAIR_MENDER_H
 #define WALREPL_REPAIR_MENDER_H

@@ -13,10 +13,9 @@ from archives import Archiver, restore
 from fetching import PAGE, Fetches, fill, outgrow
 from harness import PROGRAM, Cluster, Connection, Node, SqlError, Writer, drop_cache, flip, run, sql, until
 from holders import Program, holding
+from lost_files import CONTENT, OPTIONS, given_up, restart, stopped, unrepaired, wait_content
 from preloads import preloaded
 
-OPTIONS = ["--log-size", "4M", "--scrub-rate", "0", "--election-timeout", "2000"]
-CONTENT = bytes(range(251)) * 200
 FILES = ["folder/a", "folder/b", "folder/deep/c"]
 ROWS = "SELECT count(*), sum(length(x)) FROM t"
 HARMS = {
@@ -24,24 +23,6 @@ HARMS = {
     "emptied": lambda path: os.truncate(path, 0),
     "flipped": lambda path: flip(path, 2 * PAGE + 9),
 }
-
-
-@contextlib.contextmanager
-def stopped(cluster, how="stop"):
-    for node in [*cluster.followers(), cluster.leader()]:
-        getattr(node, how)()
-    yield
-    for node in cluster.nodes:
-        node.launch()
-    for node in cluster.nodes:
-        node.wait_mounted(60)
-    cluster.wait_follows()
-    until("all serve", lambda: all(node.status()["state"] == "serving" for node in cluster.nodes))
-
-
-def restart(cluster):
-    with stopped(cluster):
-        pass
 
 
 @pytest.fixture
@@ -64,16 +45,6 @@ def trio(workspace):
     return cluster
 
 
-def wait_content(node, name, content=CONTENT):
-    def reads():
-        with contextlib.suppress(OSError):
-            assert node.path(name).read_bytes() == content
-            return True
-        return False
-
-    until(f"{node} reads {name}", reads)
-
-
 def wait_rows(node, rows="20|78000", db="app.db"):
     def reads():
         with contextlib.suppress(SqlError):
@@ -86,10 +57,6 @@ def wait_rows(node, rows="20|78000", db="app.db"):
 
 def wait_verified(cluster):
     until("all copies are sound", lambda: run([PROGRAM, "verify", cluster.nodes[0].mnt]).code == 0)
-
-
-def unrepaired(node):
-    return {database["name"] for database in node.status()["databases"] if database["damaged"]}
 
 
 def held_at(gate, what):
@@ -147,7 +114,7 @@ def test_file_that_no_node_has_harms_no_other(trio, workspace, when):
             with pytest.raises(OSError) as failure:
                 node.path(name).read_bytes()
             assert failure.value.errno == errno.EBADMSG
-        until("the status names them", lambda: unrepaired(node) == lost)
+        until("the status names them", lambda: given_up(node) == lost)
         assert run([PROGRAM, "status", node.mnt, "--check"]).code == 6
     previous = trio.leader()
     previous.kill9()

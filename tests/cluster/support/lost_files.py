@@ -1,0 +1,48 @@
+"""What the tests of lost backing files share."""
+
+import contextlib
+
+from harness import until
+
+OPTIONS = ["--log-size", "4M", "--scrub-rate", "0", "--election-timeout", "2000"]
+CONTENT = bytes(range(251)) * 200
+
+
+@contextlib.contextmanager
+def stopped(cluster, how="stop"):
+    for node in [*cluster.followers(), cluster.leader()]:
+        getattr(node, how)()
+    yield
+    for node in cluster.nodes:
+        node.launch()
+    for node in cluster.nodes:
+        node.wait_mounted(60)
+    cluster.wait_follows()
+    until("all serve", lambda: all(node.status()["state"] == "serving" for node in cluster.nodes))
+
+
+def restart(cluster):
+    with stopped(cluster):
+        pass
+
+
+def wait_content(node, name, content=CONTENT):
+    def reads():
+        with contextlib.suppress(OSError):
+            assert node.path(name).read_bytes() == content
+            return True
+        return False
+
+    until(f"{node} reads {name}", reads)
+
+
+def repairs(node):
+    return {database["name"]: database["repair"] for database in node.status()["databases"] if database["repair"]}
+
+
+def unrepaired(node):
+    return {name for name, repair in repairs(node).items() if repair != "running"}
+
+
+def given_up(node):
+    return {database["name"] for database in node.status()["databases"] if database["damaged"]}
