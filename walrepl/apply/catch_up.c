@@ -174,8 +174,9 @@ static bool file_is_whole(struct wrep_db *db) REQUIRES(db->lock)
 	return whole;
 }
 
-/* Is what was restored, and brought up to date since, what the checksums say? False: what is not is
- * being repaired, and this comes again. A file that stays unrepaired does not hold the node up. */
+/* Is what was restored, and brought up to date since, what the checksums say? Begins the repair of what is not.
+ * False: the node waits for a database, and this comes again. It waits neither for a regular file, whose users wait themselves,
+ * nor for a database whose repair has failed. */
 static bool prove_all(struct wrep *w)
 {
 	bool are_sound = true;
@@ -184,20 +185,23 @@ static bool prove_all(struct wrep *w)
 
 	if (wrep_db_all(w, &all, &count) < 0)
 		return false;
+	atomic_store(&w->transfer.is_replayed, true);
 	for (size_t i = 0; i < count; i++) {
 		struct wrep_db *db = all[i];
-		bool sound;
+		bool sound, is_awaited;
 
 		pthread_mutex_lock(&db->lock);
 		sound = db->life != WREP_LIVE || db->local.obstacle ||
 			(wrep_version_verify(&db->state) && !db->local.lost && !db->local.damaged &&
 			 file_is_whole(db) && !db->local.is_suspect);
+		is_awaited = !sound && (wrep_db_holds_database(db) || wrep_db_is_kept(db) ||
+					db->local.left_behind);
 		pthread_mutex_unlock(&db->lock);
-		if (!sound) {
+		if (is_awaited)
 			atomic_store(&w->transfer.proof_awaits_repair, true);
+		if (!sound)
 			w->up->damaged(w, "the database file is damaged", db);
-		}
-		are_sound &= sound;
+		are_sound &= !is_awaited;
 		wrep_db_unref(db);
 	}
 	free(all);

@@ -73,6 +73,7 @@ struct wrep_leadership {
 struct wrep_standing {
 	_Atomic int writers;	      /* enum wrep_writers; use the functions of phase.h */
 	_Atomic bool leads_last;      /* see wrep_leads_last() */
+	_Atomic bool lacks_database;  /* it cannot repair one, so another node should lead */
 	_Atomic bool unmounted;	      /* see wrep_unmounted() */
 	_Atomic bool read_only;	      /* see wrep_read_only() */
 	_Atomic bool begins_to_serve; /* the delegations may not know yet, so opens still wait */
@@ -96,7 +97,8 @@ struct wrep_transfer {
 	_Atomic size_t fetched_files, files_to_fetch; /* in this attempt */
 	_Atomic unsigned fetches;		      /* transfers that have succeeded */
 	_Atomic unsigned repairs;		      /* files that the mender has repaired */
-	_Atomic bool proof_awaits_repair;	      /* the node serves after the mender's next round */
+	_Atomic bool is_replayed;	  /* the proof has begun, so the mender may work */
+	_Atomic bool proof_awaits_repair; /* of a database; the mender then queues it again */
 };
 
 /* A replica has what all folders share, and then a pointer to the private state of each. */

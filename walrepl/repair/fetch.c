@@ -1349,6 +1349,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 	atomic_store(&w->transfer.bytes_to_compare, 0);
 	atomic_store(&w->transfer.fetched_files, 0);
 	atomic_store(&w->transfer.files_to_fetch, 0);
+	atomic_store(&w->transfer.is_replayed, false);
 	atomic_store(&w->transfer.proof_awaits_repair, false);
 	wrep_snapshotter_void(w);
 	atomic_store(&w->transfer.keeping, WREP_KEEPING_COLLECTING);

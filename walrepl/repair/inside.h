@@ -15,6 +15,7 @@ struct wrep_repair {
 	uint64_t watched_ms; /* when the names of open files were last checked [snapshotter] */
 	pthread_t mender;
 	bool has_mender;
+	_Atomic uint64_t urgent_id; /* the file that the mender takes next, or 0 */
 	_Atomic int step_result; /* of the mender's job on the applier, or WREP_PENDING */
 
 	pthread_mutex_t lock;		 /* before the phase's */

@@ -25,6 +25,7 @@
 #include "db/files.h"
 #include "db/state_files.h"
 #include "db/sync.h"
+#include "db/table.h"
 #include "locals.h"
 #include "repair/fetch.h"
 #include "repair/inside.h"
@@ -877,30 +878,98 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 
 /* ---- the thread ---- */
 
-/* Returns whether a file may still be damaged. */
-static bool mend_all(struct wrep *w, bool retries)
+/* Until the proof, the replay of the Raft log may still correct hashes and names. */
+static bool may_mend(struct wrep *w)
 {
-	struct round *round;
+	return wrep_is_ready(w) || atomic_load(&w->transfer.is_replayed);
+}
+
+static bool holds_database(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return wrep_db_holds_database(db);
+}
+
+/* Repairs the files that calls wait for. Returns whether one stays damaged. */
+static bool mend_urgent(struct round *round)
+{
+	bool is_any_left = false;
+	uint64_t id;
+
+	while ((id = atomic_exchange(&round->w->repair->urgent_id, 0))) {
+		struct wrep_db *db = wrep_db_by_id(round->w, id);
+
+		is_any_left |= db && mend(round, db, false);
+		wrep_db_unref(db);
+	}
+	return is_any_left;
+}
+
+/* Repairs the databases, and continues a proof that has waited for them. Returns whether a file stays damaged. */
+static bool mend_databases(struct round *round, bool retries)
+{
+	struct wrep *w = round->w;
 	bool is_any_left = false;
 	struct wrep_db *db;
 
-	/* Until the proof, the replay of the Raft log may still correct hashes and names. */
-	if (!wrep_is_ready(w) && !atomic_load(&w->transfer.proof_awaits_repair))
-		return true;
-	round = calloc(1, sizeof *round);
+	WREP_EACH_DB(db, w) {
+		if (!holds_database(db))
+			continue;
+		is_any_left |= mend_urgent(round);
+		is_any_left |= mend(round, db, retries);
+	}
+	if (atomic_exchange(&w->transfer.proof_awaits_repair, false) && wrep_goes_on(w))
+		wrep_caught_up_queue(w);
+	return is_any_left;
+}
+
+/* Repairs the other files, until a proof needs the next round. Returns whether a file may stay damaged. */
+static bool mend_others(struct round *round, bool retries)
+{
+	struct wrep *w = round->w;
+	bool is_any_left = false;
+	struct wrep_db *db;
+
+	WREP_EACH_DB(db, w) {
+		if (!may_mend(w) || atomic_load(&w->transfer.proof_awaits_repair)) {
+			is_any_left = true;
+		} else if (!holds_database(db)) {
+			is_any_left |= mend_urgent(round);
+			is_any_left |= mend(round, db, retries);
+		}
+	}
+	return is_any_left;
+}
+
+/* Returns whether a file may still be damaged. */
+static bool mend_all(struct wrep *w, bool retries)
+{
+	struct round *round = calloc(1, sizeof *round);
+	bool is_any_left;
+
 	if (!round)
 		return true;
 	round->w = w;
 	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
 		wrep_wire_init(&round->wires[i], -1, has_ended, w);
-	WREP_EACH_DB(db, w)
-		is_any_left |= mend(round, db, retries);
+	is_any_left = mend_databases(round, retries);
+	is_any_left |= mend_others(round, retries);
 	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
 		hang_up(&round->wires[i]);
 	free(round);
-	if (atomic_exchange(&w->transfer.proof_awaits_repair, false) && wrep_goes_on(w))
-		wrep_caught_up_queue(w);
 	return is_any_left;
+}
+
+static unsigned count_connected(struct wrep *w)
+{
+	struct rlog_status status;
+	unsigned count = 0;
+
+	rlog_status(w->log, &status);
+	for (unsigned i = 0; i < status.member_count; i++)
+		count += status.members[i].connected;
+	return count;
 }
 
 /* Waits for new damage, or until `until_ms` unless that is 0. False: the node is closing. */
@@ -923,19 +992,26 @@ static bool await_work(struct wrep *w, uint64_t until_ms)
 static void *mender_main(void *w)
 {
 	uint64_t retry_ms = 0;
+	unsigned were_connected = 0;
+	bool is_any_left = false;
 
 	prctl(PR_SET_NAME, "mender");
-	while (await_work(w, retry_ms)) {
+	while (await_work(w, is_any_left ? rlog_clock_ms() + PAUSE_MIN_MS : 0)) {
 		const uint64_t began_ms = rlog_clock_ms();
-		const bool retries = began_ms >= retry_ms;
-		const bool is_any_left = mend_all(w, retries);
-		const uint64_t now_ms = rlog_clock_ms();
-		/* The first retry comes soon: a member may only have been starting. */
-		const uint64_t pause_ms = retry_ms ? (now_ms - began_ms) * PAUSE_TIMES : 0;
+		const unsigned connected = count_connected(w);
+		uint64_t now_ms, pause_ms;
 
-		if (retries)
-			retry_ms = is_any_left ? now_ms + MIN(PAUSE_MIN_MS + pause_ms, PAUSE_MAX_MS)
-					       : 0;
+		if (connected > were_connected) /* that member may have what is missing */
+			retry_ms = 0;
+		were_connected = connected;
+		is_any_left = !may_mend(w) || mend_all(w, began_ms >= retry_ms);
+		now_ms = rlog_clock_ms();
+		/* The first retry comes soon: a member may only have been starting. */
+		pause_ms = retry_ms ? (now_ms - began_ms) * PAUSE_TIMES : 0;
+		if (!is_any_left || !may_mend(w))
+			retry_ms = 0;
+		else if (began_ms >= retry_ms)
+			retry_ms = now_ms + MIN(PAUSE_MIN_MS + pause_ms, PAUSE_MAX_MS);
 	}
 	return NULL;
 }
@@ -964,6 +1040,8 @@ void wrep_damage_found(struct wrep *w, const char *reason, struct wrep_db *db)
 	}
 	if (reason && !is_known)
 		wrep_damagef(w, true, "%s; repairing it database=%s", reason, db->name);
+	if (!is_known && holds_database(db))
+		atomic_store(&w->repair->urgent_id, db->id);
 	if (!is_known || !wrep_is_ready(w))
 		wake(w->repair);
 }
