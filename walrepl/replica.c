@@ -119,7 +119,8 @@ static uint64_t on_missing(void *ctx)
 	struct wrep *w = ctx;
 
 	if (!wrep_is_ready(w) || wrep_fetching(w) || atomic_load(&w->standing.unmounted) ||
-	    atomic_load(&w->standing.leads_last) || wrep_is_too_full_to_lead(w))
+	    atomic_load(&w->standing.leads_last) || atomic_load(&w->standing.lacks_database) ||
+	    wrep_is_too_full_to_lead(w))
 		return 1; /* nothing */
 	return wrep_queue_undone_entry(w->queue);
 }

@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include "apply/fence.h"
 #include "base/attr.h"
+#include "base/holes.h"
 #include "base/io.h"
 #include "base/report.h"
 #include "base/work.h"
@@ -122,19 +123,25 @@ static int exchange(struct wrep_file *f, int fd) REQUIRES(f->db->lock)
 	return rc;
 }
 
-/* Copies a file's content and attributes, and syncs the copy. 0 or -errno. */
+/* Copies a file's content, holes and attributes into an empty one, and syncs that. 0 or -errno. */
 static int copy_file(int from, int to)
 {
 	struct stat st;
-	off_t off = 0;
-	ssize_t sent;
+	size_t len;
 	int rc;
 
-	do
-		sent = sendfile(to, from, &off, INT32_MAX);
-	while (sent > 0);
-	if (sent < 0 || fstat(from, &st) < 0)
+	if (fstat(from, &st) < 0)
 		return -errno;
+	for (uint64_t at = 0;
+	     (len = wrep_holes_next_piece(from, (uint64_t)st.st_size, &at, INT32_MAX));) {
+		off_t off = (off_t)at;
+		const ssize_t sent =
+			lseek(to, off, SEEK_SET) < 0 ? -1 : sendfile(to, from, &off, len);
+
+		if (sent <= 0)
+			return sent ? -errno : -EBUSY; /* it has become shorter */
+		at += (uint64_t)sent;
+	}
 	rc = wrep_attr_own(to, st.st_mode & 07777, st.st_uid, st.st_gid);
 	if (!rc && (futimens(to, (struct timespec[]){st.st_atim, st.st_mtim}) < 0 || fsync(to) < 0))
 		rc = -errno;
@@ -261,6 +268,7 @@ static int give_name(struct wrep_db *db, enum wrep_kind kind)
 	const int data_fd = db->w->config.data_fd;
 	struct wrep_file *f = db->files[kind];
 	char path[32];
+	struct stat st;
 	int fd, rc;
 
 	if (!f || f->fd < 0)
@@ -268,6 +276,10 @@ static int give_name(struct wrep_db *db, enum wrep_kind kind)
 	snprintf(path, sizeof path, "/proc/self/fd/%d", f->fd);
 	if (db->local.lost && linkat(AT_FDCWD, path, data_fd, f->name, AT_SYMLINK_FOLLOW) == 0)
 		return 0;
+	/* A copy that fails would first fill the disk, and so fail the commits of other files. */
+	rc = fstat(f->fd, &st) < 0 ? -errno : wrep_ask_room(data_fd, (uint64_t)st.st_blocks * 512);
+	if (rc)
+		return rc;
 	fd = openat(data_fd, f->name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return -errno;
@@ -297,6 +309,37 @@ int wrep_salvage_names(struct wrep_db *db)
 	if (count && !rc)
 		rc = rlog_sync_parent(db->w->config.data_fd, db->name);
 	return rc ? rc : count;
+}
+
+/* Returns another descriptor of the open backing file if no directory has that any more, or -1. */
+static int dup_unlinked(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	const struct wrep_file *f = db->files[WREP_DB];
+	struct stat st;
+
+	if (db->local.lost || !f || f->fd < 0 || fstat(f->fd, &st) < 0 || st.st_nlink)
+		return -1;
+	return fcntl(f->fd, F_DUPFD_CLOEXEC, 0);
+}
+
+int wrep_salvage_discard(struct wrep_db *db)
+{
+	AUTO_CLOSE const int unlinked_fd = dup_unlinked(db);
+	int fd, rc;
+
+	if (unlinked_fd < 0)
+		return lacks_name(db, WREP_WAL) ? wrep_salvage_isolate(db) : -ENOSPC;
+	rc = wrep_salvage_isolate(db);
+	if (rc)
+		return rc;
+	LOCK_SCOPE(db->lock);
+	fd = wrep_substitute_open(db->w, db->id, true);
+	rc = fd < 0 ? -errno : exchange(db->files[WREP_DB], fd);
+	if (rc)
+		return rc;
+	db->local.lost = true;
+	return ftruncate(unlinked_fd, 0) < 0 ? -errno : 0; /* revoked handles keep it open */
 }
 
 static bool is_sound(struct wrep_db *db)

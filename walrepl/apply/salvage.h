@@ -25,8 +25,12 @@ int wrep_salvage_isolate(struct wrep_db *db);
 int wrep_salvage_adopt(struct wrep_db *db);
 
 /* Puts the open file and its -wal back into the data directory, if their names are gone. Handles stay valid. Returns how many
- * files it has put back, or -errno. */
+ * files it has put back; -ENOSPC: there is no room for a copy; -errno. */
 int wrep_salvage_names(struct wrep_db *db);
+
+/* Frees the space of an open file that has no name, and no room for a copy. Isolates it, and puts an empty substitute in its
+ * place, so other nodes must have its pages. 0; -ENOSPC: that would free nothing; or as wrep_salvage_isolate(). */
+int wrep_salvage_discard(struct wrep_db *db);
 
 /* Checks an open file: reports it if it was cut, and queues wrep_salvage_names() if it has lost a name. Returns whether it
  * has queued that. [any thread] */

@@ -785,13 +785,53 @@ static int attempt(struct repair *r)
 	return rc == -ENODATA && db->state.version != version ? -EBUSY : rc;
 }
 
+static int attempt_until_at_rest(struct repair *r)
+{
+	int rc = -EBUSY;
+
+	for (int i = 0; i < ATTEMPTS && rc == -EBUSY; i++)
+		rc = attempt(r);
+	return rc;
+}
+
+static bool is_disk_full(int rc)
+{
+	return rc == -ENOSPC || rc == -EDQUOT;
+}
+
+static int discard(struct repair *r)
+{
+	return wrep_salvage_discard(r->db);
+}
+
+/* Gives up an open file that has no name, to make room for the members' pages. A majority must have a sound copy, or the only
+ * other member. Returns whether it did. */
+static bool make_room(struct repair *r)
+{
+	const unsigned members = r->round->status.member_count;
+
+	return members > 1 &&
+	       count_answers(r, WREP_STREAM_SUMS) >= MIN(members / 2 + 1, members - 1) &&
+	       !on_applier(r, discard);
+}
+
 static enum wrep_repair_state obstacle_of(struct repair *r, int rc)
 {
-	if (rc == -ENOSPC || rc == -EDQUOT)
+	if (is_disk_full(rc))
 		return WREP_REPAIR_DISK_FULL;
 	if (rc == -ENODATA && have_all_denied(r))
 		return WREP_REPAIR_NO_COPY;
 	return rc == -ENODATA || rc == -EAGAIN ? WREP_REPAIR_MEMBER_SILENT : WREP_REPAIR_FAILED;
+}
+
+/* Is it a database that this node cannot repair for a reason of its own? */
+static bool needs_other_leader(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->life == WREP_LIVE && wrep_db_holds_database(db) &&
+	       (db->local.obstacle == WREP_REPAIR_DISK_FULL ||
+		db->local.obstacle == WREP_REPAIR_FAILED);
 }
 
 /* Notes the obstacle that has ended the repair with `rc`, and logs it unless the last attempt met the same. */
@@ -805,6 +845,8 @@ static void note_failure(struct repair *r, int rc)
 	is_known = db->local.obstacle == obstacle;
 	db->local.obstacle = obstacle;
 	pthread_mutex_unlock(&db->lock);
+	if (needs_other_leader(db))
+		atomic_store(&db->w->standing.lacks_database, true);
 	if (is_known)
 		return;
 	if (obstacle == WREP_REPAIR_NO_COPY)
@@ -843,7 +885,7 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 {
 	struct repair r = {.round = round, .db = db};
 	struct wrep_db_local before;
-	int rc = -EBUSY;
+	int rc;
 
 	pthread_mutex_lock(&db->lock);
 	before = db->local;
@@ -853,8 +895,10 @@ static bool mend(struct round *round, struct wrep_db *db, bool retries)
 	r.needs_attributes = before.obstacle || before.is_suspect;
 	r.spot = before.is_suspect ? 0 : take_spot(db);
 	r.substitute_fd = wrep_substitute_open(db->w, db->id, false);
-	for (int i = 0; i < ATTEMPTS && rc == -EBUSY; i++)
-		rc = attempt(&r);
+	rc = attempt_until_at_rest(&r);
+	/* Not at the first failure: a leader hands over meanwhile, which is faster than to fetch a large database. */
+	if (is_disk_full(rc) && before.obstacle == WREP_REPAIR_DISK_FULL && make_room(&r))
+		rc = attempt_until_at_rest(&r);
 	if (r.substitute_fd >= 0)
 		close(r.substitute_fd);
 	if (!rc) {
@@ -910,7 +954,7 @@ static bool mend_urgent(struct round *round)
 static bool mend_databases(struct round *round, bool retries)
 {
 	struct wrep *w = round->w;
-	bool is_any_left = false;
+	bool is_any_left = false, lacks_database = false;
 	struct wrep_db *db;
 
 	WREP_EACH_DB(db, w) {
@@ -918,7 +962,9 @@ static bool mend_databases(struct round *round, bool retries)
 			continue;
 		is_any_left |= mend_urgent(round);
 		is_any_left |= mend(round, db, retries);
+		lacks_database |= needs_other_leader(db);
 	}
+	atomic_store(&w->standing.lacks_database, lacks_database);
 	if (atomic_exchange(&w->transfer.proof_awaits_repair, false) && wrep_goes_on(w))
 		wrep_caught_up_queue(w);
 	return is_any_left;

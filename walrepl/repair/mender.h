@@ -11,7 +11,8 @@
  * A round takes the databases first, then the other files. A file that a call waits for comes next at any time.
  *
  * After a failed attempt the file is *unrepaired*, and the status shows the obstacle (enum wrep_repair_state). "No node has a
- * copy" needs the word of each member. The mender tries again until the file is whole or removed.
+ * copy" needs the word of each member. The mender tries again until the file is whole or removed. A leader hands over if the
+ * obstacle to a database's repair is its own.
  */
 #ifndef WALREPL_REPAIR_MENDER_H
 #define WALREPL_REPAIR_MENDER_H

@@ -363,7 +363,8 @@ static int send_sums(struct wrep_page_server *o)
 	if (!rc)
 		rc = stat_file(db, &st, &is_missing);
 	is_damaged = is_missing || db->local.damaged || db->local.lost;
-	has_mode = !is_damaged || (is_under_its_name(db, &st) && !db->state.unverified);
+	has_mode = !is_damaged || (!is_missing && !db->state.unverified &&
+				   (!db->local.lost || is_under_its_name(db, &st)));
 	rlog_put32(a, db->state.sum.page_size);
 	rlog_put32(a + 4, db->state.sum.page_count);
 	rlog_put16(a + 20, db->state.tail);

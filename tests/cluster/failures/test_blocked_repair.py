@@ -5,10 +5,15 @@ import os
 
 import pytest
 
+import small_disks
 from conditions import provokes, seen_everywhere
-from fetching import PAGE, fill
-from harness import PROGRAM, Cluster, run, until
+from fetching import DIGEST, LARGE_PAGES
+from harness import PROGRAM, Cluster, Connection, run, sql, until
 from lost_files import CONTENT, OPTIONS, given_up, repairs, restart, wait_content
+from small_disks import MIB
+
+disks = small_disks.disks  # a fixture
+small = small_disks.small  # a fixture
 
 UPLOADS = [f"uploads/{number}" for number in range(5)]
 
@@ -53,3 +58,40 @@ def test_no_copy_is_denied_until_each_member_has_answered(trio):
     wait_content(leader, kept)
     until("the last member has answered", lambda: repairs(leader) == {gone: "no-copy"})
     assert given_up(leader) == {gone} and "no other node has a copy" in leader.log_text()
+
+
+@provokes("repair-failed")
+def test_leader_without_room_for_a_copy_hands_over_and_then_fetches_its_database(workspace, disks):
+    cluster = Cluster(workspace, options=OPTIONS)
+    full, heir, absent = cluster.nodes
+    disk = disks(full)
+    cluster.start().have_lead(full)
+    sql(full, "app.db", f"{LARGE_PAGES} PRAGMA journal_mode=WAL; CREATE TABLE t(i INTEGER PRIMARY KEY, x)")
+    sql(full, "app.db", f"INSERT INTO t(x) VALUES(randomblob({2 * MIB}));" * 16)
+    digest = sql(full, "app.db", DIGEST)
+    cluster.wait_equal()
+    absent.stop()
+    with Connection(full, "app.db", busy_ms=20000) as connection:
+        connection.execute("SELECT count(*) FROM t")
+        disk.take(leave=24 * MIB)
+        (full.data / "app.db").unlink()
+        until("the repair is blocked", lambda: repairs(full) == {"app.db": "disk-full"})
+        assert "keep the file" in seen_everywhere([full], "repair-failed")["remedy"]
+        assert cluster.wait_leader(other_than=full) is heir
+        assert repairs(full) == {"app.db": "disk-full"}, "one other copy does not suffice to give up its own"
+        assert "no other node has a copy" not in full.text_status() + full.log_text()
+        absent.start()
+        until("the database is repaired", lambda: not repairs(full), 60)
+        assert sql(full, "app.db", DIGEST, busy_ms=20000) == digest
+
+
+def test_open_sparse_file_is_written_again_with_its_holes(small):
+    node, disk = small
+    with open(node.path("sparse"), "wb", buffering=0) as file:
+        for offset in 0, 32 * MIB:
+            os.pwrite(file.fileno(), CONTENT, offset)
+        os.fsync(file.fileno())
+        disk.take(leave=24 * MIB)
+        (node.data / "sparse").unlink()
+        until("it is written again", lambda: "is written again" in node.log_text())
+    assert (node.data / "sparse").read_bytes() == CONTENT.ljust(32 * MIB, b"\0") + CONTENT
