@@ -215,7 +215,7 @@ static int visit(void *search, struct fsd_entry *e)
 	if (!strcmp(e->path, FSD_TAR_LIST) ||
 	    !strncmp(e->path, FSD_RESTORE_MARKER, strlen(FSD_RESTORE_MARKER)))
 		return FSD_WALK_SKIP;
-	if (!S_ISDIR(e->st.st_mode) && fstatat(e->dir_fd, e->name, &e->st, AT_SYMLINK_NOFOLLOW))
+	if (!S_ISDIR(e->st.st_mode) && fsd_name_stat(e->dir_fd, e->name, &e->st))
 		return errno == ENOENT ? 0 : -errno;
 	what = protection(f, e);
 	if (what)

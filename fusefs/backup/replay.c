@@ -188,6 +188,24 @@ static bool is_hidden(const struct node *n, const char *path)
 	       wrep_list(n->wrep, "", is_name, (void *)path) == 0;
 }
 
+#define REPAIR_POLL_US 10000
+
+/* As wrep_databases(), once no repair is running. A node is ready without waiting for that of a regular file. */
+static int list_after_repairs(struct node *n, struct wrep_db_status **all, size_t *count,
+			      struct wrep_files_status *files)
+{
+	for (;; usleep(REPAIR_POLL_US)) {
+		const int rv = wrep_databases(n->wrep, all, count, files);
+		bool is_running = false;
+
+		for (size_t i = 0; !rv && i < *count; i++)
+			is_running |= (*all)[i].repair == WREP_REPAIR_RUNNING;
+		if (!is_running)
+			return rv;
+		free(*all);
+	}
+}
+
 /* Checks that every replayed database matches the Raft log, and counts the databases and files. 0, -EUCLEAN after an error
  * message, or -errno. */
 static int check(struct node *n)
@@ -195,7 +213,7 @@ static int check(struct node *n)
 	struct wrep_files_status files;
 	struct wrep_db_status *all;
 	size_t count;
-	int rv = wrep_databases(n->wrep, &all, &count, &files);
+	int rv = list_after_repairs(n, &all, &count, &files);
 
 	if (rv)
 		return rv;

@@ -210,7 +210,7 @@ void fsd_inode_forget(struct fsd *fs, uint64_t id, uint64_t lookups)
 	destroy(fs, dead);
 }
 
-int fsd_inode_attr(struct fsd_inode *inode, struct stat *st)
+int fsd_inode_stat(struct fsd_inode *inode, struct stat *st)
 {
 	struct wrep_file *file = inode->file;
 	int rv;
@@ -225,6 +225,18 @@ int fsd_inode_attr(struct fsd_inode *inode, struct stat *st)
 	if (!rv && file && !st->st_nlink && wrep_file_is_database(file))
 		st->st_ino |= FSD_LOST_ITS_NAME;
 	return rv;
+}
+
+bool fsd_inode_is_lost(int rv, const struct stat *st)
+{
+	return rv == -EBADMSG && st->st_mode;
+}
+
+int fsd_inode_attr(struct fsd_inode *inode, struct stat *st)
+{
+	const int rv = fsd_inode_stat(inode, st);
+
+	return fsd_inode_is_lost(rv, st) ? 0 : rv;
 }
 
 /* ---- names in a directory ----------------------------------------------------------------------- */

@@ -85,7 +85,11 @@ bool fsd_inode_is_looked_up(struct fsd *fs, const struct fsd_inode *inode);
 /* Has a handle or another request a reference, besides the caller? */
 bool fsd_inode_may_be_open(struct fsd *fs, const struct fsd_inode *inode);
 
-/* The attributes that applications see, with the local IDs. 0 or -errno. */
+/* The attributes that applications see, with the local IDs. 0, or -errno as wrep_file_stat(). */
+int fsd_inode_stat(struct fsd_inode *inode, struct stat *st);
+/* Did fsd_inode_stat() give `rv` and `st` for a lost file, of which only the type, the size and the link count are known? */
+bool fsd_inode_is_lost(int rv, const struct stat *st);
+/* As fsd_inode_stat(), but 0 for a lost file. The kernel may get such attributes only without a lifetime, and never for a stat(2). */
 int fsd_inode_attr(struct fsd_inode *inode, struct stat *st);
 
 /* ---- names in a directory ----------------------------------------------------------------------- */

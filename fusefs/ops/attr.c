@@ -5,6 +5,9 @@
  * invalidated together with the content. An empty -journal is the only side file whose attributes it keeps. Those of directories and
  * regular files it keeps while this node watches them (core/name_cache.h).
  *
+ * A stat(2) of a lost file waits for its repair, or fails. The kernel also asks for attributes to check a permission, so an open
+ * does the same. A removal or a rename needs only the lookup, which succeeds.
+ *
  * The directory at the top has its owner and mode from core/top.h, the rest from this node's data directory.
  */
 #include "ops/ops.h"
@@ -134,25 +137,40 @@ static void reply_attr(fuse_req_t req, struct fsd_inode *inode, const struct sta
 	}
 }
 
-/* `by_handle`: the kernel asks for a read or write of an open file. */
-static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handle)
+static bool is_of_application(struct fsd *fs, fuse_req_t req)
+{
+	return !fsd_is_internal(fs, req) && !fsd_name_cache_is_own(req) && !fsd_recheck_is_own(req);
+}
+
+/* `by_handle`: the kernel asks for a read or write of an open file, which needs only the size. False: the file is lost, and the
+ * request, which `may_wait`, is still to be answered. */
+static bool try_answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handle,
+		       bool may_wait)
 {
 	struct fsd_inode *inode;
-	bool is_covered;
+	bool is_covered, is_lost;
 	struct stat st;
 	int rv;
 
 	if (ino == FUSE_ROOT_ID) {
 		answer_root(fs, req);
-		return;
+		return true;
 	}
 	if (!fsd_enter(fs, req))
-		return;
+		return true;
 	inode = fsd_inode_find(fs, ino);
 	if (inode && inode->dir)
 		atomic_store(&inode->is_known, true);
 	is_covered = inode && is_watched(fs, inode);
-	rv = inode ? fsd_inode_attr(inode, &st) : -ESTALE;
+	rv = inode ? fsd_inode_stat(inode, &st) : -ESTALE;
+	is_lost = inode && fsd_inode_is_lost(rv, &st);
+	if (is_lost && (by_handle || !is_of_application(fs, req))) {
+		rv = 0;
+	} else if (is_lost && may_wait) {
+		fsd_inode_unref(fs, inode);
+		fsd_leave(fs);
+		return false;
+	}
 	/* SQLite asks how long a database is before each transaction, unless it has the -wal open, and before it opens that:
 	 * so the connections that knew the former one end here, and no other does. */
 	if (!rv && inode->file && !st.st_nlink &&
@@ -174,10 +192,32 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handl
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else
-		reply_attr(req, inode, &st, attr_timeout(fs, inode, &st, is_covered));
+		reply_attr(req, inode, &st, is_lost ? 0 : attr_timeout(fs, inode, &st, is_covered));
 	if (inode)
 		fsd_inode_unref(fs, inode);
 	fsd_leave(fs);
+	return true;
+}
+
+static int start_beside_repair(struct fsd_pend *pend)
+{
+	return wrep_file_await_repair(pend->inode->file, WREP_REPAIR_WAIT_MS, &pend->op);
+}
+
+static void reply_after_repair(struct fsd_pend *pend, int result)
+{
+	try_answer(pend->fs, pend->req, pend->ino, false, false);
+}
+
+static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handle)
+{
+	static const struct fsd_request_kind awaits_repair = {.enters = FSD_ENTERS_TO_READ,
+							      .needs_inode = true,
+							      .start = start_beside_repair,
+							      .reply = reply_after_repair};
+
+	if (!try_answer(fs, req, ino, by_handle, true))
+		fsd_request_begin(req, &awaits_repair, &(struct fsd_pend){.ino = ino});
 }
 
 /* A path may lead through the directory to a name that has to expire first. */
@@ -262,7 +302,7 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 	const bool is_in_doubt = inode && inode->file && fsd_name_cache_cover(inode) == FSD_IN_DOUBT;
 	const bool has_writer = inode && inode->file && wrep_stat_may_wait(inode->file);
 	const bool waits = (is_in_doubt || has_writer || fsd_name_cache_is_barred(ino)) &&
-			   !fsd_is_internal(fs, req) && !fsd_name_cache_is_own(req) && !fsd_recheck_is_own(req);
+			   is_of_application(fs, req);
 
 	if (waits && has_writer)
 		fsd_request_begin(req, &follows, &(struct fsd_pend){.ino = ino});

@@ -241,20 +241,16 @@ static int look_up(struct fsd *fs, fuse_ino_t parent, const char *name, struct f
 	return rv;
 }
 
-/* Answers a LOOKUP or CREATE with the inode, whose name the kernel may keep for `timeout_s`. 0 or -errno.
+/* Answers a LOOKUP or CREATE with the inode. `entry` has its attributes, and the lifetime of its name. 0 or -errno.
  *
  * The kernel may not keep the attributes of a new inode. Until it has taken the answer in, it does not know the inode and
  * ignores the applier's invalidations of it. It asks again by GETATTR, whose answer an invalidation overrides. */
 static int reply_inode(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
-		       const struct fuse_file_info *fi, double timeout_s)
+		       const struct fuse_file_info *fi, struct fuse_entry_param entry)
 {
-	struct fuse_entry_param entry = {.ino = inode->id, .entry_timeout = timeout_s};
-	int rv = fsd_inode_attr(inode, &entry.attr);
+	int rv;
 
-	if (rv) {
-		fuse_reply_err(req, -rv);
-		return rv;
-	}
+	entry.ino = inode->id;
 	if (inode->dir && atomic_load(&inode->is_known))
 		entry.attr_timeout = fsd_directory_moment(fs, inode->id);
 	inode->owner = entry.attr.st_uid;
@@ -275,7 +271,12 @@ static int reply_inode(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 int fsd_entry_reply(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		    const struct fuse_file_info *fi)
 {
-	return reply_inode(fs, req, inode, fi, name_timeout(fs, inode));
+	struct fuse_entry_param entry = {.entry_timeout = name_timeout(fs, inode)};
+	const int rv = fsd_inode_attr(inode, &entry.attr);
+
+	if (rv)
+		fuse_reply_err(req, -rv);
+	return rv ? rv : reply_inode(fs, req, inode, fi, entry);
 }
 
 static void reply_alias(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
@@ -332,6 +333,45 @@ static void note_path(fuse_req_t req, fuse_ino_t parent, struct fsd_inode *found
 
 static void answer_when_ready(fuse_req_t req, fuse_ino_t parent, const char *name);
 static void reply_ready(struct fsd_pend *pend, int result);
+static void reply_lookup(struct fsd_pend *pend, int result);
+
+#define REPAIR_WAIT_MS 1000 /* short, because the kernel locks the directory meanwhile */
+
+static int start_beside_repair(struct fsd_pend *pend)
+{
+	struct fsd_inode *inode;
+	int rv = 0;
+
+	if (look_up(pend->fs, pend->parent, pend->name, &inode))
+		return 0;
+	if (inode->file)
+		rv = wrep_file_await_repair(inode->file, REPAIR_WAIT_MS, &pend->op);
+	fsd_inode_unref(pend->fs, inode);
+	return rv;
+}
+
+static const struct fsd_request_kind awaits_repair = {.enters = FSD_ENTERS_TO_READ,
+						      .start = start_beside_repair,
+						      .reply = reply_lookup};
+
+/* Answers a lookup that has found the inode. The kernel judges a chmod, or a removal from a sticky directory, by the owner in
+ * this answer. So the lookup of a lost file first waits for its repair, as the request `again` unless that is NULL. If the file
+ * stays lost, it counts as root's, who can remove or replace it. */
+static void reply_found(fuse_req_t req, struct fsd_inode *inode, bool is_kept,
+			const struct fsd_pend *again)
+{
+	struct fuse_entry_param entry = {0};
+	const int rv = fsd_inode_stat(inode, &entry.attr);
+	const bool is_lost = fsd_inode_is_lost(rv, &entry.attr);
+
+	entry.entry_timeout = is_kept && !is_lost ? FSD_KEPT_S : 0;
+	if (is_lost && again && !fsd_name_cache_is_own(req) && !fsd_recheck_is_own(req))
+		fsd_request_begin(req, &awaits_repair, again);
+	else if (rv && !is_lost)
+		fuse_reply_err(req, -rv);
+	else
+		reply_inode(fsd_of(req), req, inode, NULL, entry);
+}
 
 static int start_reparenting(struct fsd_pend *pend)
 {
@@ -417,7 +457,10 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		is_kept = true;
 	}
 	note_name(inode, parent, name, is_kept || !fuse_req_ctx(req)->pid);
-	reply_inode(fs, req, inode, NULL, is_kept ? FSD_KEPT_S : 0);
+	reply_found(req, inode, is_kept,
+		    (waited ? waited->kind != &awaits_repair : look != NULL)
+			    ? &(struct fsd_pend){.parent = parent, .name = name}
+			    : NULL);
 	fsd_inode_unref(fs, inode);
 }
 

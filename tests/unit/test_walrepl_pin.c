@@ -385,7 +385,7 @@ static void missing_file_is_no_damage_once_the_node_stops(void **state)
 
 	wrep_phase_init(&w.phase);
 	assert_int_equal(unlinkat(w.config.data_fd, "a.db", 0), 0);
-	assert_int_equal(wrep_db_file_stat(db->files[WREP_DB], &st), 0);
+	assert_int_equal(wrep_db_file_stat(db->files[WREP_DB], &st), -EBADMSG);
 	assert_int_equal(damages, 1);
 
 	wrep_phase_close(&w);

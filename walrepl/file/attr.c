@@ -33,36 +33,55 @@ static void as_written(const struct wrep_db *db, struct stat *st) REQUIRES(db->l
 	wrep_kept_attr_show(db, st);
 }
 
-int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
+/* Is `f` the backing file of a live database, which should lie under its name now? */
+static bool should_be_in_place(const struct wrep_file *f) REQUIRES(f->db->lock)
+{
+	return f->kind == WREP_DB && f->db->life == WREP_LIVE && !f->db->names.renames_pending &&
+	       !wrep_stopping(f->db->w);
+}
+
+/* Reads the attributes of the backing file. 0; -ENOENT: it is gone, or another file has its name; -errno. */
+static int stat_backing(struct wrep_file *f, struct stat *st) REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
-	bool stale = false, is_lost = false;
-	int rc = 0;
 
-	pthread_mutex_lock(&db->lock);
 	/* The file of a retired database is as long as the fetch has come: told of that, the kernel would end
 	 * a read early, and SQLite take what is missing for zeros. */
 	if (f->revoked || db->life == WREP_RETIRED || wrep_file_is_incomplete(db))
-		rc = -ESTALE;
-	else if (wrep_seen_is(db, f))
+		return -ESTALE;
+	if (wrep_seen_is(db, f)) {
 		*st = db->extra->seen->st;
-	else if (f->fd >= 0)
-		rc = fstat(f->fd, st) < 0 ? -errno : 0;
-	else if (db->files[f->kind] != f)
-		rc = -ESTALE;
-	else if (fstatat(wrep_dir_fd(db->w, f->kind), f->name, st, AT_SYMLINK_NOFOLLOW) < 0)
-		rc = -errno;
-	if (rc == -ENOENT && f->kind == WREP_DB && db->life == WREP_LIVE &&
-	    !db->names.renames_pending && !wrep_stopping(db->w)) {
-		/* It can be removed or replaced, and so it must be found. */
-		*st = (struct stat){.st_mode = S_IFREG};
-		is_lost = true;
+		return 0;
+	}
+	if (f->fd >= 0)
+		return fstat(f->fd, st) < 0 ? -errno : 0;
+	if (db->files[f->kind] != f)
+		return -ESTALE;
+	if (fstatat(wrep_dir_fd(db->w, f->kind), f->name, st, AT_SYMLINK_NOFOLLOW) < 0)
+		return -errno;
+	return st->st_ino != f->ino && should_be_in_place(f) ? -ENOENT : 0;
+}
+
+int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
+{
+	struct wrep_db *db = f->db;
+	bool stale = false, is_missing, is_unknown;
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	rc = stat_backing(f, st);
+	is_missing = rc == -ENOENT && should_be_in_place(f);
+	if (!rc && db->files[WREP_DB] == f)
+		is_missing = wrep_db_is_cut(db, (uint64_t)st->st_size);
+	is_unknown = is_missing || (!rc && f->kind == WREP_DB && db->local.lost &&
+				    (db->life == WREP_LIVE || !db->opens));
+	if (is_unknown) {
+		*st = (struct stat){.st_mode = S_IFREG, .st_nlink = 1};
 		rc = 0;
 	}
 	if (!rc && db->files[WREP_DB] == f && db->life == WREP_LIVE) {
-		is_lost |= wrep_db_is_cut(db, (uint64_t)st->st_size);
 		st->st_nlink = 1;
-		if (is_lost || db->local.damaged) /* or the kernel would end reads early, without an error */
+		if (is_unknown || db->local.damaged) /* or the kernel would end reads early, without an error */
 			st->st_size = (off_t)wrep_version_bytes(&db->state);
 	}
 	if (!rc && wrep_seen_is(db, f)) {
@@ -84,9 +103,11 @@ int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 		st->st_mode = S_IFLNK | 0777;
 		st->st_size = (off_t)strlen(db->link);
 	}
-	if (is_lost)
+	if (is_missing)
 		wrep_db_missing(db);
-	return stale || rc == -ENOENT ? -ESTALE : rc;
+	if (stale || rc == -ENOENT)
+		return -ESTALE;
+	return is_unknown ? -EBADMSG : rc;
 }
 
 int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin, uid_t *owner)
@@ -108,6 +129,8 @@ int wrep_name_pin(struct wrep *w, const char *name, struct wrep_pinned_name *pin
 	}
 	*pin = (struct wrep_pinned_name){.is_set = true, .id = id};
 	*owner = st.st_uid;
+	if (rc == -EBADMSG) /* a lost file can be removed or replaced, as one of root's */
+		return 0;
 	return rc == -ESTALE ? WREP_OUTDATED : rc;
 }
 
@@ -118,7 +141,7 @@ static void drop_needless(struct wrep_file *f, struct wrep_attr *attr) REQUIRES(
 	const struct wrep_db *db = f->db;
 	struct stat st;
 
-	if (wrep_db_lags(db) || f->fd < 0 || fstat(f->fd, &st) < 0)
+	if (wrep_db_lags(db) || db->local.lost || f->fd < 0 || fstat(f->fd, &st) < 0)
 		return;
 	wrep_kept_attr_show(db, &st);
 	/* Another node's change of a regular file does not wait for this node, so `st` may be old. */

@@ -7,11 +7,14 @@
 #include "base/report.h"
 #include "db/files.h"
 #include "db/table.h"
+#include "repair/mender.h"
+#include "scope.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
 
 #define RENAME_POLL_MS 2
+#define REPAIR_POLL_MS 5
 
 int wrep_file_cannot_open(struct wrep_db *db, int rc)
 {
@@ -74,6 +77,25 @@ int wrep_file_await_rename(struct wrep_db *db, struct wrep_op *op)
 	if (!db->extra->seen || !op->request || wrep_closing(db->w) || wrep_wait_is_late(op))
 		return 0;
 	return wrep_wait_change(op, NULL, 0, RENAME_POLL_MS);
+}
+
+int wrep_db_await_repair(struct wrep_db *db, unsigned limit_ms, struct wrep_op *op)
+{
+	if (!db->local.damaged || db->local.obstacle || db->life != WREP_LIVE || !op->request ||
+	    op->never_waits || wrep_closing(db->w) ||
+	    rlog_clock_ms() >= op->request->arrived_ms + limit_ms)
+		return 0;
+	wrep_mend_first(db);
+	return wrep_wait_change(op, NULL, 0, REPAIR_POLL_MS);
+}
+
+int wrep_file_await_repair(struct wrep_file *f, unsigned limit_ms, struct wrep_op *op)
+{
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return 0;
+	LOCK_SCOPE(f->db->lock);
+	return wrep_db_await_repair(f->db, limit_ms, op);
 }
 
 int wrep_file_admit_open(struct wrep_file *f)

@@ -32,6 +32,9 @@ int wrep_file_admit_open(struct wrep_file *f) REQUIRES(f->db->lock);
 /* Makes a request wait, for up to a second, while the database is being renamed. 0 or WREP_AGAIN. Call it before answering
  * -ESTALE: the kernel retries only once, and a stale node would find the previous name again. */
 int wrep_file_await_rename(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+/* As wrep_file_await_repair(). */
+int wrep_db_await_repair(struct wrep_db *db, unsigned limit_ms, struct wrep_op *op)
+	REQUIRES(db->lock);
 /* Ends a handle of a database's file. `first`, unless it is NULL, runs under db->lock before. No lock held. */
 typedef void wrep_release_fn(struct wrep_file *f, struct wrep_handle *handle, bool internal);
 void wrep_db_file_release(struct wrep_file *f, struct wrep_handle *handle, bool internal,

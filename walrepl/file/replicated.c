@@ -112,8 +112,6 @@ static bool may_be_late(struct wrep *w, const struct wrep_op *op)
 	return wrep_handle_may_write(op->handle) && wrep_stale_now(w);
 }
 
-#define REPAIR_POLL_MS 5 /* an open waits briefly for the repair of a damaged file */
-
 int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, bool internal,
 			 struct wrep_op *op)
 {
@@ -126,9 +124,9 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 		rc = internal ? wrep_file_opened(f, flags, true, op) : wrep_file_admit_open(f);
 		if (rc == -ESTALE && !internal && wrep_file_await_rename(db, op))
 			rc = WREP_AGAIN;
-		else if (rc == -EBADMSG && !internal && !db->local.obstacle && op->request &&
-			 !wrep_wait_is_late(op))
-			rc = wrep_wait_change(op, NULL, 0, REPAIR_POLL_MS);
+		else if (rc == -EBADMSG && !internal &&
+			 wrep_db_await_repair(db, WREP_REPAIR_WAIT_MS, op))
+			rc = WREP_AGAIN;
 		else if (rc && (flags & O_TRUNC))
 			rc = wrep_idle_open_result(db, rc, op);
 		pthread_mutex_unlock(&db->lock);

@@ -348,8 +348,13 @@ int wrep_list(struct wrep *w, const char *path, wrep_list_fn *each, void *arg);
 
 /* Attributes as the applications shall see them (size with uncommitted pages of a rollback-journal
  * transaction). st_ino is not filled in. 0 or -errno; -ESTALE when
- * a database or -wal is no longer called so and nobody has it open. */
+ * a database or -wal is no longer called so and nobody has it open. -EBADMSG: mode, owner and times were lost with the
+ * backing file, whose repair has begun; `st` has only the type, the size and the link count. */
 int wrep_file_stat(struct wrep_file *f, struct stat *st);
+#define WREP_REPAIR_WAIT_MS 5000 /* how long a call waits for the repair of its file */
+/* One attempt (requests.h) of a call that needs a damaged file, whose repair then comes first. WREP_AGAIN; or 0: the file is
+ * sound, its repair has failed, or `limit_ms` have passed since the request's arrival. */
+int wrep_file_await_repair(struct wrep_file *f, unsigned limit_ms, struct wrep_op *op);
 /* What the open handles of a file are good for. */
 enum wrep_validity {
 	WREP_HANDLES_VALID,

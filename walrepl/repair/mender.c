@@ -644,6 +644,16 @@ static bool has_name(struct wrep_db *db, struct stat *st)
 	return fstatat(db->w->config.data_fd, db->name, st, AT_SYMLINK_NOFOLLOW) == 0;
 }
 
+static bool is_cut(struct wrep_db *db)
+{
+	struct stat st;
+
+	if (!has_name(db, &st))
+		return false;
+	LOCK_SCOPE(db->lock);
+	return !st.st_size || wrep_db_is_cut(db, (uint64_t)st.st_size);
+}
+
 /* Gives a file that all members have lost, but whose content is known, to the owner of its directory. */
 static int inherit_attributes(struct repair *r)
 {
@@ -660,6 +670,7 @@ static int inherit_attributes(struct repair *r)
 						   : wrep_dir_stat(parent, &r->st);
 	wrep_dir_unref(parent);
 	r->st.st_mode = 0600;
+	clock_gettime(CLOCK_REALTIME, &r->st.st_mtim); /* an earlier time could get it pruned */
 	r->has_attributes = true;
 	if (!db->link)
 		wrep_logf(db->w, 'W',
@@ -717,8 +728,7 @@ static int mend_pinned(struct repair *r, bool is_lost)
 	if (!is_alone(r->round) && has_name(r->db, &st) &&
 	    wrep_damage_mark_set(r->db->w, r->db->id) == -EIO)
 		return -EIO;
-	r->needs_attributes |=
-		is_lost || !has_hashes(r->db) || (has_name(r->db, &st) && !st.st_size);
+	r->needs_attributes |= is_lost || !has_hashes(r->db) || is_cut(r->db);
 	if (r->needs_attributes)
 		r->spot = 0;
 	rc = is_lost ? isolate_lost(r) : on_applier(r, isolate_unless_usable);
@@ -1087,9 +1097,14 @@ void wrep_damage_found(struct wrep *w, const char *reason, struct wrep_db *db)
 	if (reason && !is_known)
 		wrep_damagef(w, true, "%s; repairing it database=%s", reason, db->name);
 	if (!is_known && holds_database(db))
-		atomic_store(&w->repair->urgent_id, db->id);
+		wrep_mend_first(db);
 	if (!is_known || !wrep_is_ready(w))
 		wake(w->repair);
+}
+
+void wrep_mend_first(struct wrep_db *db)
+{
+	atomic_store(&db->w->repair->urgent_id, db->id);
 }
 
 int wrep_mender_start(struct wrep *w)

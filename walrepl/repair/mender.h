@@ -23,6 +23,9 @@
  * files need a snapshot transfer. No lock held. [any thread] */
 void wrep_damage_found(struct wrep *w, const char *reason, struct wrep_db *db);
 
+/* Makes the damaged file the next one that the mender takes. It remembers one file, so a waiting call repeats this. [any thread] */
+void wrep_mend_first(struct wrep_db *db);
+
 int wrep_mender_start(struct wrep *w); /* 0 or -errno */
 void wrep_mender_stop(struct wrep *w); /* the node is closing */
 

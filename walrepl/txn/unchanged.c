@@ -34,7 +34,7 @@ static bool stat_settled(struct wrep_db *db, struct stat *st)
 	f = db->files[WREP_DB];
 	is_settled =
 		f && db->life == WREP_LIVE && !db->txn.kind && !db->pending && !wrep_db_lags(db) &&
-		!(db->writing && db->writing->kept.is_due) &&
+		!db->local.lost && !(db->writing && db->writing->kept.is_due) &&
 		!(f->fd >= 0 ? fstat(f->fd, st)
 			     : fstatat(db->w->config.data_fd, f->name, st, AT_SYMLINK_NOFOLLOW));
 	pthread_mutex_unlock(&db->lock);

@@ -53,7 +53,8 @@ static bool warn_of_other_database(const struct fsd_restore *r)
 
 	FSD_EACH(database, json_object_get(status, "databases")) {
 		snprintf(name, sizeof(name), "%s", fsd_text_at(database, "name"));
-		if (fsd_unescape(name) || fsd_restore_find_member(r, name))
+		if (fsd_says_at(database, "mode", "file") || fsd_unescape(name) ||
+		    fsd_restore_find_member(r, name))
 			continue;
 		fsd_complain(
 			"%s%s may belong to another application: it lacks the mount's database %s%s",

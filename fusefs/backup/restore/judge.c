@@ -73,7 +73,7 @@ static int look_up_next(const struct fsd_restore *r, struct cursor *c, const str
 	c->path = m->path;
 	if (c->place.dir_fd < 0)
 		return c->place.dir_fd;
-	return fstatat(c->place.dir_fd, c->place.name, st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
+	return fsd_name_stat(c->place.dir_fd, c->place.name, st);
 }
 
 /* Does the mount already have exactly this member? Never for a database, whose -wal can hold newer pages, or for a file with

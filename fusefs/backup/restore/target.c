@@ -95,7 +95,7 @@ static int look_up(const struct fsd_restore *r, const struct fsd_member *m, stru
 
 	if (dir_fd < 0)
 		return dir_fd;
-	return fstatat(dir_fd, place.name, st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
+	return fsd_name_stat(dir_fd, place.name, st);
 }
 
 bool fsd_restore_is_unreplicated(const struct fsd_restore *r, const char *path)

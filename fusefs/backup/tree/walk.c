@@ -34,6 +34,27 @@ bool fsd_has_vanished(int error)
 	return error == ENOENT || error == ENOTDIR || error == ELOOP || error == ESTALE;
 }
 
+int fsd_name_stat(int dir_fd, const char *name, struct stat *st)
+{
+	const int flags = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT;
+	struct statx found;
+
+	if (!fstatat(dir_fd, name, st, flags))
+		return 0;
+	if (errno != EBADMSG)
+		return -errno;
+	if (statx(dir_fd, name, flags | AT_STATX_DONT_SYNC, STATX_BASIC_STATS, &found))
+		return -errno;
+	if (!S_ISREG(found.stx_mode))
+		return -EBADMSG;
+	*st = (struct stat){.st_mode = S_IFREG,
+			    .st_dev = makedev(found.stx_dev_major, found.stx_dev_minor),
+			    .st_ino = found.stx_ino,
+			    .st_nlink = found.stx_nlink,
+			    .st_size = (off_t)found.stx_size};
+	return 0;
+}
+
 bool fsd_name_leads_to(int dir_fd, const char *name, const struct stat *st)
 {
 	struct statx now;
@@ -292,8 +313,7 @@ static int visit_name(const struct walker *w, struct step *s)
 	struct fsd_entry *e = &s->entry;
 
 	do {
-		const int flags = AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT;
-		int rv = fstatat(e->dir_fd, e->name, &e->st, flags) ? -errno : 0;
+		int rv = fsd_name_stat(e->dir_fd, e->name, &e->st);
 
 		if (rv == -ENOENT)
 			return FSD_WALK_SKIP;

@@ -26,6 +26,10 @@ const char *fsd_name_path(int dir_fd, const char *name, char out[FSD_NAME_PATH_S
 /* Does this errno, of a call on a name, mean that the name is gone or leads to another file? */
 bool fsd_has_vanished(int error);
 
+/* As lstat(2), but it also finds a regular file that a mount has lost, which can still be removed or replaced. Mode, owner and
+ * times are then zero, and an open fails with EBADMSG until the repair. 0 or -errno. */
+int fsd_name_stat(int dir_fd, const char *name, struct stat *st);
+
 /* Does `name` in the directory `dir_fd` still lead to the file that `st` describes? Bypasses the kernel's caches. */
 bool fsd_name_leads_to(int dir_fd, const char *name, const struct stat *st);
 

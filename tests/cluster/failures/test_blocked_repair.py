@@ -1,7 +1,9 @@
 """A node has lost a file that other members may still have. It denies no copy, invents no attribute, and holds up nothing else."""
 
+import contextlib
 import errno
 import os
+import re
 
 import pytest
 
@@ -9,7 +11,7 @@ import small_disks
 from conditions import provokes, seen_everywhere
 from fetching import DIGEST, LARGE_PAGES
 from harness import PROGRAM, Cluster, Connection, run, sql, until
-from lost_files import CONTENT, OPTIONS, given_up, repairs, restart, wait_content
+from lost_files import CONTENT, OPTIONS, given_up, held_at, repairs, restart, stopped, wait_content
 from small_disks import MIB
 
 disks = small_disks.disks  # a fixture
@@ -95,3 +97,85 @@ def test_open_sparse_file_is_written_again_with_its_holes(small):
         (node.data / "sparse").unlink()
         until("it is written again", lambda: "is written again" in node.log_text())
     assert (node.data / "sparse").read_bytes() == CONTENT.ljust(32 * MIB, b"\0") + CONTENT
+
+
+def shown(path):
+    found = path.lstat()
+    return found.st_mode, found.st_uid, found.st_gid, found.st_size, found.st_mtime_ns
+
+
+def replace(path):
+    path.with_name("other").write_bytes(CONTENT)
+    path.with_name("other").replace(path)
+
+
+@pytest.mark.parametrize("when", ["running", "stopped"])
+def test_stat_of_a_lost_file_waits_for_its_true_attributes(trio, when):
+    node = trio.leader()
+    before = [shown(trio.followers()[0].path(name)) for name in UPLOADS]
+    harms = [os.unlink, lambda path: os.truncate(path, 0), lambda path: os.truncate(path, 9)]
+    harms += [replace] * (when == "running")  # a start cannot tell a copy from the file
+    with stopped(trio) if when == "stopped" else contextlib.nullcontext():
+        for name, harm in zip(UPLOADS, harms):
+            harm(node.data / name)
+    assert [shown(node.path(name)) for name in UPLOADS] == before
+
+
+def test_file_that_no_node_has_shows_no_attributes_and_can_be_replaced(trio, workspace):
+    backup = workspace.base / "backup.tar"
+    assert run([PROGRAM, "backup", trio.leader().mnt, backup]).code == 0
+    removed, renamed, restored, extra = *UPLOADS[:3], "uploads/extra"
+    trio.leader().path(extra).write_bytes(CONTENT)
+    trio.leader().path("uploads").chmod(0o1777)
+    trio.wait_equal()
+    with stopped(trio):
+        for node in trio.nodes:
+            for name in removed, renamed, restored, extra:
+                (node.data / name).unlink()
+    leader = trio.leader()
+    until("the node gives up", lambda: len(given_up(leader)) == 4)
+    assert_bad_message(leader.path(removed).lstat)
+    assert run(["find", leader.path("uploads"), "-type", "f", "-mtime", "+30", "-delete"]).code == 1
+    assert len(os.listdir(leader.path("uploads"))) == 6
+    assert run(["rm", "-f", leader.path(removed)]).code == 0
+    replace(leader.path(renamed))
+    assert given_up(leader) == {restored, extra}
+    result = run([PROGRAM, "restore", backup, leader.mnt, "--exact", "--force"])
+    assert result.code == 0, result
+    assert not repairs(leader) and len(os.listdir(leader.path("uploads"))) == 5
+    assert all(leader.path(name).read_bytes() == CONTENT for name in UPLOADS)
+
+
+def test_mode_that_is_set_during_the_loss_counts_although_the_substitute_has_it(trio):
+    keeper, name = trio.nodes[0], UPLOADS[0]
+    with stopped(trio):
+        for node in trio.nodes:
+            (node.data / name).rename(node.dir / "taken")
+    until("the node gives up", lambda: given_up(trio.leader()))
+    before = trio.leader().status()["commit_index"]
+    trio.leader().path(name).chmod(0o600)
+    assert trio.leader().status()["commit_index"] > before
+    (keeper.dir / "taken").rename(keeper.data / name)
+    wait_content(trio.leader(), name)
+
+
+def test_start_and_a_waiting_call_overtake_the_repair_of_other_files(trio, kill_at, tmp_path):
+    node, gate = trio.followers()[0], tmp_path / "gate"
+    sql(trio.leader(), "app.db", "CREATE TABLE t(a); INSERT INTO t VALUES(8)")
+    trio.wait_equal()
+    node.stop()
+    for name in (*UPLOADS, "app.db"):
+        (node.data / name).unlink()
+    os.mkfifo(gate)
+    stop = ["KILL_CALL=unlinkat", "KILL_SUFFIX=damaged-[0-9]*", "KILL_WHEN=before", "KILL_N=2", f"KILL_WAITS={gate}"]
+    node.prefix = ["env", f"LD_PRELOAD={kill_at}", *stop]
+    node.launch()
+    with held_at(gate, "the mender has finished its second file"):
+        node.wait_mounted(60)
+        assert sql(node, "app.db", "SELECT a FROM t") == "8"
+        *_, last = waiting = list(repairs(node))
+        assert len(waiting) == len(UPLOADS) - 1
+        assert_bad_message(node.path(last).stat)
+    until("all are repaired", lambda: not repairs(node))
+    order = re.findall(r"is repaired database=(\S+)", node.log_text())
+    assert (order[0], order[2]) == ("app.db", last)

@@ -13,7 +13,7 @@ from archives import Archiver, restore
 from fetching import PAGE, Fetches, fill, outgrow
 from harness import PROGRAM, Cluster, Connection, Node, SqlError, Writer, drop_cache, flip, run, sql, until
 from holders import Program, holding
-from lost_files import CONTENT, OPTIONS, given_up, restart, stopped, unrepaired, wait_content
+from lost_files import CONTENT, OPTIONS, given_up, held_at, restart, stopped, unrepaired, wait_content
 from preloads import preloaded
 
 FILES = ["folder/a", "folder/b", "folder/deep/c"]
@@ -57,16 +57,6 @@ def wait_rows(node, rows="20|78000", db="app.db"):
 
 def wait_verified(cluster):
     until("all copies are sound", lambda: run([PROGRAM, "verify", cluster.nodes[0].mnt]).code == 0)
-
-
-def held_at(gate, what):
-    """Waits until a daemon reads the FIFO `gate`. It continues when the returned file is closed."""
-
-    def open_gate():
-        with contextlib.suppress(OSError):  # ENXIO without a reader
-            return os.open(gate, os.O_WRONLY | os.O_NONBLOCK)
-
-    return open(until(what, open_gate), "w")
 
 
 def attributes(path):

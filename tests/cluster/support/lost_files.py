@@ -1,6 +1,7 @@
 """What the tests of lost backing files share."""
 
 import contextlib
+import os
 
 from harness import until
 
@@ -46,3 +47,13 @@ def unrepaired(node):
 
 def given_up(node):
     return {database["name"] for database in node.status()["databases"] if database["damaged"]}
+
+
+def held_at(gate, what):
+    """Waits until a daemon reads the FIFO `gate`. It continues when the returned file is closed."""
+
+    def open_gate():
+        with contextlib.suppress(OSError):  # ENXIO without a reader
+            return os.open(gate, os.O_WRONLY | os.O_NONBLOCK)
+
+    return open(until(what, open_gate), "w")

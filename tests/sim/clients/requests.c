@@ -597,6 +597,23 @@ void request_await_writer(struct inode *inode)
 	while (end(&r, wrep_stat_wait(inode->file, &r.op)) == WREP_AGAIN);
 }
 
+/* As wrep_file_stat(), after waiting for the repair of a lost file. */
+static int stat_repaired(struct inode *inode, struct stat *st)
+{
+	const int rv = wrep_file_stat(inode->file, st);
+	struct request r = {0};
+
+	if (rv != -EBADMSG)
+		return rv;
+	if (!process_self()) /* the daemon's own call needs only the size */
+		return 0;
+	do
+		begin(&r, inode->mount, false);
+	while (end(&r, wrep_file_await_repair(inode->file, WREP_REPAIR_WAIT_MS, &r.op)) ==
+	       WREP_AGAIN);
+	return wrep_file_stat(inode->file, st);
+}
+
 int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable)
 {
 	struct wrep_file *file = inode->file;
@@ -606,7 +623,7 @@ int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable)
 	sim_yield();
 	*st = (struct stat){.st_mode = S_IFDIR | 0755, .st_nlink = 2};
 	if (file)
-		rv = wrep_file_stat(file, st);
+		rv = stat_repaired(inode, st);
 	else if (inode->dir)
 		rv = wrep_dir_stat(inode->dir, st);
 	else
