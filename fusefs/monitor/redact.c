@@ -218,11 +218,11 @@ static void redact_databases(const struct fsd *fs, const struct fsd_user *user, 
 	/* Deleted first, so that nothing stays if memory runs out. */
 	json_object_del(status, "databases");
 	json_object_del(status, "files");
-	json_object_update_new(
-		status, json_pack("{s:o, s:n, s:{s:b, s:b, s:b, s:b, s:b}}", "databases", shown,
-				  "files", "withheld", "damaged", (int)damaged, "backlog",
-				  (int)backlog, "refused", (int)refused, "repair_waits",
-				  (int)repair_waits, "repair_failed", (int)repair_failed));
+	json_object_update_new(status, json_pack("{s:o, s:n, s:{s:b, s:b, s:b, s:b, s:b}}",
+						 "databases", shown, "files", "withheld", "damaged",
+						 (int)damaged, "backlog", (int)backlog, "refused",
+						 (int)refused, "repair_waits", (int)repair_waits,
+						 "repair_failed", (int)repair_failed));
 }
 
 static void redact_archives(json_t *archives)

@@ -127,17 +127,17 @@ static json_t *database_json(const struct wrep_db_status *db)
 					      [WREP_REPAIR_FAILED] = "failed",
 					      [WREP_REPAIR_NO_COPY] = "no-copy"};
 
-	return json_pack("{s:o, s:o, s:o, s:o, s:o, s:s, s:o, s:o, s:o, s:o, s:b, s:s?, s:b, s:o, s:s?}",
-			 "name", fsd_bytes_json(db->name), "version", fsd_number_json(db->version),
-			 "checksum", fsd_hex_json(16, db->checksum), "page_size",
-			 fsd_number_json(db->page_size), "pages", fsd_number_json(db->page_count),
-			 "mode", db->mode, "behind", fsd_number_json(db->behind), "backlog_bytes",
-			 fsd_number_json(db->backlog_bytes), "long_wal_bytes",
-			 fsd_number_json(db->long_wal_bytes), "held_by",
-			 fsd_bytes_json(db->held_by), "damaged",
-			 (int)(db->repair == WREP_REPAIR_NO_COPY), "repair", repairs[db->repair], "uncommitted",
-			 (int)db->uncommitted, "delegation", delegation_json(&db->delegation),
-			 "encryption_refused", db->cipher_refusal);
+	return json_pack(
+		"{s:o, s:o, s:o, s:o, s:o, s:s, s:o, s:o, s:o, s:o, s:b, s:s?, s:b, s:o, s:s?}",
+		"name", fsd_bytes_json(db->name), "version", fsd_number_json(db->version),
+		"checksum", fsd_hex_json(16, db->checksum), "page_size",
+		fsd_number_json(db->page_size), "pages", fsd_number_json(db->page_count), "mode",
+		db->mode, "behind", fsd_number_json(db->behind), "backlog_bytes",
+		fsd_number_json(db->backlog_bytes), "long_wal_bytes",
+		fsd_number_json(db->long_wal_bytes), "held_by", fsd_bytes_json(db->held_by),
+		"damaged", (int)(db->repair == WREP_REPAIR_NO_COPY), "repair", repairs[db->repair],
+		"uncommitted", (int)db->uncommitted, "delegation", delegation_json(&db->delegation),
+		"encryption_refused", db->cipher_refusal);
 }
 
 static json_t *databases_json(const struct fsd_readings *r)

@@ -16,7 +16,7 @@ struct wrep_repair {
 	pthread_t mender;
 	bool has_mender;
 	_Atomic uint64_t urgent_id; /* the file that the mender takes next, or 0 */
-	_Atomic int step_result; /* of the mender's job on the applier, or WREP_PENDING */
+	_Atomic int step_result;    /* of the mender's job on the applier, or WREP_PENDING */
 
 	pthread_mutex_t lock;		 /* before the phase's */
 	bool step_runs GUARDED_BY(lock); /* so the mender must wait for its result */

@@ -53,7 +53,7 @@ struct round {
 	struct rlog_status status;
 	struct wrep_wire wires[RLOG_MEMBERS_MAX];
 	bool has_timed_out[RLOG_MEMBERS_MAX]; /* so the round does not ask that member again */
-	bool lacks_answer; /* to a question of the current attempt */
+	bool lacks_answer;		      /* to a question of the current attempt */
 	bool has_waited; /* for LAG_MS in vain, which further files do not repeat */
 	uint8_t page[PAGE_MAX];
 };
@@ -811,7 +811,12 @@ static bool is_disk_full(int rc)
 
 static int discard(struct repair *r)
 {
-	return wrep_salvage_discard(r->db);
+	const int rc = wrep_salvage_discard(r->db);
+	LOCK_SCOPE(r->db->lock);
+
+	if (!rc)
+		r->db->local.obstacle = WREP_REPAIR_NONE;
+	return rc;
 }
 
 /* Gives up an open file that has no name, to make room for the members' pages. A majority must have a sound copy, or the only
@@ -867,15 +872,17 @@ static void note_failure(struct repair *r, int rc)
 			"before you restore a backup database=%s",
 			db->name);
 	else if (obstacle == WREP_REPAIR_MEMBER_SILENT)
-		wrep_damagef(db->w, false,
-			     "the database file is damaged, and a node that may have a copy is down "
-			     "or lags: start the other nodes database=%s",
-			     db->name);
+		wrep_damagef(
+			db->w, false,
+			"the database file is damaged, and a node that may have a copy is down "
+			"or lags: start the other nodes database=%s",
+			db->name);
 	else
-		wrep_damagef(db->w, false,
-			     "cannot repair a damaged file; trying again%s database=%s error=\"%s\"",
-			     obstacle == WREP_REPAIR_DISK_FULL ? ": free some space" : "", db->name,
-			     strerror(-rc));
+		wrep_damagef(
+			db->w, false,
+			"cannot repair a damaged file; trying again%s database=%s error=\"%s\"",
+			obstacle == WREP_REPAIR_DISK_FULL ? ": free some space" : "", db->name,
+			strerror(-rc));
 }
 
 /* Returns the page that was last reported as damaged, once, if it is of this file. Otherwise 0. */

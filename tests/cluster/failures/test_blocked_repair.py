@@ -1,4 +1,4 @@
-"""A node has lost a file that other members may still have. It denies no copy, invents no attribute, and holds up nothing else."""
+"""A node has lost a file that others may have. It denies no copy, invents no attribute, and holds up nothing else."""
 
 import contextlib
 import errno
