@@ -446,7 +446,9 @@ static int advance(const struct fsd_remote *r, struct download *d)
 			return 0;
 		if (fsd_room_admit(r->downloads.fd, 0))
 			return -ENOSPC;
-		snprintf(path, sizeof(path), "%s/%s", r->path, d->name);
+		/* Without the precision, GCC 14 takes the whole array of downloads for the name. */
+		snprintf(path, sizeof(path), "%s/%.*s", r->path, FSD_ARCHIVED_NAME_SIZE - 1,
+			 d->name);
 		d->child = SHELL(r->fetch, d->name, path);
 		d->child.output_fd = STDERR_FILENO;
 		return fsd_child_start(&d->child)
