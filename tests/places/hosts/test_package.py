@@ -22,11 +22,11 @@ exec env -i PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive chroot . sh -
 
 
 @pytest.fixture(scope="module")
-def made():
-    """The paths that scripts/package prints, by their label."""
+def made(module_directory):
+    """Copies of the files that scripts/package names, by their label. Other suites replace the originals."""
     quickly = ["env", "DPKG_DEB_COMPRESSOR_LEVEL=1"]
     lines = output(*quickly, TOP / "scripts/package", "--no-build", timeout=600).splitlines()
-    return {label: Path(path) for label, path in (line.split(": ", 1) for line in lines)}
+    return {label: Path(shutil.copy(path, module_directory)) for label, path in (line.split(": ", 1) for line in lines)}
 
 
 @pytest.fixture(scope="module")
