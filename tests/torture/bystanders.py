@@ -62,9 +62,10 @@ def lock(path: Path, choice: random.Random) -> None:
 def map_pages(path: Path, choice: random.Random) -> None:
     """The kernel drops all pages of a file when a descriptor that bypasses the cache is mapped."""
     flags, sharing = choice.choice(((os.O_RDONLY, mmap.MAP_SHARED), (os.O_RDWR | os.O_DIRECT, mmap.MAP_PRIVATE)))
-    # An empty file raises ValueError. MAP_POPULATE reads the pages, and raises no SIGBUS if the file has shrunk.
-    with opened(path, flags) as fd, suppress(ValueError):
-        mmap.mmap(fd, 0, sharing | mmap.MAP_POPULATE, mmap.PROT_READ).close()
+    with opened(path, flags) as fd, suppress(ValueError):  # the file may be empty
+        with mmap.mmap(fd, 0, sharing, mmap.PROT_READ) as pages, open(os.memfd_create("copy"), "wb", 0) as copy:
+            # An unreadable page makes a write fail. A load would raise SIGBUS, and MAP_POPULATE would retry it forever.
+            copy.write(pages)
 
 
 def read_raw(path: Path, choice: random.Random) -> None:
