@@ -262,7 +262,9 @@ def torture(arena, options, struck):
     if options.plant == "lost-acknowledged":
         go_back(arena)
     arena.stop_clients()
-    arena.say("checking, after a finding of a client" if arena.history.findings else "checking")
+    if arena.history.findings:  # the checks can wait long for a damaged database
+        arena.say(f"a client has found: {arena.history.findings[0].splitlines()[0]}")
+    arena.say("checking")
 
 
 def print_account(arena, struck):

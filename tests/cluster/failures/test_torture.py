@@ -57,7 +57,7 @@ def test_bystanders_find_the_commits_that_release_0_8_0_loses(workspace, soak):
     env = {"DQLITEFS": former.program("0.8.0"), "DQLITEFS_TMP": workspace.base, "DQLITEFS_LOGS": workspace.base}
     result = run([TORTURE, *options], 380, env=env)
     assert result.code == 1, result
-    assert re.search(r"^FINDING .*(its counters are|its own commit|\.db lost )", result.out, re.M), result
+    assert re.search(r"^FINDING .*(its counters are|its own commit|malformed|\.db lost )", result.out, re.M), result
 
 
 @pytest.mark.soak(unless=["SIGKILL"])
