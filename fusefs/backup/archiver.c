@@ -10,6 +10,7 @@
  *   gap, which no restore crosses.
  * - A base gets its name after the files with the entries that complete it.
  * - The upkeep checks the files again and again (upkeep.h). If they no longer lead to the last entry, a new base is due.
+ * - A base waits for the repair of a damaged file. If that fails, the base omits the file, and says so (omissions.h).
  * - A restore applies the log as a node does after a restart. Each database must then have the checksum of its last entry.
  */
 #include <assert.h>
@@ -23,6 +24,7 @@
 #include <sys/stat.h>
 #include <time.h>
 #include "backup/archive/archive.h"
+#include "backup/archive/omissions.h"
 #include "backup/archive/remote.h"
 #include "backup/archive/report.h"
 #include "backup/archive/upkeep.h"
@@ -39,6 +41,7 @@
 #include "feed.h"
 #include "node/identity.h"
 #include "node/log.h"
+#include "node/values.h"
 #include "scope.h"
 
 #define PART_BYTES (8u << 20) /* of entries: then it becomes a file */
@@ -48,6 +51,8 @@
 #define LOOK_MS 1000
 #define UPLOADER_MS 200
 #define RETRY_MS 1000
+#define DAMAGE_LOOK_MS 20 /* between two questions for a file that is being repaired */
+#define OMISSIONS_LOGGED 10
 #define DISK_RETRY_MS 10000
 #define BASE_RETRY_MS 30000 /* the log is kept for ten seconds after each attempt */
 #define UNSURE_MS 30000
@@ -132,9 +137,13 @@ struct archive {
 	uint64_t base_not_before_ms;
 	/* After a base that did not fit: the spare room that the next attempt waits for, and until when at most. */
 	uint64_t awaited_bytes, awaited_until_ms;
-	struct fsd_archived last_base; /* like `base`, but it outlasts a gap */
-	unsigned base_failures; /* in a row, of those for which the node may have kept the log */
-	unsigned repairs;	/* bases since the archive was last intact */
+	struct fsd_archived last_base;	/* like `base`, but it outlasts a gap */
+	struct fsd_omissions omissions; /* of that base */
+	uint64_t omissions_ms;		/* when the node is asked for them again */
+	bool are_omissions_outdated;
+	bool has_awaited_repair; /* for the base that is being written */
+	unsigned base_failures;	 /* in a row, of those for which the node may have kept the log */
+	unsigned repairs;	 /* bases since the archive was last intact */
 	uint64_t repair_not_before_ms;
 	uint64_t loss_shown_until_ms;
 	sigset_t signals;
@@ -554,7 +563,7 @@ static bool base_is_due(const struct archive *a)
 {
 	if (rlog_clock_ms() < a->awaited_until_ms && room_for_base(a) < a->awaited_bytes)
 		return false;
-	if (!a->next || !a->base.at_ms ||
+	if (!a->next || !a->base.at_ms || a->are_omissions_outdated ||
 	    (fsd_upkeep_needs_base(&a->upkeep, &a->base) &&
 	     rlog_clock_ms() >= a->repair_not_before_ms))
 		return rlog_clock_ms() >= a->base_not_before_ms;
@@ -587,30 +596,90 @@ static int go_on(struct archive *a, uint64_t *looked_ms)
 	return rv ? rv : !a->next || a->is_to_end ? -ECANCELED : 0;
 }
 
-static int write_files(struct archive *a, struct wrep_feed *feed, struct fsd_tar *tar)
+/* Pauses while the daemon repairs the file that the base needs next. Returns as go_on(). */
+static int await_repair(struct archive *a, uint64_t *looked_ms)
 {
-	uint64_t looked_ms = rlog_clock_ms();
-	struct wrep_feed_item item;
+	if (!a->has_awaited_repair && a->report.data)
+		fsd_log('I', "the base backup is waiting for the repair of a file");
+	else if (!a->has_awaited_repair)
+		fsd_complain("waiting for the repair of a file");
+	a->has_awaited_repair = true;
+	usleep(DAMAGE_LOOK_MS * 1000);
+	return go_on(a, looked_ms);
+}
+
+static int write_content(struct archive *a, struct wrep_feed *feed, struct fsd_tar *tar,
+			 uint64_t *looked_ms)
+{
 	const void *bytes;
 	size_t len;
 	int rv;
 
-	while ((rv = wrep_feed_next(feed, &item)) > 0) {
-		rv = fsd_tar_add(tar, &(struct fsd_entry){.path = item.path, .st = item.st});
-		for (len = 1; !rv && len;) {
-			rv = wrep_feed_read(feed, &bytes, &len);
-			if (!rv && len)
-				rv = room_for_base(a) < len ? NO_ROOM
-							    : fsd_tar_put(tar, bytes, len);
-			if (!rv && a->has_read)
-				a->has_read(a->ctx, len);
-			if (!rv)
-				rv = go_on(a, &looked_ms);
+	do {
+		rv = wrep_feed_read(feed, &bytes, &len);
+		if (rv == -EINPROGRESS) {
+			len = 1;
+			rv = await_repair(a, looked_ms);
+			continue;
 		}
-		if (rv)
-			break;
+		if (!rv && len)
+			rv = room_for_base(a) < len ? NO_ROOM : fsd_tar_put(tar, bytes, len);
+		if (!rv && a->has_read)
+			a->has_read(a->ctx, len);
+		if (!rv)
+			rv = go_on(a, looked_ms);
+	} while (!rv && len);
+	return rv;
+}
+
+static int write_files(struct archive *a, struct wrep_feed *feed, struct fsd_tar *tar)
+{
+	uint64_t looked_ms = rlog_clock_ms();
+	struct wrep_feed_item item;
+	int rv = 0;
+
+	a->has_awaited_repair = false;
+	while (!rv && (rv = wrep_feed_next(feed, &item))) {
+		if (rv < 0) {
+			rv = rv == -EINPROGRESS ? await_repair(a, &looked_ms) : rv;
+			continue;
+		}
+		rv = fsd_tar_add(tar, &(struct fsd_entry){.path = item.path, .st = item.st});
+		if (!rv)
+			rv = write_content(a, feed, tar, &looked_ms);
 	}
 	return rv;
+}
+
+/* Returns a new list for the end of a base, or NULL. */
+static json_t *list_of_base(const struct archive *a, const struct wrep_feed_base *base,
+			    const struct fsd_omissions *omissions)
+{
+	json_t *paths = base->omitted_count ? json_array() : NULL;
+
+	for (size_t i = 0; i < base->omitted_count; i++)
+		json_array_append_new(paths, fsd_bytes_json(base->omitted[i].path));
+	return json_pack("{s:I, s:I, s:o*, s:o*, s:o*}", "index", (json_int_t)base->index, "term",
+			 (json_int_t)base->term, FSD_TOP_KEY, fsd_saved_top_json(a->data),
+			 FSD_TAR_OMITTED, paths, FSD_BASE_SPARED,
+			 paths ? json_integer(omissions->spared_ms) : NULL);
+}
+
+/* Takes `omissions` as those of the new base. A record that cannot be removed only costs a base after a restart. */
+static void adopt_omissions(struct archive *a, const struct wrep_feed_base *base,
+			    struct fsd_omissions *omissions)
+{
+	if (a->omissions.ids && !omissions->ids)
+		fsd_omissions_save(omissions, a->dir_fd, a->cluster);
+	fsd_omissions_clear(&a->omissions);
+	a->omissions = *omissions;
+	*omissions = (struct fsd_omissions){0};
+	a->are_omissions_outdated = false;
+	for (size_t i = 0; a->report.data && i < MIN(base->omitted_count, OMISSIONS_LOGGED); i++)
+		fsd_log('W',
+			"the new base backup lacks a file that the node cannot repair now: see "
+			"'dqlitefs status' name=%s files=%zu",
+			base->omitted[i].path, base->omitted_count);
 }
 
 /* Notes the last entry of the newest base, if the node still has it. Without a later file of the log, that is the only seam at
@@ -672,6 +741,7 @@ static int write_base(struct archive *a, struct wrep_feed *feed)
 {
 	struct fsd_archived file = {.cluster = a->cluster, .is_base = true};
 	const struct fsd_stamp gap = {.cluster = a->cluster, .kind = FSD_STAMP_GAP};
+	struct fsd_omissions omissions = {0};
 	struct wrep_feed_base base;
 	struct fsd_tar *tar;
 	int fd, rv = wrep_feed_begin(feed, a->cluster_id, &base);
@@ -687,21 +757,24 @@ static int write_base(struct archive *a, struct wrep_feed *feed)
 	tar = fsd_tar_write(fd, "");
 	rv = tar ? write_files(a, feed, tar) : -EIO;
 	if (!rv)
-		rv = fsd_tar_finish(tar,
-				    json_pack("{s:I, s:I, s:o*}", "index", (json_int_t)base.index,
-					      "term", (json_int_t)base.term, FSD_TOP_KEY,
-					      fsd_saved_top_json(a->data)));
+		rv = fsd_omissions_follow(&a->omissions, &a->last_base, &base, &omissions);
+	if (!rv)
+		rv = fsd_tar_finish(tar, list_of_base(a, &base, &omissions));
 	fsd_tar_free(tar);
 	if (!rv)
 		rv = complete(a, &file, base.until);
+	if (!rv && omissions.ids) /* before the base's name, which lets earlier ones expire */
+		rv = fsd_omissions_save(&omissions, a->dir_fd, a->cluster);
 	rv = fsd_archive_end(a->dir_fd, &file, fd, rv);
 	if (!rv) {
 		assert(a->next > file.last && !a->part.bytes); /* its entries are in files */
 		a->base = a->last_base = file;
 		a->seam.floor = file.first;
+		adopt_omissions(a, &base, &omissions);
 		if (fsd_stamp_gap_index(a->dir_fd, a->cluster) <= file.first)
 			fsd_stamp_remove(a->dir_fd, &gap); /* if it stays, it costs a base */
 	}
+	fsd_omissions_clear(&omissions);
 	return rv;
 }
 
@@ -732,6 +805,7 @@ static int take_base(struct archive *a)
 	if (!rv) {
 		fsd_log('I', "%s file=%s",
 			a->uploader.command ? "a base backup is written, and waits for its upload"
+			: a->omissions.ids  ? "the other files are archived"
 					    : "all files are archived",
 			fsd_archived_name(&a->base, name));
 		a->repair_not_before_ms =
@@ -811,6 +885,7 @@ static int find_position(struct archive *a)
 	a->is_inherited = !a->has_origin_stamp && fsd_catalog_base(&c, a->cluster, UINT64_MAX);
 	a->upkeep.is_damaged = a->has_origin_stamp && !a->last_base.at_ms; /* it follows a base */
 	fsd_catalog_clear(&c);
+	fsd_omissions_load(&a->omissions, a->dir_fd, a->cluster);
 	load_seam(a);
 	/* Without a last entry, nothing tells whether the log is that of the base. */
 	if (!a->seam.last)
@@ -911,6 +986,7 @@ static void keep_up(struct archive *a)
 {
 	const bool was_damaged = a->upkeep.is_damaged;
 
+	a->upkeep.spared_last = a->omissions.spared_last;
 	/* After a gap, only expiry may make room for the next base. */
 	if (a->base.at_ms || (a->last_base.at_ms && a->told[TROUBLE_BASE] == NO_ROOM))
 		fsd_upkeep_turn(&a->upkeep, &a->last_base, a->base.at_ms ? last_written(a) : 0,
@@ -929,6 +1005,15 @@ static void keep_up(struct archive *a)
 	tell(a, TROUBLE_BASE, 0); /* if the files came back, no base is due any more */
 }
 
+/* Asks the node now and then whether it still lacks all files that the newest base omits. */
+static void look_for_omitted(struct archive *a)
+{
+	if (!a->omissions.ids || rlog_clock_ms() < a->omissions_ms)
+		return;
+	a->are_omissions_outdated = fsd_omissions_are_outdated(&a->omissions, a->feed);
+	a->omissions_ms = rlog_clock_ms() + a->upkeep.every_ms;
+}
+
 static void follow(struct archive *a)
 {
 	while (!a->is_to_end) {
@@ -936,6 +1021,8 @@ static void follow(struct archive *a)
 
 		if (!rv)
 			rv = look_for_membership(a);
+		if (!rv)
+			look_for_omitted(a);
 		if (!a->feed && part_is_due(a))
 			finish_part(a);
 		if (!rv && (a->seam.is_sure || !a->next) && base_is_due(a)) {
@@ -1101,6 +1188,7 @@ int fsd_archiver_run(const struct fsd_archiver_options *o, const struct fsd_moun
 			"without --list and --delete");
 	code = run(&a);
 	hang_up(&a);
+	fsd_omissions_clear(&a.omissions);
 	fsd_log_part_clear(&a.part);
 	return code;
 }
@@ -1126,6 +1214,7 @@ int fsd_archiver_once(const char *data, int dir_fd, void (*has_read)(void *ctx, 
 							      : error_text(rv));
 	wrep_feed_free(feed);
 	hang_up(&a);
+	fsd_omissions_clear(&a.omissions);
 	fsd_log_part_clear(&a.part);
 	return rv;
 }

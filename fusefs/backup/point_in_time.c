@@ -3,6 +3,7 @@
  * 2. For a time, the parts of the log that may hold it (times.c). choice.c then chooses the line, the entry and the base.
  * 3. A part or a base whose name suggests a second history (divergence.c).
  * 4. The last base that is complete at that entry, and the parts of the log from there up to the entry.
+ *    If that base omits files, an earlier one that has them takes its place (omissions.h).
  *
  * Those of step 4 are checked before anything is written. They become a data directory, to which replay.c applies the log.
  */
@@ -19,6 +20,7 @@
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "backup/archive/omissions.h"
 #include "backup/divergence.h"
 #include "backup/replay.h"
 #include "backup/tree/room.h"
@@ -74,6 +76,7 @@ struct plan {
 	struct fsd_progress *progress;
 	const char *only;
 	bool keeps_sides; /* of `only` */
+	bool keeps_base;  /* also if it omits files: each base is checked */
 	int64_t from_ms;  /* when the chosen entry had been committed */
 };
 
@@ -256,6 +259,8 @@ struct target {
 	char log[PATH_MAX];
 	uint64_t index, term; /* of the base */
 	struct fsd_saved_top top;
+	bool omits_files;
+	bool has_spared_base; /* which restores the same entry with those files */
 };
 
 static int write_member(void *target, struct fsd_entry *e)
@@ -275,28 +280,87 @@ static int write_member(void *target, struct fsd_entry *e)
 	return rv;
 }
 
-static int write_base(struct plan *p, struct target *t)
+struct open_base {
+	int fd;
+	struct fsd_tar *tar;
+};
+
+/* Opens the chosen base, and checks all of it, so that nothing damaged is written. Close it also after a failure. */
+static int open_base(struct plan *p, struct open_base *b)
 {
 	const int dir_fd = fsd_source_directory_of(&p->source, p->choice.base);
 	char name[FSD_ARCHIVED_NAME_SIZE];
-	AUTO_CLOSE const int fd =
-		openat(dir_fd, fsd_archived_name(p->choice.base, name), O_RDONLY | O_CLOEXEC);
-	struct fsd_tar *tar = fd < 0 ? NULL : fsd_tar_read(fd, p->progress);
-	int rv = fd < 0 ? -errno : -EIO;
 
-	if (tar) /* nothing damaged is written */
-		rv = fsd_tar_walk(tar, "checking the base", NULL, NULL);
-	if (!rv)
-		rv = fsd_tar_walk(tar, "unpacking the base", write_member, t);
-	if (rv) {
-		fsd_complain("%s was not restored", name);
+	b->fd = openat(dir_fd, fsd_archived_name(p->choice.base, name), O_RDONLY | O_CLOEXEC);
+	if (b->fd < 0)
+		return -errno;
+	b->tar = fsd_tar_read(b->fd, p->progress);
+	return b->tar ? fsd_tar_walk(b->tar, "checking the base", NULL, NULL) : -EIO;
+}
+
+static void close_base(const struct open_base *b)
+{
+	fsd_tar_free(b->tar);
+	if (b->fd >= 0)
+		close(b->fd);
+}
+
+/* The base that has the files which the chosen one omits, if its log leads to the chosen entry; otherwise NULL. */
+static const struct fsd_archived *spared_base(const struct plan *p, const json_t *list)
+{
+	const struct fsd_catalog *c = &p->source.catalog;
+	const int64_t at_ms = json_integer_value(json_object_get(list, FSD_BASE_SPARED));
+
+	for (const struct fsd_archived *a = c->files; at_ms && a < p->choice.base; a++)
+		if (a->is_base && a->cluster == p->choice.base->cluster && a->at_ms == at_ms &&
+		    fsd_catalog_reach(c, a->cluster, a->first) >= p->choice.index)
+			return a;
+	return NULL;
+}
+
+/* Makes `spared` the chosen base and opens it in `b`, unless it or its log is damaged. */
+static void prefer_base(struct plan *p, const struct fsd_archived *spared, struct open_base *b)
+{
+	const struct fsd_archived *chosen = p->choice.base;
+	const int64_t from_ms = p->from_ms;
+	struct open_base earlier = {.fd = -1};
+
+	p->choice.base = spared;
+	if (fsd_divergence_check(&p->source, &p->choice, p->moment) || check_log(p) ||
+	    open_base(p, &earlier)) {
+		fsd_complain("using a later base backup instead, which lacks some files");
+		p->choice.base = chosen;
+		close_base(&earlier);
 	} else {
-		t->index =
-			(uint64_t)json_integer_value(json_object_get(fsd_tar_list(tar), "index"));
-		t->term = (uint64_t)json_integer_value(json_object_get(fsd_tar_list(tar), "term"));
-		t->top = fsd_saved_top_of_list(fsd_tar_list(tar));
+		close_base(b);
+		*b = earlier;
 	}
-	fsd_tar_free(tar);
+	p->from_ms = from_ms;
+}
+
+static int write_base(struct plan *p, struct target *t)
+{
+	struct open_base b = {.fd = -1};
+	int rv = open_base(p, &b);
+	const struct fsd_archived *spared = rv ? NULL : spared_base(p, fsd_tar_list(b.tar));
+	char name[FSD_ARCHIVED_NAME_SIZE];
+
+	t->has_spared_base = spared;
+	if (spared && !p->keeps_base)
+		prefer_base(p, spared, &b);
+	if (!rv)
+		rv = fsd_tar_walk(b.tar, "unpacking the base", write_member, t);
+	if (rv) {
+		fsd_complain("%s was not restored", fsd_archived_name(p->choice.base, name));
+	} else {
+		const json_t *list = fsd_tar_list(b.tar);
+
+		t->index = (uint64_t)json_integer_value(json_object_get(list, "index"));
+		t->term = (uint64_t)json_integer_value(json_object_get(list, "term"));
+		t->top = fsd_saved_top_of_list(list);
+		t->omits_files = json_object_get(list, FSD_TAR_OMITTED);
+	}
+	close_base(&b);
 	return rv;
 }
 
@@ -407,6 +471,14 @@ static int keep_only(struct plan *p, int root_fd, struct fsd_replay *counts)
 	AUTO_CLOSE const int dir_fd = fsd_sink_find(&place, root_fd, p->only, false);
 	AUTO_CLOSE const int fd = dir_fd < 0 ? -1 : fsd_name_open_file(dir_fd, place.name, &st);
 
+	if (json_object_get(counts->omitted, p->only)) {
+		fsd_complain(
+			"the archive lacks %s at that moment, because it was damaged: choose an "
+			"earlier moment with --to, or an earlier backup",
+			p->only);
+		return -ENOENT;
+	}
+	json_object_clear(counts->omitted);
 	if (fd < 0) {
 		const bool is_directory = dir_fd >= 0 &&
 					  !fstatat(dir_fd, place.name, &st, AT_SYMLINK_NOFOLLOW) &&
@@ -429,7 +501,6 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 	struct fsd_replay replay = {.dir = staging->path,
 				    .log = t.log,
 				    .cluster_id = 1,
-				    .first = p->choice.base->first,
 				    .last = p->choice.index,
 				    .progress = p->progress};
 	int rv = mkdirat(t.fd, FSD_STATE_DIR, 0700) ? -errno : 0;
@@ -441,7 +512,9 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 		rv = fsd_divergence_check_base(&p->source, p->choice.base, t.term);
 	if (!rv)
 		rv = write_log(p, &t);
+	replay.first = p->choice.base->first;
 	replay.top = t.top;
+	replay.omitted = t.omits_files ? json_object() : NULL;
 	if (!rv)
 		rv = fsd_replay(&replay);
 	if (!rv)
@@ -450,6 +523,8 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 		rv = keep_only(p, t.fd, &replay);
 	if (rv)
 		fsd_complain("nothing was restored");
+	if (rv || (p->keeps_base && t.has_spared_base)) /* a restore would get them from there */
+		json_decref(TAKE_POINTER(replay.omitted));
 	*out = (struct fsd_restored){p->choice.index,
 				     p->from_ms,
 				     replay.databases,
@@ -458,7 +533,8 @@ static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_re
 				      0},
 				     replay.has_torn_database,
 				     replay.top,
-				     replay.restore_began_s};
+				     replay.restore_began_s,
+				     replay.omitted};
 	return rv;
 }
 
@@ -512,6 +588,8 @@ int fsd_restore_moment(const struct fsd_restore_request *request, const char *di
 		staging.top = out->top;
 		end = fsd_staging_end(&staging, !rv);
 		rv = rv ? rv : end;
+		if (rv)
+			json_decref(TAKE_POINTER(out->omitted));
 	}
 	clear_plan(&p);
 	return rv;
@@ -564,6 +642,7 @@ static int check_choice(struct plan *p, fsd_inspect_fn *inspect, void *ctx)
 	rv = fill(p, &staging, &restored);
 	if (!rv && inspect(ctx, staging.fd, &restored))
 		rv = -EUCLEAN;
+	json_decref(restored.omitted);
 	fsd_staging_end(&staging, false);
 	return rv;
 }
@@ -594,6 +673,7 @@ int fsd_archive_check(const struct fsd_restore_request *request, fsd_inspect_fn 
 	int rv = open_plan(&p, request);
 	const bool is_whole = !rv && request->moment.kind == FSD_MOMENT_LAST;
 
+	p.keeps_base = is_whole;
 	for (size_t i = 0; is_whole && i < p.lines.count; i++)
 		if (check_line(&p, &p.lines.all[i], inspect, ctx))
 			rv = -EBADMSG;

@@ -19,6 +19,9 @@ struct fsd_restored {
 	bool has_torn_database;	  /* else each file that lacks pages was a regular file */
 	struct fsd_saved_top top;
 	uint64_t restore_began_s; /* the moment lies within a restore that began then; or 0 */
+	/* The set of paths that the archive lacks, because the node could not repair them; or NULL. After a success, the caller
+	 * frees it. */
+	json_t *omitted;
 };
 
 /* Restores into `dir`, which is empty or missing. Returns 0, or -errno after an error message; then nothing is left in

@@ -56,7 +56,10 @@ static void fatal(void *ctx, const char *msg)
 
 static void log_line(void *ctx, char level, const char *line)
 {
-	if (level != 'I')
+	const struct node *n = ctx;
+
+	/* The node reports an omitted file as an error of its own disk. The caller names such files instead. */
+	if (level != 'I' && (level != 'E' || !n->r->omitted))
 		fsd_complain("%s", line);
 }
 
@@ -212,12 +215,18 @@ static int check(struct node *n)
 {
 	struct wrep_files_status files;
 	struct wrep_db_status *all;
-	size_t count;
+	size_t count, omitted = 0;
 	int rv = list_after_repairs(n, &all, &count, &files);
 
 	if (rv)
 		return rv;
 	for (size_t i = 0; i < count; i++) {
+		if (all[i].repair && n->r->omitted) {
+			omitted++;
+			if (json_object_set_new_nocheck(n->r->omitted, all[i].name, json_true()))
+				rv = -ENOMEM;
+			continue;
+		}
 		if (all[i].page_count) {
 			n->r->databases++;
 			n->hidden_databases += is_hidden(n, all[i].name);
@@ -228,7 +237,7 @@ static int check(struct node *n)
 		fsd_complain("%s does not match the Raft log", all[i].name);
 		rv = -EUCLEAN;
 	}
-	n->r->files = files.count + count - n->r->databases;
+	n->r->files = files.count + count - omitted - n->r->databases;
 	free(all);
 	return rv;
 }
@@ -290,7 +299,13 @@ static int complete(void *node, struct fsd_entry *e)
 	if (S_ISDIR(e->st.st_mode) ? wrep_dir_lookup(n->wrep, e->path, &dir)
 				   : wrep_lookup(n->wrep, e->path, &file))
 		return 0;
-	if (file && is_hidden(n, e->path)) {
+	if (file && json_object_get(n->r->omitted, wrep_file_name(file))) {
+		/* A part of its content is there, or this is one of its hard links. */
+		n->r->files -= !json_object_get(n->r->omitted, e->path);
+		rv = json_object_set_new_nocheck(n->r->omitted, e->path, json_true())
+			     ? -ENOMEM
+			     : note_fixup(n, REMOVE, e, "");
+	} else if (file && is_hidden(n, e->path)) {
 		n->hidden++;
 		rv = note_fixup(n, REMOVE, e, "");
 	} else if (file && strcmp(wrep_file_name(file), e->path) != 0) {

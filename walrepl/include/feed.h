@@ -16,7 +16,7 @@ struct wrep_feed;
 struct wrep_feed *wrep_feed_new(int fd);
 void wrep_feed_free(struct wrep_feed *f); /* NULL: nothing */
 
-/* All below return 0, or -errno: the feed is of no use any more, but after -ENOENT. */
+/* All below return 0, or -errno: the feed is of no use any more, but after -ENOENT and -EINPROGRESS. */
 
 /* After -EAGAIN: what the daemon said, or "". */
 const char *wrep_feed_refusal(const struct wrep_feed *f);
@@ -43,11 +43,20 @@ int wrep_feed_entry(const uint8_t *entries, size_t bytes, size_t *at, struct rlo
 
 /* ---- a base ------------------------------------------------------------------------------------- */
 
+/* A file that the daemon could not repair. The base has its name, but no content, or only a part that fails its checksum. */
+struct wrep_feed_omission {
+	uint64_t id;
+	const char *path; /* good until the feed is freed */
+};
+
 /* Files that make a data directory. None of them is as of one moment: it takes the log from behind `index` up to `until`,
  * at least, to make them what they were then. */
 struct wrep_feed_base {
 	uint64_t index, term;
-	uint64_t until; /* known at the end */
+	/* These are known at the end. The feed owns the array. */
+	uint64_t until;
+	const struct wrep_feed_omission *omitted;
+	size_t omitted_count;
 };
 
 /* Until the feed is freed the log lets go of nothing behind out->index. -EAGAIN: not now. */
@@ -59,10 +68,12 @@ struct wrep_feed_item {
 };
 
 /* 1: the next file, or directory; a directory comes before what is in it; 0: it was the last. -EAGAIN: the daemon
- * refuses now: begin again. */
+ * refuses now: begin again. -EINPROGRESS: the daemon repairs that file: repeat the call after a pause. */
 int wrep_feed_next(struct wrep_feed *f, struct wrep_feed_item *out);
-/* The next bytes of that file, good until the next call: st_size of them, in all. */
+/* The next bytes of that file, good until the next call: st_size of them, in all. Fails as wrep_feed_next(). */
 int wrep_feed_read(struct wrep_feed *f, const void **bytes, size_t *len);
+/* Would a base still omit the file `id`? 1, also during its repair; 0: it is sound, or removed; -errno. */
+int wrep_feed_would_omit(struct wrep_feed *f, uint64_t id);
 
 /* Among them: what rlog_compose() takes for the payload. */
 #define WREP_FEED_MANIFEST ".dqlitefs/manifest"

@@ -4,6 +4,8 @@
  * is when its turn comes. Here the pages go to whoever archives them, with their hashes behind them, in the form of a data
  * directory. Why that gives the right databases is said there: applying what the log has between the snapshot and the
  * entry that is named at the end makes every page right, and the proof is the same, at the next start on these files.
+ *
+ * A file that the daemon cannot repair is omitted. It stays in the manifest, so that start finds it lost, as this node has.
  */
 #include "feed.h"
 
@@ -13,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/array.h"
 #include "base/attr.h"
 #include "bytes.h"
 #include "pages/pagesum.h"
@@ -28,6 +31,8 @@ struct wrep_feed {
 	struct wrep_feed_base *base; /* the caller's */
 	enum stage stage;
 	size_t at; /* in the manifest's directories, then databases: the next */
+	struct wrep_feed_omission *omitted;
+	size_t omitted_room;
 
 	/* The file that is read. */
 	struct wrep_manifest_db *d;
@@ -36,7 +41,7 @@ struct wrep_feed {
 	uint32_t first, count;
 	uint32_t next;	    /* the page that is to come */
 	uint64_t left;	    /* bytes */
-	bool is_superseded; /* it was removed, or got another page size, while it was read */
+	bool is_superseded; /* it was removed, omitted, or got another page size, while it was read */
 	uint8_t *pages;
 	uint8_t question[WREP_STREAM_PAGES_HEAD + WREP_STREAM_PAGES_BYTES / 512 * 4];
 
@@ -77,6 +82,7 @@ void wrep_feed_free(struct wrep_feed *f)
 	wrep_wire_clear(&f->stream);
 	wrep_manifest_clear(&f->m);
 	rlog_buf_unref(f->manifest);
+	free(f->omitted);
 	free(f->theirs);
 	free(f->hash);
 	free(f->pages);
@@ -105,7 +111,12 @@ static int ask(struct wrep_feed *f, enum wrep_wire_type type, size_t len,
 	switch (f->stream.type) {
 	case WREP_STREAM_GONE:
 		return -ENOENT;
+	case WREP_STREAM_DAMAGED:
+		return -EUCLEAN;
 	case WREP_STREAM_REFUSED:
+		if (f->stream.len == strlen(WREP_REFUSAL_IN_REPAIR) &&
+		    !memcmp(f->stream.body, WREP_REFUSAL_IN_REPAIR, f->stream.len))
+			return -EINPROGRESS;
 		snprintf(f->refusal, sizeof f->refusal, "%.*s", (int)f->stream.len,
 			 (const char *)f->stream.body);
 		return -EAGAIN;
@@ -197,18 +208,40 @@ static void tell_directory(const struct wrep_manifest_dir *d, struct wrep_feed_i
 				.st_mtim = wrep_attr_time(d->mtime_ns, false)};
 }
 
-/* Hashes of the pages from f->next on. */
+static int ask_sums(struct wrep_feed *f, uint64_t id, uint32_t first)
+{
+	rlog_put64(f->question, id);
+	rlog_put32(f->question + 8, first);
+	return ask(f, WREP_STREAM_SUMS, 12, WREP_STREAM_SUMS);
+}
+
+int wrep_feed_would_omit(struct wrep_feed *f, uint64_t id)
+{
+	const int rc = ask_sums(f, id, WREP_STREAM_ATTRIBUTES);
+
+	return rc == -EUCLEAN || rc == -EINPROGRESS ? 1 : rc == -ENOENT ? 0 : rc;
+}
+
+/* Adds the file that is read to the omitted ones. Returns -EUCLEAN, or -ENOMEM. */
+static int omit(struct wrep_feed *f)
+{
+	if (wrep_array_reserve(&f->omitted, &f->omitted_room, f->base->omitted_count + 1,
+			       sizeof *f->omitted))
+		return -ENOMEM;
+	f->omitted[f->base->omitted_count++] = (struct wrep_feed_omission){f->d->id, f->d->name};
+	f->base->omitted = f->omitted;
+	return -EUCLEAN;
+}
+
+/* Gets the hashes of the pages from f->next on. -EUCLEAN: the file is omitted. */
 static int ask_hashes(struct wrep_feed *f)
 {
 	uint64_t *hashes;
 	size_t bytes;
-	int rc;
+	const int rc = ask_sums(f, f->d->id, f->next);
 
-	rlog_put64(f->question, f->d->id);
-	rlog_put32(f->question + 8, f->next);
-	rc = ask(f, WREP_STREAM_SUMS, 12, WREP_STREAM_SUMS);
 	if (rc)
-		return rc;
+		return rc == -EUCLEAN ? omit(f) : rc;
 	if (f->stream.len < WREP_STREAM_SUMS_HEAD || f->stream.len % 8)
 		return -EBADMSG;
 	bytes = f->stream.len - WREP_STREAM_SUMS_HEAD;
@@ -296,10 +329,11 @@ static int fetch_pages(struct wrep_feed *f, uint32_t count)
 	return rc;
 }
 
-/* The log up to `until` removes such a file, or writes all of its pages again. So the rest of it may be zeros. */
+/* The log up to `until` removes such a file, or writes all of its pages again. So the rest of it may be zeros. An omitted
+ * file gets zeros too, which fail its checksum. */
 static int note_superseded(struct wrep_feed *f, int rc)
 {
-	if (rc != -ENOENT && rc != -ESTALE)
+	if (rc != -ENOENT && rc != -ESTALE && rc != -EUCLEAN)
 		return rc;
 	f->is_superseded = true;
 	f->count = 0;
@@ -333,6 +367,11 @@ static int read_pages(struct wrep_feed *f, const void **bytes, size_t *len)
 	if (rc == -ENOENT) {
 		rc = ask_hashes(f);
 		rc = rc ? rc : -EAGAIN;
+	}
+	if (rc == -EINPROGRESS) { /* the next answer with hashes tells how the repair has ended */
+		f->first = f->next;
+		f->count = 0;
+		return rc;
 	}
 	f->next += count;
 	*bytes = f->pages;
@@ -377,12 +416,17 @@ static int next_file(struct wrep_feed *f, struct wrep_feed_item *out)
 	int rc = -ENOENT;
 
 	while (rc == -ENOENT && f->at < f->m.count) {
-		f->d = &f->m.dbs[f->at++];
+		f->d = &f->m.dbs[f->at];
 		f->d->wal_frames = 0;
 		f->d->without_sumfile = false;
 		if (!f->d->gone)
 			rc = begin_file(f, out);
+		if (rc == -EINPROGRESS)
+			break;
+		f->at++;
 		f->d->gone = rc == -ENOENT; /* an entry that comes removes it */
+		if (rc == -EUCLEAN)
+			rc = -ENOENT;
 	}
 	return rc;
 }
@@ -403,6 +447,8 @@ int wrep_feed_next(struct wrep_feed *f, struct wrep_feed_item *out)
 		/* fallthrough */
 	case STAGE_FILES:
 		rc = next_file(f, out);
+		if (rc == -EINPROGRESS)
+			return rc;
 		f->stage = rc == 1 ? STAGE_HASHES : STAGE_END;
 		return rc == -ENOENT ? finish(f, out) : rc;
 	case STAGE_HASHES:

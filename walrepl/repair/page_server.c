@@ -175,6 +175,18 @@ static int refuse(struct wrep_page_server *o, const char *why)
 	return -EAGAIN;
 }
 
+static bool is_archive(const struct wrep_page_server *o)
+{
+	return o->from == o->w->node_id;
+}
+
+/* Lets an archive wait for a damaged file. Unlike refuse(), this keeps the connection. */
+static int defer(struct wrep_page_server *o)
+{
+	return wrep_wire_send(&o->stream, WREP_STREAM_REFUSED, WREP_REFUSAL_IN_REPAIR,
+			      strlen(WREP_REFUSAL_IN_REPAIR));
+}
+
 /* Copies the image of the newest snapshot. 0; -ENOENT if it is older than index `oldest`; -errno. */
 static int copy_image(struct wrep *w, uint64_t oldest, struct rlog_buf **out)
 {
@@ -295,7 +307,7 @@ static int send_failure(struct wrep_page_server *o, int rc)
 	if (rc == -EAGAIN)
 		return refuse(o, "a database is being renamed");
 	if (rc == -EBADMSG)
-		return refuse(o, "a page is damaged here");
+		return is_archive(o) ? defer(o) : refuse(o, "a page is damaged here");
 	if (rc != -ENOENT && rc != -ESTALE)
 		return rc;
 	return wrep_wire_send(&o->stream, rc == -ENOENT ? WREP_STREAM_GONE : WREP_STREAM_CHANGED,
@@ -338,6 +350,12 @@ static uint64_t applied_index(struct wrep *w, uint64_t id)
 	return undone ? undone - 1 : MAX(last, status.delivered_index);
 }
 
+/* Is the repair of a damaged or missing file still to come? A suspect file that is not the mender's needs a snapshot transfer. */
+static bool awaits_repair(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->local.damaged ? !db->local.obstacle : !db->local.is_suspect;
+}
+
 static int send_sums(struct wrep_page_server *o)
 {
 	uint32_t first, count = 0;
@@ -345,7 +363,7 @@ static int send_sums(struct wrep_page_server *o)
 	struct wrep_db *db;
 	struct stat st = {0};
 	uint8_t *a = o->answer;
-	bool is_missing = false, is_damaged, has_mode;
+	bool is_missing = false, is_damaged, has_mode, defers;
 	int rc = 0;
 
 	if (o->stream.len != 12)
@@ -365,6 +383,7 @@ static int send_sums(struct wrep_page_server *o)
 	is_damaged = is_missing || db->local.damaged || db->local.lost;
 	has_mode = !is_damaged || (!is_missing && !db->state.unverified &&
 				   (!db->local.lost || is_under_its_name(db, &st)));
+	defers = is_damaged && is_archive(o) && awaits_repair(db);
 	rlog_put32(a, db->state.sum.page_size);
 	rlog_put32(a + 4, db->state.sum.page_count);
 	rlog_put16(a + 20, db->state.tail);
@@ -383,11 +402,8 @@ static int send_sums(struct wrep_page_server *o)
 	if (is_missing)
 		wrep_db_missing(db);
 	wrep_db_unref(db);
-	if (!rc && is_damaged && o->from == o->w->node_id) /* an archive needs every file */
-		return refuse(o, "a file is damaged or missing: if 'dqlitefs status' keeps "
-				 "naming it, restore or remove it");
-	if (rc)
-		return send_failure(o, rc);
+	if (rc || defers)
+		return rc ? send_failure(o, rc) : defer(o);
 	rlog_put32(a + 8, has_mode ? st.st_mode & 07777 : WREP_STREAM_NO_MODE);
 	rlog_put32(a + 12, st.st_uid);
 	rlog_put32(a + 16, st.st_gid);
@@ -589,7 +605,7 @@ static void *offer_main(void *arg)
 		}
 	} while (!rc);
 	/* (An archive that ends says nothing.) */
-	if (rc != -ECONNRESET && rc != -ECANCELED && rc != -EAGAIN && o->from != w->node_id)
+	if (rc != -ECONNRESET && rc != -ECANCELED && rc != -EAGAIN && !is_archive(o))
 		log_end(o, rc);
 	if (o->holds)
 		wrep_snapshotter_unhold(w);

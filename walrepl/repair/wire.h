@@ -80,6 +80,9 @@ enum wrep_wire_type {
 #define WREP_VERIFY_LEVEL 4u
 /* After an image, this line of REFUSED asks the peer to let its log go on from that image. */
 #define WREP_REFUSAL_NOT_READY "this node has not caught up itself"
+/* This line of REFUSED asks an archive to repeat its question. The connection stays. An archive gets DAMAGED only after a
+ * failed repair. */
+#define WREP_REFUSAL_IN_REPAIR "a file is being repaired"
 
 /* One side of a connection. */
 struct wrep_wire {

@@ -105,3 +105,23 @@ int fsd_expire(const struct fsd_catalog *c, uint32_t cluster, uint64_t horizon,
 			rv = remove(ctx, fsd_archived_name(&c->files[i], name));
 	return rv ? rv : expire_idle_marks(c, cluster, first, remove, ctx);
 }
+
+int fsd_expire_sparing(const struct fsd_catalog *c, uint32_t cluster, struct fsd_retention keep,
+		       fsd_remove_fn *remove, void *ctx)
+{
+	const struct fsd_archived *kept = fsd_catalog_whole_base(c, cluster, keep.spared);
+	const struct fsd_archived *oldest =
+		fsd_catalog_whole_base(c, cluster, needed_from(c, cluster, keep.horizon));
+	char name[FSD_ARCHIVED_NAME_SIZE];
+	uint64_t reach;
+	int rv = 0;
+
+	if (!keep.spared || !kept || !oldest)
+		return fsd_expire(c, cluster, keep.horizon, remove, ctx);
+	/* A base after a gap may have the last copy of a file that was lost later. */
+	reach = fsd_catalog_reach(c, cluster, kept->first);
+	for (const struct fsd_archived *a = c->files; !rv && a->last < oldest->last; a++)
+		if (a->cluster == cluster && a->is_base && a->last > kept->last && a->last <= reach)
+			rv = remove(ctx, fsd_archived_name(a, name));
+	return rv ? rv : fsd_expire(c, cluster, MIN(keep.horizon, keep.spared), remove, ctx);
+}

@@ -269,7 +269,9 @@ static int look(void *request)
 	found->is_reset = found->has_counted && find_reset(&l, place, &l.local);
 	if (found->has_counted && !found->is_reset && !found->has_unread &&
 	    (u->delete || !u->is_uploaded))
-		rv = fsd_expire(place, u->cluster, l.horizon, remove_expired, &l);
+		rv = fsd_expire_sparing(place, u->cluster,
+					(struct fsd_retention){l.horizon, u->spared_last},
+					remove_expired, &l);
 	fsd_ledger_close(&l.ledger);
 	if (rv && !u->has_failed)
 		fsd_log('W', "cannot %s; trying again error=\"%s\"",

@@ -26,9 +26,10 @@ struct fsd_upkeep {
 	bool is_uploaded;	   /* the directory is only a spool */
 	const char *list, *delete; /* the commands of the remote; or NULL */
 	uint64_t every_ms;
-	uint64_t keep_ms; /* 0: forever */
-	unsigned rivals;  /* out: fsd_line_rivals() at the last look */
-	bool is_reset;	  /* out: the place has a second history of this line */
+	uint64_t keep_ms;     /* 0: forever */
+	uint64_t spared_last; /* as in omissions.h; the caller may change it between turns */
+	unsigned rivals;      /* out: fsd_line_rivals() at the last look */
+	bool is_reset;	      /* out: the place has a second history of this line */
 	bool is_damaged; /* out: the last archived entry cannot be restored; the caller may set it too */
 	bool has_hole;	   /* out: lost files interrupt the history */
 	bool is_unchecked; /* out: the last two looks could not list or examine the files */

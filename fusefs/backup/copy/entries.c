@@ -228,7 +228,7 @@ static int copy_file(struct fsd_copy *c, struct fsd_entry *e)
 	} else if (!is_side) {
 		const int rv = c->file(c, e);
 
-		assert(!rv || (rv == -ESTALE && c->left_out == left_out));
+		assert(!rv || ((rv == -ESTALE || rv == -EBADMSG) && c->left_out == left_out));
 		if (rv)
 			return rv;
 		if (c->left_out == left_out)
@@ -452,7 +452,8 @@ int fsd_copy_all(struct fsd_copy *c, int from_fd, int to_fd)
 		fsd_walk(&(struct fsd_walk){add_size, .fail = fsd_copy_ignore_failure,
 					    .ctx = &c->progress.total},
 			 from_fd);
-	fsd_walk(&(struct fsd_walk){copy_entry, leave, fail, .ctx = c}, from_fd);
+	fsd_walk(&(struct fsd_walk){copy_entry, leave, fail, .ctx = c, .damaged = c->damaged},
+		 from_fd);
 	fsd_batch_flush(c->batch);
 	json_decref(c->firsts);
 	sync_directory(c, to_fd, c->from);

@@ -39,6 +39,7 @@ static int export_all(struct fsd_copy *c, int from_fd, int to_fd)
 	if (!fsd_staleness_may_export(&staleness, to_fd, c->to))
 		return FSD_EXIT_FAILED;
 	code = fsd_copy_all(c, from_fd, to_fd);
+	fsd_repairs_clear(&c->repairs);
 	if (!is_half_restored && !fsd_restore_is_unfinished(c->from, c->data))
 		return code;
 	fsd_complain(FSD_HALF_RESTORED
@@ -68,6 +69,8 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 			     .data = mount->source,
 			     .folder = mount->folder,
 			     .part = part,
+			     .repairs.data = mount->source,
+			     .damaged = fsd_copy_export_damaged,
 			     .file = fsd_copy_export_file,
 			     .hard_link = fsd_copy_export_hard_link};
 	const bool is_new = access(dir, F_OK);

@@ -232,6 +232,12 @@ static int write_copy(struct fsd_copy *c, struct fsd_entry *e, enum content cont
 	return rv;
 }
 
+static const char *await_repair(struct fsd_copy *c, const struct fsd_entry *e)
+{
+	fsd_progress_clear(&c->progress);
+	return fsd_repairs_await(&c->repairs, e->dir_fd, e->name, fsd_copy_in_mount(c, e->path));
+}
+
 int fsd_copy_export_file(struct fsd_copy *c, struct fsd_entry *e)
 {
 	char problem[WREP_PROBLEM_SIZE] = "";
@@ -244,6 +250,11 @@ int fsd_copy_export_file(struct fsd_copy *c, struct fsd_entry *e)
 	if (!rv && may_replace(c, e, is_database)) {
 		fsd_remove_on_signal(c->place.dir_fd, FSD_EXPORT_DRAFT);
 		rv = write_copy(c, e, is_database ? DATABASE : REGULAR, problem);
+		/* SQLite reports a damaged page as any other I/O error, and its repair may be over already. */
+		if (rv == -EIO && is_database) {
+			problem[0] = '\0';
+			rv = await_repair(c, e) ? -EBADMSG : write_copy(c, e, DATABASE, problem);
+		}
 		/* Setup has stopped the application, so without a -wal the bytes are all there is. */
 		if (rv == -EUCLEAN && c->part.is_for_setup &&
 		    size_with_wal(e) == (uint64_t)e->st.st_size) {
@@ -254,17 +265,26 @@ int fsd_copy_export_file(struct fsd_copy *c, struct fsd_entry *e)
 		}
 		fsd_remove_on_signal(-1, NULL);
 	}
+	if (rv == -EBADMSG || rv == -ESTALE)
+		return rv;
 	if (rv == -EUCLEAN && problem[0])
 		fsd_copy_leave_out(c, e->path,
 				   "%s; 'dqlitefs backup' keeps the bytes of a damaged database",
 				   problem);
-	else if (rv && rv != -ESTALE)
-		fsd_copy_leave_out(c, e->path, "%s",
-				   rv == -EBADMSG ? "it is damaged: export again, and if that "
-						    "does not help, see the daemon log"
-				   : problem[0]	  ? problem
-						  : strerror(-rv));
-	return rv == -ESTALE ? rv : 0;
+	else if (rv)
+		fsd_copy_leave_out(c, e->path, "%s", problem[0] ? problem : strerror(-rv));
+	return 0;
+}
+
+int fsd_copy_export_damaged(void *copy, struct fsd_entry *e)
+{
+	struct fsd_copy *c = copy;
+	const char *why = await_repair(c, e);
+
+	if (why)
+		fsd_copy_leave_out(c, e->path, "it is damaged: export again once it is back; %s",
+				   why);
+	return why ? FSD_WALK_SKIP : 0;
 }
 
 int fsd_copy_export_hard_link(struct fsd_copy *c, struct fsd_entry *e, const struct fsd_sink *first)

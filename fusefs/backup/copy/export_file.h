@@ -12,4 +12,7 @@ int fsd_copy_export_file(struct fsd_copy *c, struct fsd_entry *e);
 int fsd_copy_export_hard_link(struct fsd_copy *c, struct fsd_entry *e,
 			      const struct fsd_sink *first);
 
+/* Waits for the repair of a damaged file, or leaves it out. Returns as `damaged` of struct fsd_walk. */
+int fsd_copy_export_damaged(void *copy, struct fsd_entry *e);
+
 #endif

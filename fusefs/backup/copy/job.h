@@ -8,6 +8,7 @@
 #include "backup/batch.h"
 #include "backup/demand.h"
 #include "backup/draft.h"
+#include "backup/repairs.h"
 #include "backup/tree/sink.h"
 #include "backup/tree/walk.h"
 #include "client/cli.h"
@@ -23,10 +24,13 @@ struct fsd_copy {
 	int temp_fd;	  /* of an import: a directory for temporary files */
 	const char *data; /* of an export: the mount's data directory */
 	char node[FSD_SHOWN_SIZE];
-	/* Copies one regular file to `place`, or leaves it out. Returns 0, or -ESTALE without a line if its name has changed. */
+	/* Copies one regular file to `place`, or leaves it out. Returns 0; or, without a line, -ESTALE if its name has changed, and
+	 * -EBADMSG if it is damaged. */
 	int (*file)(struct fsd_copy *c, struct fsd_entry *e);
 	/* Links `place` to the copy `first`. Returns as fsd_hard_link_store(); -ECANCELED if it has left the entry out. */
 	int (*hard_link)(struct fsd_copy *c, struct fsd_entry *e, const struct fsd_sink *first);
+	fsd_visit_fn *damaged;	    /* of an export; as in struct fsd_walk */
+	struct fsd_repairs repairs; /* for that */
 	struct fsd_sink place;
 	json_t *firsts; /* hard_links.h */
 	struct fsd_batch

@@ -54,7 +54,7 @@ static bool warn_of_other_database(const struct fsd_restore *r)
 	FSD_EACH(database, json_object_get(status, "databases")) {
 		snprintf(name, sizeof(name), "%s", fsd_text_at(database, "name"));
 		if (fsd_says_at(database, "mode", "file") || fsd_unescape(name) ||
-		    fsd_restore_find_member(r, name))
+		    fsd_restore_find_member(r, name) || json_object_get(r->omitted, name))
 			continue;
 		fsd_complain(
 			"%s%s may belong to another application: it lacks the mount's database %s%s",
@@ -97,11 +97,25 @@ int fsd_restore_set_top(const struct fsd_restore *r)
 	return fsd_saved_top_apply(&top, &r->mount, r->mount_fd, r->force && !is_foreign);
 }
 
+/* Names all of them, because no other command lists them. */
+static void name_omitted(const struct fsd_restore *r)
+{
+	char shown[FSD_SHOWN_SIZE];
+	const char *path;
+	json_t *unused;
+
+	json_object_foreach(r->omitted, path, unused)
+	{
+		fsd_complain("%s lacks %s", r->source, fsd_shown(path, shown));
+	}
+}
+
 bool fsd_restore_warn_of_flaws(const struct fsd_restore *r)
 {
 	const json_t *list = r->tar ? fsd_tar_list(r->tar) : NULL;
 	const bool is_half = fsd_flag_at(list, FSD_TAR_HALF_RESTORED);
 	const bool is_incomplete = fsd_flag_at(list, FSD_TAR_INCOMPLETE);
+	const bool omits = json_object_size(r->omitted);
 	const bool is_stale = fsd_flag_at(list, FSD_TAR_STALE);
 
 	fsd_progress_clear(r->progress);
@@ -109,7 +123,8 @@ bool fsd_restore_warn_of_flaws(const struct fsd_restore *r)
 		fsd_complain("%s is a rescue copy of an unfinished restore, so its files may be "
 			     "half old and half new: prefer another backup",
 			     r->source);
-	if (fsd_flag_at(list, FSD_TAR_LACKS_DAMAGED))
+	name_omitted(r);
+	if (omits || fsd_flag_at(list, FSD_TAR_LACKS_DAMAGED))
 		fsd_complain("%s lacks files that were damaged: take those from an earlier backup",
 			     r->source);
 	else if (is_incomplete)
@@ -120,12 +135,12 @@ bool fsd_restore_warn_of_flaws(const struct fsd_restore *r)
 		fsd_complain("%s is from a node that was cut off or lagged, so it may lack the "
 			     "commits after %s: prefer a backup from another node",
 			     r->source, r->taken);
-	return is_half || is_incomplete || is_stale;
+	return is_half || is_incomplete || is_stale || omits;
 }
 
 bool fsd_restore_refuses_flaws(const struct fsd_restore *r)
 {
-	if (!fsd_restore_warn_of_flaws(r) || r->force || r->only ||
+	if (!fsd_restore_warn_of_flaws(r) || r->force || r->only || !r->tar ||
 	    !fsd_flag_at(fsd_tar_list(r->tar), FSD_TAR_HALF_RESTORED))
 		return false;
 	fsd_complain("nothing was restored: only 'restore --force' accepts a whole rescue copy");

@@ -14,7 +14,7 @@ bool fsd_restore_refuses_foreign(const struct fsd_restore *r);
 /* Gives the mount point the source's owner and mode. Returns 0, or -errno after an error message. */
 int fsd_restore_set_top(const struct fsd_restore *r);
 
-/* Repeats the flaws that `backup` has reported. Returns whether there are any. */
+/* Repeats the flaws that `backup` has reported, and names the files that the source omits. Returns whether there are any. */
 bool fsd_restore_warn_of_flaws(const struct fsd_restore *r);
 
 /* Refuses a backup with flaws unless the operator has chosen it, because an application must not start on half a restore.

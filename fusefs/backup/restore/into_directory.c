@@ -99,6 +99,9 @@ static int unpack_archive(struct fsd_restore *r, const struct fsd_restore_reques
 		return FSD_EXIT_FAILED;
 	fsd_progress_clear(r->progress);
 	r->is_rescue_copy = fsd_restore_is_half_restored(&restored);
+	r->omitted = restored.omitted;
+	r->unsound += fsd_restore_warn_of_flaws(r);
+	json_decref(TAKE_POINTER(r->omitted));
 	r->databases = (unsigned)restored.databases;
 	r->files = (unsigned)restored.files;
 	fsd_restore_moment_text(&restored, r->taken);

@@ -55,6 +55,13 @@ static int record_origin(const struct fsd_restore *r)
 	return r->restored && !r->only ? fsd_restored_record(r->restored, r->mount.source) : 0;
 }
 
+/* Does the archive omit a file? Then the restore fails at its end. `backup` has reported that itself, but no command has failed for
+ * an archive. */
+static bool is_incomplete_archive(const struct fsd_restore *r)
+{
+	return r->restored && json_object_size(r->omitted);
+}
+
 static int store_source(struct fsd_restore *r)
 {
 	const bool is_marked = r->marker_fd >= 0;
@@ -81,6 +88,9 @@ static int store_source(struct fsd_restore *r)
 	if (is_marked && r->unsound)
 		fsd_complain("the restore is finished, so the next --if-empty will exit with 0: "
 			     "repair or replace the databases named above before you use them");
+	if (is_incomplete_archive(r))
+		fsd_complain("all is restored but the files that %s lacks%s", r->source,
+			     is_marked ? ", so the next --if-empty will exit with 0" : "");
 	/* Before the marker goes, so that the next --if-empty ends what a killed one has left. */
 	if (r->has_stopped &&
 	    fsd_maintenance_end(r->mount.mountpoint, FSD_MAINTENANCE_RESTORE, NULL))
@@ -88,7 +98,7 @@ static int store_source(struct fsd_restore *r)
 	r->resumes = false;
 	return fsd_restore_release_marker(r, 0) ||
 	       fsd_restore_print_summary("restored", r->databases, r->files, r->taken) ||
-	       fsd_restore_print_extraneous(r) || r->unsound;
+	       fsd_restore_print_extraneous(r) || r->unsound || is_incomplete_archive(r);
 }
 
 /* Ends `--if-empty` on a cluster with data, once no other restore is under way: the application starts after this command.
@@ -104,7 +114,7 @@ static int restore_marked(struct fsd_restore *r)
 {
 	int rv;
 
-	if (!r->resumes && !fsd_restore_source_has_data(r))
+	if (!r->resumes && !fsd_restore_source_has_data(r) && !is_incomplete_archive(r))
 		return record_origin(r) ? FSD_EXIT_FAILED
 					: fsd_restore_print_skipped("the source has no data");
 	rv = r->defers ? fsd_restore_claim(r) : 0;
@@ -148,7 +158,7 @@ static int restore_source(struct fsd_restore *r)
 
 static int restore_archive(struct fsd_restore *r, const struct fsd_restore_request *request)
 {
-	struct fsd_restored restored;
+	struct fsd_restored restored = {0};
 	struct fsd_staging staging;
 	int rv, code;
 
@@ -161,6 +171,7 @@ static int restore_archive(struct fsd_restore *r, const struct fsd_restore_reque
 		code = FSD_EXIT_FAILED;
 	else
 		code = fsd_restore_use_tree(r, staging.fd, &restored, restore_source);
+	json_decref(restored.omitted);
 	fsd_staging_end(&staging, false);
 	return code;
 }

@@ -59,6 +59,7 @@ struct fsd_restore {
 	int source_fd;			     /* the backup, or the root of the tree */
 	struct fsd_tar *tar;		     /* NULL for a tree */
 	const struct fsd_restored *restored; /* NULL for a backup */
+	json_t *omitted; /* the set of paths that the source lacks, because they were damaged; or NULL */
 	char taken[FSD_SHOWN_SIZE];
 	struct fsd_member *members; /* sorted by path after the first pass */
 	size_t count, room;

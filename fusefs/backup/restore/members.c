@@ -9,6 +9,7 @@
 #include "backup/tree/tar.h"
 #include "backup/tree/top.h"
 #include "backup/tree/walk.h"
+#include "copies.h"
 
 int fsd_restore_by_path(const void *a, const void *b)
 {
@@ -98,6 +99,15 @@ static bool has_member_below(const struct fsd_restore *r, const char *path)
 	return false;
 }
 
+/* Is `path` a file that the source omits, or a side file of one? */
+static bool is_omitted(const struct fsd_restore *r, const char *path)
+{
+	size_t length;
+
+	return json_object_get(r->omitted, path) ||
+	       (wrep_is_side_file(path, &length) && json_object_getn(r->omitted, path, length));
+}
+
 enum fsd_in_source fsd_restore_in_source(const void *restore, const char *path)
 {
 	const struct fsd_member *m = fsd_restore_find_member(restore, path);
@@ -106,6 +116,8 @@ enum fsd_in_source fsd_restore_in_source(const void *restore, const char *path)
 		return FSD_SOURCE_HAS_DATABASE;
 	if (m)
 		return S_ISDIR(m->type) ? FSD_SOURCE_HAS_DIRECTORY : FSD_SOURCE_HAS_FILE;
+	if (is_omitted(restore, path)) /* the mount may have its last copy */
+		return FSD_SOURCE_HAS_FILE;
 	return has_member_below(restore, path) ? FSD_SOURCE_HAS_DIRECTORY : FSD_SOURCE_LACKS;
 }
 

@@ -24,6 +24,7 @@
 #include "client/client.h"
 #include "client/progress.h"
 #include "copies.h"
+#include "node/json.h"
 #include "node/owners.h"
 #include "node/values.h"
 #include "scope.h"
@@ -189,6 +190,12 @@ static int use_list(struct fsd_restore *r, json_t *list)
 		return -EINVAL;
 	}
 	fsd_client_text(list, "taken", r->taken);
+	r->omitted = json_object();
+	FSD_EACH(omitted, json_object_get(list, FSD_TAR_OMITTED)) {
+		AUTO_FREE char *path = fsd_bytes_of(omitted);
+
+		json_object_set_new_nocheck(r->omitted, path, json_true());
+	}
 	for (size_t i = 0; i < r->count && !rv; i++)
 		rv = fsd_tar_correct_name(r->tar, &r->members[i].path);
 	return rv;
@@ -285,6 +292,7 @@ static int use_source(struct fsd_restore *r, int (*use)(struct fsd_restore *r))
 		free_member(&r->members[i]);
 	free(r->members);
 	json_decref(r->firsts);
+	json_decref(TAKE_POINTER(r->omitted));
 	return code;
 }
 
@@ -307,6 +315,7 @@ int fsd_restore_use_tree(struct fsd_restore *r, int root_fd, const struct fsd_re
 {
 	r->source_fd = root_fd;
 	r->restored = restored;
+	r->omitted = json_incref(restored->omitted);
 	fsd_restore_moment_text(restored, r->taken);
 	return use_source(r, use);
 }

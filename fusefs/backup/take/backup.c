@@ -41,6 +41,7 @@ static void clear(struct fsd_backup *b)
 	fsd_backup_close_databases(b);
 	json_decref(b->local);
 	json_decref(b->directories);
+	fsd_repairs_clear(&b->repairs);
 	json_decref(TAKE_POINTER(b->damaged));
 	json_decref(TAKE_POINTER(b->listed_directories));
 	json_decref(TAKE_POINTER(b->settled));
@@ -239,6 +240,7 @@ int fsd_backup(const struct fsd_backup_request *request, struct fsd_backed_up *o
 	struct fsd_backup b = {.mountpoint = request->mountpoint,
 			       .mount = &request->mount,
 			       .data = request->mount.source,
+			       .repairs.data = request->mount.source,
 			       .is_via_copy = request->is_via_copy,
 			       .wanted = request->wanted,
 			       .rate = request->rate};

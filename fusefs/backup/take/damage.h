@@ -4,11 +4,11 @@
 
 #include "backup/take/job.h"
 
-/* Handles a database that SQLite could not read. Returns FSD_DISTURBED, because a backup from a temporary copy can read it; or
- * -EBADMSG after an error message if it is damaged. */
-int fsd_backup_cannot_read(struct fsd_backup *b, const char *name, const char *problem);
+/* Waits for the repair of a file of the mount, if it is damaged. Returns as fsd_repairs_await(). */
+const char *fsd_backup_await_repair(struct fsd_backup *b, const char *path);
 
-/* Leaves the file out of a backup of everything, if it is damaged. Returns whether it did. */
-bool fsd_backup_leave_out_if_damaged(struct fsd_backup *b, const char *path);
+/* Leaves a damaged file out of the backup, and prints `why`, a text as in repairs.h. Returns 0; or -errno after an error message,
+ * also if the user has named that file. */
+int fsd_backup_leave_out(struct fsd_backup *b, const char *path, const char *why);
 
 #endif

@@ -64,12 +64,13 @@ void fsd_backup_close_databases(struct fsd_backup *b)
 }
 
 /* Opens a database through the descriptor of its directory, whose owner could replace that with a link. Returns 1 if it is
- * open; 0: not now; FSD_DISTURBED; or -EBADMSG after an error message. */
+ * open; 0: not now; FSD_DISTURBED; or -errno after an error message. */
 static int open_database(struct fsd_backup *b, const char *name, struct fsd_backup_database *out)
 {
 	char path[2 * PATH_MAX], problem[WREP_PROBLEM_SIZE] = "";
 	AUTO_CLOSE int dir_fd = -1;
 	struct fsd_sink place;
+	const char *why;
 	int rv = 0;
 
 	if (snprintf(path, sizeof(path), "%s/%s", b->mountpoint, name) > SQLITE_PATH_MAX)
@@ -89,10 +90,11 @@ static int open_database(struct fsd_backup *b, const char *name, struct fsd_back
 		out->dir_fd = TAKE_FD(dir_fd);
 		return 1;
 	}
-	if (fsd_backup_leave_out_if_damaged(b, name))
-		return 0;
-	rv = fsd_backup_cannot_read(b, name, problem[0] ? problem : strerror(-rv));
-	return rv == FSD_DISTURBED ? 0 : rv;
+	why = fsd_backup_await_repair(b, name);
+	if (why)
+		return fsd_backup_leave_out(b, name, why);
+	fsd_backup_cannot_read(b, name, problem[0] ? problem : strerror(-rv));
+	return 0;
 }
 
 bool fsd_backup_is_wanted(const struct fsd_backup *b, const char *name)

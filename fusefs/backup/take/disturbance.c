@@ -29,6 +29,11 @@ int fsd_backup_disturbed(struct fsd_backup *b, const char *format, ...)
 	return FSD_DISTURBED;
 }
 
+int fsd_backup_cannot_read(struct fsd_backup *b, const char *name, const char *problem)
+{
+	return fsd_backup_disturbed(b, "%s could not be read (%s)", name, problem);
+}
+
 uint64_t fsd_backup_room_for_copy(const struct fsd_backup *b)
 {
 	return 2 * (b->file_bytes - MIN(b->hole_bytes, b->file_bytes) + b->database_bytes) +

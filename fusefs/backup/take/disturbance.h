@@ -9,6 +9,10 @@
 __attribute__((format(printf, 2, 3))) int fsd_backup_disturbed(struct fsd_backup *b,
 							       const char *format, ...);
 
+/* Notes that SQLite could not read a database. Returns FSD_DISTURBED: a backup from a temporary copy needs no SQLite, and waits
+ * for a repair. */
+int fsd_backup_cannot_read(struct fsd_backup *b, const char *name, const char *problem);
+
 /* The free bytes that a temporary copy needs: for the base, and for the files that are made of it. */
 uint64_t fsd_backup_room_for_copy(const struct fsd_backup *b);
 

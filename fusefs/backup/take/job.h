@@ -7,6 +7,7 @@
 #include <limits.h>
 #include <sys/stat.h>
 #include <time.h>
+#include "backup/repairs.h"
 #include "backup/staleness.h"
 #include "backup/tree/growth.h"
 #include "backup/tree/output.h"
@@ -54,9 +55,10 @@ struct fsd_backup {
 	struct fsd_growth *growth;
 	struct fsd_growing
 		*growing; /* the file that is being written, if it has grown; else NULL */
-	json_t *damaged;  /* the set of paths that are left out, because they cannot be opened */
-	json_t *firsts;	  /* hard_links.h */
-	json_t *regular;  /* the paths of regular files that begin like a database; or NULL */
+	struct fsd_repairs repairs;
+	json_t *damaged; /* the set of paths that are left out, because they cannot be opened */
+	json_t *firsts;	 /* hard_links.h */
+	json_t *regular; /* the paths of regular files that begin like a database; or NULL */
 	bool has_torn_database; /* the temporary copy has one */
 	bool is_half_restored;	/* a restore was unfinished at some time of the backup */
 	bool is_incomplete;	/* it lacks a file of the moment, and could not start over */

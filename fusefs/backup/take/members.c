@@ -199,8 +199,22 @@ static int cannot_read_file(struct fsd_backup *b, const char *path, int error)
 {
 	if (error == -ESTALE)
 		return fsd_backup_disturbed(b, "%s was overwritten", path);
+	if (error == -EBADMSG) /* its member has begun, so only another attempt can leave it out */
+		return fsd_backup_disturbed(b, "%s was found damaged", path);
 	fsd_complain("cannot read %s: %s", path, strerror(-error));
 	return -EIO;
+}
+
+/* Like rlog_read_some(), but waits for the repair of a damaged page. */
+static ssize_t read_repaired(struct fsd_backup *b, const struct fsd_entry *e, char *piece,
+			     size_t len, uint64_t at)
+{
+	ssize_t got = rlog_read_some(e->fd, piece, len, at);
+
+	for (int i = 0;
+	     i < FSD_REPAIRS_MAX && got == -EBADMSG && !fsd_backup_await_repair(b, e->path); i++)
+		got = rlog_read_some(e->fd, piece, len, at);
+	return got;
 }
 
 /* Writes the bytes from `at` to `end`. They are zeros in a hole, and where the file was truncated meanwhile. */
@@ -212,7 +226,7 @@ static int put_range(struct fsd_backup *b, const struct fsd_entry *e, uint64_t a
 
 	for (size_t len; at < end && !rv; at += len) {
 		len = MIN(sizeof(piece), end - at);
-		const ssize_t got = is_hole ? 0 : rlog_read_some(e->fd, piece, len, at);
+		const ssize_t got = is_hole ? 0 : read_repaired(b, e, piece, len, at);
 
 		if (got < 0)
 			return cannot_read_file(b, e->path, (int)got);
@@ -300,7 +314,7 @@ static int put_file(struct fsd_backup *b, struct fsd_entry *e)
 	e->first_name = fsd_hard_links_first(b->firsts, &e->st);
 	rv = e->first_name ? 0 : fsd_entry_open(e);
 	if (rv)
-		return rv == -EBADMSG && fsd_backup_leave_out_if_damaged(b, e->path) ? 0 : rv;
+		return rv;
 	if (e->read && (b->is_via_copy ? fsd_file_is_database(e->fd) : is_database(e))) {
 		rv = note_if_regular(b, e);
 		if (rv < 0 ||
@@ -375,13 +389,30 @@ int fsd_backup_put_rest(void *backup, struct fsd_entry *e)
 
 static bool is_settled(void *backup, const char *path)
 {
-	return json_object_get(((struct fsd_backup *)backup)->settled, path);
+	const struct fsd_backup *b = backup;
+
+	return json_object_get(b->settled, path) || json_object_get(b->damaged, path);
+}
+
+static int await_or_leave_out(void *backup, struct fsd_entry *e)
+{
+	struct fsd_backup *b = backup;
+	const char *why = fsd_backup_await_repair(b, e->path);
+
+	if (!why)
+		return 0;
+	return fsd_backup_stop_unless_ok(b, fsd_backup_leave_out(b, e->path, why)) ? FSD_WALK_STOP
+										   : FSD_WALK_SKIP;
 }
 
 int fsd_backup_walk(struct fsd_backup *b, fsd_visit_fn *visit, bool is_brief)
 {
-	const struct fsd_walk how = {visit, .ctx = b, .root = b->mountpoint, .is_brief = is_brief,
-				     .skips = is_settled};
+	const struct fsd_walk how = {visit,
+				     .ctx = b,
+				     .root = b->mountpoint,
+				     .is_brief = is_brief,
+				     .skips = is_settled,
+				     .damaged = await_or_leave_out};
 	const int rv = fsd_walk(&how, b->root_fd);
 
 	assert(rv != FSD_WALK_STOP || b->result < 0); /* a stopped walk is no complete backup */
@@ -398,6 +429,20 @@ int fsd_backup_begin_tar(struct fsd_backup *b, uint64_t bytes)
 	return b->tar ? 0 : -EIO;
 }
 
+/* Records in the list which damaged files the backup lacks. */
+static void list_damaged(const struct fsd_backup *b, json_t *list)
+{
+	json_t *paths = json_array(), *unused;
+	const char *path;
+
+	json_object_foreach(b->damaged, path, unused)
+	{
+		json_array_append_new(paths, fsd_bytes_json(path));
+	}
+	json_object_set_new(list, FSD_TAR_OMITTED, paths);
+	json_object_set_new(list, FSD_TAR_LACKS_DAMAGED, json_true());
+}
+
 int fsd_backup_finish_tar(struct fsd_backup *b, time_t taken)
 {
 	json_t *list, *top = *b->wanted ? NULL : fsd_saved_top_json(b->data);
@@ -410,7 +455,7 @@ int fsd_backup_finish_tar(struct fsd_backup *b, time_t taken)
 	if (b->is_half_restored)
 		json_object_set_new(list, FSD_TAR_HALF_RESTORED, json_true());
 	if (json_object_size(b->damaged))
-		json_object_set_new(list, FSD_TAR_LACKS_DAMAGED, json_true());
+		list_damaged(b, list);
 	if (b->is_incomplete || json_object_size(b->damaged))
 		json_object_set_new(list, FSD_TAR_INCOMPLETE, json_true());
 	return fsd_tar_finish(b->tar, list);

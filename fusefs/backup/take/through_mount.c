@@ -8,6 +8,7 @@
 #include <time.h>
 #include "backup/bulk.h"
 #include "backup/inventory.h"
+#include "backup/take/damage.h"
 #include "backup/take/databases.h"
 #include "backup/take/disturbance.h"
 #include "backup/take/members.h"
@@ -58,18 +59,29 @@ static int note_name(void *backup, struct fsd_entry *e)
 	return json_object_set_new_nocheck(b->unstamped, e->path, json_true()) ? -ENOMEM : 0;
 }
 
+/* Reads the attributes of a file. A lost file has none until its repair. 0 or -errno. */
+static int stat_repaired(struct fsd_backup *b, struct fsd_entry *e)
+{
+	if (!fstatat(b->root_fd, e->path, &e->st, AT_SYMLINK_NOFOLLOW))
+		return 0;
+	if (errno != EBADMSG)
+		return -errno;
+	fsd_backup_await_repair(b, e->path);
+	return fstatat(b->root_fd, e->path, &e->st, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
+}
+
 /* A file whose attributes cannot be read gets a stamp that matches nothing. */
 static int stamp_file(void *backup, const struct fsd_entry *loaded, const char *unused)
 {
 	struct fsd_backup *b = backup;
 	struct fsd_entry e = *loaded;
+	const int rv = e.st.st_mode ? 0 : stat_repaired(b, &e);
 
 	json_object_del(b->unstamped, e.path);
-	if (!e.st.st_mode && fstatat(b->root_fd, e.path, &e.st, AT_SYMLINK_NOFOLLOW)) {
-		if (errno == ENOENT || errno == ENOTDIR)
-			return 0;
+	if (rv == -ENOENT || rv == -ENOTDIR)
+		return 0;
+	if (rv)
 		e.st = (struct stat){.st_mode = S_IFREG};
-	}
 	if (S_ISDIR(e.st.st_mode) || !note_owed(b, &e))
 		return 0;
 	fsd_complain("out of memory");

@@ -6,6 +6,7 @@
 #include <time.h>
 #include "backup/backup.h"
 #include "backup/point_in_time.h"
+#include "backup/take/damage.h"
 #include "backup/take/databases.h"
 #include "backup/take/disturbance.h"
 #include "backup/take/members.h"
@@ -35,6 +36,30 @@ static int make_copy(struct fsd_backup *b, const struct fsd_staging *copy, struc
 		*out = (struct fsd_restored){.from_ms = (int64_t)time(NULL) * 1000};
 	fsd_staging_end(&archive, false);
 	return rv < 0 ? rv : 0;
+}
+
+/* Leaves out the wanted files that the copy lacks. The mount tells why. 0, or -errno after an error message. */
+static int leave_out_omitted(struct fsd_backup *b, json_t *omitted)
+{
+	const char *path;
+	json_t *unused;
+
+	b->damaged = json_object();
+	json_object_foreach(omitted, path, unused)
+	{
+		const char *why;
+		int rv;
+
+		if (!fsd_backup_is_wanted(b, path))
+			continue;
+		why = fsd_backup_await_repair(b, path);
+		rv = fsd_backup_leave_out(b, path,
+					  why ? why
+					      : "its repair came too late: repeat the backup");
+		if (rv)
+			return rv;
+	}
+	return 0;
 }
 
 static int put_wanted(void *backup, struct fsd_entry *e)
@@ -81,7 +106,7 @@ static int pack_copy(struct fsd_backup *b, const struct fsd_restored *copied)
 int fsd_backup_read_via_copy(struct fsd_backup *b)
 {
 	const int mount_fd = b->root_fd;
-	struct fsd_restored copied;
+	struct fsd_restored copied = {0};
 	struct fsd_staging copy;
 	int rv;
 
@@ -95,8 +120,11 @@ int fsd_backup_read_via_copy(struct fsd_backup *b)
 	if (rv)
 		return rv;
 	b->is_via_copy = true;
-	b->root_fd = copy.fd;
 	rv = make_copy(b, &copy, &copied);
+	if (!rv)
+		rv = leave_out_omitted(b, copied.omitted);
+	json_decref(TAKE_POINTER(copied.omitted));
+	b->root_fd = copy.fd;
 	if (!rv)
 		rv = pack_copy(b, &copied);
 	b->root_fd = mount_fd;

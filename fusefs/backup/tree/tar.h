@@ -18,6 +18,8 @@
 #define FSD_TAR_HALF_RESTORED "half_restored"
 #define FSD_TAR_INCOMPLETE "incomplete"
 #define FSD_TAR_LACKS_DAMAGED "lacks_damaged" /* only with FSD_TAR_INCOMPLETE */
+/* The paths of the damaged files that a backup or a base lacks. Absent if there are none, and up to release 0.8.0. */
+#define FSD_TAR_OMITTED "omitted"
 /* True in the backup of a node that may have lacked commits, and otherwise absent. */
 #define FSD_TAR_STALE "stale"
 

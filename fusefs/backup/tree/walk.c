@@ -328,6 +328,20 @@ static int visit_name(const struct walker *w, struct step *s)
 	return -ESTALE;
 }
 
+/* Like visit_name(), and again after each repair of a damaged file. */
+static int visit_repaired(const struct walker *w, struct step *s)
+{
+	int rv = visit_name(w, s);
+
+	for (int i = 0; i < FSD_REPAIRS_MAX && rv == -EBADMSG && w->walk->damaged; i++) {
+		rv = w->walk->damaged(w->walk->ctx, &s->entry);
+		if (rv)
+			break;
+		rv = visit_name(w, s);
+	}
+	return rv;
+}
+
 static void fail(struct walker *w, const char *verb, int error)
 {
 	if (w->walk->fail)
@@ -367,7 +381,7 @@ static int walk_listing(struct walker *w, const struct listing *l, unsigned dept
 		} else if (w->walk->is_brief && d->d_type != DT_DIR && d->d_type != DT_UNKNOWN) {
 			rv = visit_once(w, &s);
 		} else {
-			rv = visit_name(w, &s);
+			rv = visit_repaired(w, &s);
 		}
 		if (rv < 0) {
 			fail(w, s.is_visited ? "read" : "list", -rv);

@@ -102,6 +102,9 @@ enum {
  * of fsd_has_vanished(); then it counts as ESTALE. */
 typedef int fsd_visit_fn(void *ctx, struct fsd_entry *e);
 
+/* How often a step is repeated after the repair of its file. A failing disk could damage the file for ever. */
+#define FSD_REPAIRS_MAX 5
+
 struct fsd_walk {
 	fsd_visit_fn *visit;
 	void (*leave)(void *ctx,
@@ -112,6 +115,9 @@ struct fsd_walk {
 	const char *root; /* in that line */
 	bool is_brief; /* saves a lookup for each file: only the type and st_ino are set, except for directories */
 	bool (*skips)(void *ctx, const char *path); /* before any call on it; or NULL */
+	/* Gets a name whose lookup or visit has failed with EBADMSG; e->st is not valid. Returns 0 to have both repeated, up to
+	 * FSD_REPAIRS_MAX times, or another result for the visit. May be NULL. */
+	fsd_visit_fn *damaged;
 };
 
 /* Visits everything beneath the directory `root_fd` in the order of the names, a directory before its content. Follows no

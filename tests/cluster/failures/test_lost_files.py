@@ -484,7 +484,7 @@ def test_backups_keep_the_other_files_safe(trio, workspace):
     assert earlier.read_bytes() == complete
     with tarfile.open(later) as tar:
         assert {*FILES, "app.db", "other.db"} - set(tar.getnames()) == {FILES[1], "app.db"}
-    until("a base fails", lambda: "restore or remove it" in archiver.log.read_text())
+    until("a base lacks them", lambda: "base backup lacks a file" in archiver.log.read_text())
     leader.path("last").write_bytes(CONTENT)
     archiver.end()
     assert restore(archive, restored).code == 0

@@ -85,6 +85,8 @@ static int take_base(struct wrep_feed *feed)
 				append(&file->content, bytes, len);
 		}
 	}
+	if (!rv && archive.base.omitted_count) /* the check compares all files */
+		rv = -EAGAIN;
 	archive.has_base = !rv;
 	archive.next = archive.base.index + 1;
 	if (!rv)
