@@ -16,6 +16,7 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/progress.h"
+#include "node/json.h"
 
 #define EXIT_DAMAGED 6 /* as `status --check` */
 #define PAUSE_MS 200
@@ -30,6 +31,7 @@ struct verify {
 	bool as_json;
 	struct fsd_progress progress; /* bytes of all copies */
 	json_t *names, *sizes;	      /* of the files, in the same order */
+	json_t *links;		      /* the set of those names that are symbolic links */
 	json_t *ahead;	   /* answers about the next files, which came with an earlier one */
 	json_t *checksums; /* the first that was seen, by id, version and name */
 	uint64_t other_files, printed;
@@ -166,6 +168,14 @@ static void print_line(struct verify *v, json_t *line, json_t *answer)
 	fflush(stdout);
 }
 
+/* A symbolic link has no pages, so only its loss is told. */
+static bool is_sound_link(const struct verify *v, const json_t *name, const json_t *answer)
+{
+	return json_object_get(v->links, json_string_value(name)) &&
+	       json_is_false(json_object_get(answer, "damaged")) &&
+	       !json_object_get(answer, "fails");
+}
+
 /* False: the daemon here does not answer any more. */
 static bool verify_one(struct verify *v, json_t *member, size_t k, int64_t *patience_ms)
 {
@@ -177,7 +187,7 @@ static bool verify_one(struct verify *v, json_t *member, size_t k, int64_t *pati
 	fsd_progress_show(&v->progress, 0);
 	if (!answer)
 		return false;
-	if (!json_is_true(json_object_get(answer, "gone"))) {
+	if (!json_is_true(json_object_get(answer, "gone")) && !is_sound_link(v, name, answer)) {
 		line = json_pack("{s:O, s:O, s:O, s:O*, s:O*, s:O*, s:O*, s:s}", "name", name,
 				 "node", json_object_get(member, "node"), "address",
 				 json_object_get(member, "address"), "plain",
@@ -223,17 +233,33 @@ static bool verify_own_files(struct verify *v, json_t *member)
 	return true;
 }
 
+static void add_name(struct verify *v, const char *below, off_t bytes, bool is_link)
+{
+	char path[2 * PATH_MAX];
+	json_t *name;
+
+	snprintf(path, sizeof(path), "%s%s", v->folder, below);
+	name = fsd_bytes_json(path);
+	if (is_link)
+		json_object_set_new(v->links, json_string_value(name), json_true());
+	json_array_append_new(v->names, name);
+	json_array_append_new(v->sizes, json_integer(bytes));
+}
+
 static int note_file(void *verify, struct fsd_entry *entry)
 {
-	struct verify *v = verify;
-	char path[2 * PATH_MAX];
+	const bool is_link = S_ISLNK(entry->st.st_mode);
 
-	if (S_ISREG(entry->st.st_mode)) {
-		snprintf(path, sizeof(path), "%s%s", v->folder, entry->path);
-		json_array_append_new(v->names, fsd_bytes_json(path));
-		json_array_append_new(v->sizes, json_integer(entry->st.st_size));
-	}
+	if (is_link || S_ISREG(entry->st.st_mode))
+		add_name(verify, entry->path, is_link ? 0 : entry->st.st_size, is_link);
 	return 0;
+}
+
+/* This node has lost the file with its attributes, but each node can still be asked for its copy. */
+static int note_lost_file(void *verify, struct fsd_entry *entry)
+{
+	add_name(verify, entry->path, 0, false);
+	return FSD_WALK_SKIP;
 }
 
 /* A tiebreaker has no mount to walk, so its daemon lists each directory. False after a line on stderr. */
@@ -250,18 +276,22 @@ static bool list_by_daemon(struct verify *v)
 		if (!answer)
 			return false;
 		json_array_extend(directories, json_object_get(answer, "directories"));
-		for (size_t k = 0; k < json_array_size(files); k++) {
-			json_array_append(v->names, json_object_get(json_array_get(files, k), "path"));
-			json_array_append(v->sizes, json_object_get(json_array_get(files, k), "bytes"));
+		FSD_EACH(file, files) {
+			json_array_append(v->names, json_object_get(file, "path"));
+			json_array_append(v->sizes, json_object_get(file, "bytes"));
+			if (fsd_flag_at(file, "link"))
+				json_object_set_new(v->links, fsd_text_at(file, "path"),
+						    json_true());
 		}
 	}
 	return true;
 }
 
-/* Finds all regular files in the mount; false after a line on stderr. A part that cannot be listed must not pass as sound. */
+/* Finds all files and links in the mount; false after a line on stderr. A part that cannot be listed must not pass as sound. */
 static bool list_files(struct verify *v, const struct fsd_mountinfo *mount)
 {
-	const struct fsd_walk walk = {.root = mount->mountpoint, .visit = note_file, .ctx = v};
+	const struct fsd_walk walk = {.root = mount->mountpoint, .visit = note_file,
+				      .damaged = note_lost_file, .ctx = v};
 	const int fd = fsd_mount_root_open(mount);
 
 	if (fd < 0)
@@ -320,8 +350,10 @@ int fsd_cmd_verify(int argc, char **argv)
 	status = fsd_client_call(v.data, fsd_client_brief_status());
 	v.sizes = json_array();
 	v.names = json_array();
+	v.links = json_object();
 	if (!status ||
 	    !(fsd_client_is_tiebreaker(&mount) ? list_by_daemon(&v) : list_files(&v, &mount))) {
+		json_decref(v.links);
 		json_decref(v.names);
 		json_decref(v.sizes);
 		json_decref(status);
@@ -342,6 +374,7 @@ int fsd_cmd_verify(int argc, char **argv)
 	json_decref(v.ahead);
 	json_decref(v.sizes);
 	json_decref(v.checksums);
+	json_decref(v.links);
 	json_decref(v.names);
 	json_decref(status);
 	return v.damaged ? EXIT_DAMAGED : done && !v.unasked ? 0 : FSD_EXIT_FAILED;

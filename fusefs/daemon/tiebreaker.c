@@ -61,7 +61,7 @@ static int list_entry(void *arg, const char *name, mode_t type)
 	AUTO_FREE char *path = NULL;
 	struct stat st;
 
-	if (type != S_IFDIR && type != S_IFREG)
+	if (!type) /* a local file or a side file */
 		return 0;
 	if (asprintf(&path, "%s%s%s", l->path, l->path[0] ? "/" : "", name) < 0)
 		return -ENOMEM;
@@ -70,8 +70,10 @@ static int list_entry(void *arg, const char *name, mode_t type)
 	/* A file that the disk has lost is listed too. */
 	if (fstatat(l->fs->data_fd, path, &st, AT_SYMLINK_NOFOLLOW))
 		st.st_size = 0;
-	return json_array_append_new(l->files, json_pack("{s:o, s:I}", "path", fsd_bytes_json(path),
-							 "bytes", (json_int_t)st.st_size));
+	return json_array_append_new(l->files,
+				     json_pack("{s:o, s:I, s:b}", "path", fsd_bytes_json(path),
+					       "bytes", (json_int_t)st.st_size, "link",
+					       (int)(type == S_IFLNK)));
 }
 
 json_t *fsd_tiebreaker_list(struct fsd *fs, const char *path)

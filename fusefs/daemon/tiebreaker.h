@@ -15,9 +15,9 @@
  * that it may have the configuration of a server. [main thread, before the start] */
 void fsd_tiebreaker_settle_options(struct fsd_options *options);
 
-/* Answers the request "list", in the place of a listing through the mount: {"files": [{"path": "a/b", "bytes": 4096}, ...],
- * "directories": ["a/c", ...]} for the replicated content of the directory `path` ("": the top). NULL when out of memory.
- * [any thread that may wait] */
+/* Answers the request "list", in the place of a listing through the mount: {"files": [{"path": "a/b", "bytes": 4096,
+ * "link": false}, ...], "directories": ["a/c", ...]} for the replicated content of the directory `path` ("": the top). NULL when
+ * out of memory. [any thread that may wait] */
 json_t *fsd_tiebreaker_list(struct fsd *fs, const char *path);
 
 #endif

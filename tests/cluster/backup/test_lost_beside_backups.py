@@ -1,5 +1,6 @@
 """Backups, archives and exports wait for a repair. A file that no node has costs them only that file."""
 
+import json
 import shutil
 import subprocess
 import tarfile
@@ -159,6 +160,21 @@ def test_commits_to_an_omitted_database_cost_a_restore_only_that_database(alone,
     result = restore(archive, out)
     assert result.code == 1 and "lacks other.db\n" in result.err, result
     assert sorted(path.name for path in out.iterdir()) == ["app.db", "folder", "large"]
+
+
+def test_verify_finds_a_lost_symbolic_link(workspace):
+    cluster = Cluster(workspace, 2, OPTIONS).start()
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    leader.path("link").symlink_to("nowhere")
+    cluster.wait_equal()
+    result = run([PROGRAM, "verify", leader.mnt, "--json"])
+    assert (result.code, json.loads(result.out)) == (0, []), result
+    restart(follower)
+    until("the follower serves", lambda: follower.status()["state"] == "serving")
+    (follower.data / "link").unlink()
+    result = run([PROGRAM, "verify", leader.mnt, "--json"])
+    assert result.code == 6, result
+    assert [(line["name"], line["result"]) for line in json.loads(result.out)] == [("link", "DAMAGED")]
 
 
 @pytest.fixture
