@@ -2,6 +2,7 @@
  *
  * The loop only says where they stand, so no commit waits for a disk that is read. Entries that were delivered are
  * committed, on this disk, and stay as they are until their segment goes: then the loop knows them no more.
+ * The callback `restore` may read too, with `until`, although the loop does not run yet.
  */
 #include <errno.h>
 #include <raft.h>
@@ -77,7 +78,8 @@ static int rescue(struct rlog *l, const struct rlog_places *places, struct rlog_
 int rlog_read(struct rlog *l, struct rlog_reading *r)
 {
 	struct places_call c = {.call.turn = find_places, .next = r->next, .until = r->until};
-	int rv = rlog_calls_wait(l->calls, &c.call);
+	int rv = l->calls ? rlog_calls_wait(l->calls, &c.call)
+			  : rlog_places_find(l->log, r->next, r->until, &c.places);
 
 	r->delivered = c.delivered;
 	if (rv != 0 || c.places.count == 0)

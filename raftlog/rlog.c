@@ -225,15 +225,16 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 		release(l);
 		return rv;
 	}
+	*out = l; /* the callbacks may use it */
 	rv = restore(l);
 	if (rv != 0) {
+		*out = NULL;
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
 			 "cannot load the state of the snapshot: %s", strerror(-rv));
 		release(l);
 		return rv;
 	}
 	configure_server(l, config, seed);
-	*out = l; /* the threads begin with callbacks */
 	rv = start(l, config->dir, errmsg);
 	if (rv != 0) {
 		*out = NULL;

@@ -57,6 +57,7 @@ WRAPPED(rlog_free);
 WRAPPED(rlog_submit);
 WRAPPED(rlog_resume);
 WRAPPED(rlog_locate);
+WRAPPED(rlog_read);
 WRAPPED(rlog_status);
 WRAPPED(rlog_snapshot);
 WRAPPED(rlog_format_needed);
@@ -195,6 +196,11 @@ void __wrap_rlog_submit(struct rlog *log, struct rlog_request *req)
 }
 
 /* This log is on no disk. */
+int __wrap_rlog_read(struct rlog *log, struct rlog_reading *r)
+{
+	return -ENOENT;
+}
+
 int __wrap_rlog_locate(struct rlog *log, uint64_t index, struct rlog_location *out)
 {
 	return -ENOENT;
