@@ -207,6 +207,8 @@ walrepl_sources = files(
   'snapshot/current_manifest.c',
   'snapshot/dir_move.c',
   'snapshot/exchange.c',
+  'snapshot/foreign.c',
+  'snapshot/name_history.c',
   'snapshot/restore.c',
   'snapshot/snapshotter.c',
   'snapshot/wal_hold.c',

@@ -442,8 +442,10 @@ static int start(struct wrep *w, bool marked)
 
 	rlog_status(w->log, &status);
 	w->restart.made_until = status.last_index;
-	if (!marked && !w->restart.restored)
-		rc = wrep_restore_nothing(w);
+	if (!marked && !w->restart.restored) {
+		rc = wrep_restore_spare_foreign(w, &(struct wrep_manifest){0}, NULL);
+		rc = rc ? rc : wrep_restore_nothing(w);
+	}
 	if (!rc)
 		rc = wrep_dir_move_finish(w);
 	if (!rc)

@@ -14,6 +14,7 @@
 #include "node/log.h"
 #include "node/split.h"
 #include "node/task.h"
+#include "rename_notes.h"
 #include "scope.h"
 #include "whole.h"
 
@@ -150,13 +151,14 @@ static bool is_log_moved(const struct fsd *fs)
 /* Keeps all files, and returns the path of one that was lost, or NULL. `*result` gets that of rlog_check_files(). */
 static const char *keep_all(struct fsd *fs, int *result) REQUIRES(lock)
 {
-	const char *found = NULL;
+	const char *found;
 	struct stat held;
 
 	/* An operator who removes the whole directory means to end this node. */
 	if (has_lost_name(fs, FSD_STATE_DIR, fs->daemon->state_fd, &held))
 		return FSD_STATE_DIR;
 	fsd_log_keep();
+	found = wrep_rename_notes_keep(fs->wrep);
 	if (keep_lock(fs))
 		found = OWN(FSD_LOCK_FILE);
 	if (keep_top(fs))

@@ -18,7 +18,6 @@
 #endif
 
 #define MOVED_PREFIX "moved-"
-#define IN_THE_WAY "foreign-"
 
 void wrep_moved_name(char name[WREP_MOVED_SIZE], uint64_t id)
 {
@@ -60,11 +59,11 @@ void wrep_moved_clear_place(struct wrep *w, uint64_t id, const char *name)
 
 static int put_aside(struct wrep *w, const char *path)
 {
-	char aside[sizeof(IN_THE_WAY) + 10];
+	char aside[sizeof(WREP_FOREIGN_PREFIX) + 10];
 	int rc = -EEXIST;
 
 	for (unsigned i = 1; rc == -EEXIST; i++) {
-		snprintf(aside, sizeof(aside), IN_THE_WAY "%u", i);
+		snprintf(aside, sizeof(aside), WREP_FOREIGN_PREFIX "%u", i);
 		rc = 0;
 		if (renameat2(w->config.data_fd, path, w->config.state_fd, aside,
 			      RENAME_NOREPLACE) < 0)

@@ -17,8 +17,9 @@ void wrep_moved_clear_place(struct wrep *w, uint64_t id, const char *name);
 int wrep_moved_tidy(struct wrep *w); /* remove what is left of them */
 /* Entry `index` makes something at `path`, where the log has no name so far, and the data directory has what cannot be
  * replaced: mostly a directory. If the entry comes again after a restart, a later one made that, which comes again, too:
- * it is removed. (Whatever else was there the entry met the first time.) Else somebody put it there, and it is moved to
+ * it is removed. (The start has set all else aside: snapshot/foreign.h.) Else somebody put it there, and it is moved to
  * DATA/.dqlitefs/foreign-N. 0 or -errno. */
+#define WREP_FOREIGN_PREFIX "foreign-"
 int wrep_make_way(struct wrep *w, const char *path, uint64_t index);
 
 /* damaged-ID marks a file whose repair is unfinished. Setting it is durable, and returns 0 or -errno. */

@@ -425,6 +425,8 @@ static bool note_files(struct dir_rename *r, const struct wrep_move *m)
 		      wrep_current_manifest_note_dir(w, d, to);
 	}
 	may = may && !wrep_dir_move_mark(w, m, index);
+	if (may)
+		wrep_current_manifest_note_mark(w);
 	for (size_t i = 0; may && i < r->count; i++) {
 		const struct wrep_rename_note note = {index, r->dbs[i].db->id, to, i + 1 < r->count};
 

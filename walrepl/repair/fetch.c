@@ -1214,6 +1214,8 @@ static int fetch_all(struct wrep_fetch *f)
 		rc = retire_departed(w, &m);
 	}
 	if (!rc)
+		rc = wrep_restore_spare_foreign(w, &m, &f->places);
+	if (!rc)
 		rc = wrep_dirs_keep_locals(w, &m, &f->lag);
 	if (!rc)
 		rc = wrep_places_follow(w, &f->places, &m, retire);

@@ -12,6 +12,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 #include "base/array.h"
+#include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "bytes.h"
@@ -54,7 +55,8 @@ static int append(int state_fd, const uint8_t *bytes, size_t len, uint64_t at, b
 
 	if (fd < 0)
 		return -errno;
-	rc = rlog_write_all(fd, bytes, len, at);
+	/* A note behind a gap would never be read. */
+	rc = lseek(fd, 0, SEEK_END) < (off_t)at ? -EIO : rlog_write_all(fd, bytes, len, at);
 	if (syncs || rc)
 		rc = rlog_sync_and_close(fd, rc);
 	else if (close(fd) < 0)
@@ -113,7 +115,7 @@ static size_t parse(const uint8_t *bytes, size_t left, struct wrep_rename_note *
 	return wrep_names_path_valid(out->name, len - HEAD_BYTES - 1) ? len : 0;
 }
 
-static int take_back(int data_fd, int state_fd, const struct wrep_rename_note *note)
+int wrep_rename_take_back(int data_fd, int state_fd, const struct wrep_rename_note *note)
 {
 	char moved[WREP_MOVED_SIZE];
 	struct stat st;
@@ -145,7 +147,7 @@ static int undo_all(int data_fd, int state_fd, const uint8_t *bytes, size_t len,
 			all[count++] = note;
 	}
 	while (!rc && count)
-		rc = take_back(data_fd, state_fd, &all[--count]);
+		rc = wrep_rename_take_back(data_fd, state_fd, &all[--count]);
 	free(all);
 	return rc;
 }
@@ -196,10 +198,12 @@ struct wrep_current_manifest {
 	_Atomic uint64_t draft_until; /* the draft has no file with a higher ID */
 	size_t moved_dirs;	      /* renames of directories that `last` does not show */
 	_Atomic bool has_vacancy; /* one of its own directories has moved; read without the lock */
+	bool needs_mark;	  /* it relies on the mark of snapshot/dir_move.h */
 	unsigned generation;
 	struct wrep_rename_notes notes;
-	_Atomic bool has_backlog; /* read without the lock */
-	_Atomic size_t bytes;	  /* likewise; of the last one that this process wrote */
+	const char *_Atomic lost_note; /* the last verdict; read without the lock */
+	_Atomic bool has_backlog;      /* read without the lock */
+	_Atomic size_t bytes;	       /* likewise; of the last one that this process wrote */
 };
 
 int wrep_current_manifest_new(struct wrep *w)
@@ -392,7 +396,7 @@ static void replace(struct wrep_current_manifest *c, struct wrep_manifest *m, ui
 	c->index = index;
 	c->exists = true;
 	c->moved_dirs = 0;
-	c->has_vacancy = false;
+	c->has_vacancy = c->needs_mark = false;
 	for (size_t i = 0; i < c->last.count; i++)
 		has |= c->last.dbs[i].backlog > 0;
 	atomic_store(&c->has_backlog, has);
@@ -651,6 +655,39 @@ bool wrep_current_manifest_note_dir(struct wrep *w, const struct wrep_dir *dir, 
 		c->has_vacancy = c->last.dirs[d - c->last.dirs].has_moved = true;
 	c->moved_dirs++;
 	return !is_vacated(c, to, dir->id);
+}
+
+void wrep_current_manifest_note_mark(struct wrep *w)
+{
+	w->manifest->needs_mark = true;
+}
+
+static bool is_cut(int state_fd, const char *name, uint64_t bytes)
+{
+	struct stat st;
+
+	if (fstatat(state_fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
+		return errno == ENOENT;
+	return (uint64_t)st.st_size < bytes;
+}
+
+const char *wrep_current_manifest_lost_note(struct wrep *w) UNCHECKED
+{
+	struct wrep_current_manifest *c = w->manifest;
+	const char *lost = NULL;
+
+	if (pthread_mutex_trylock(&c->lock)) /* a rename may hold it until the disk has room */
+		return c->lost_note;
+	if (c->needs_mark && is_cut(w->config.state_fd, WREP_MOVE_MARK, 1))
+		lost = WREP_STATE_DIR "/" WREP_MOVE_MARK;
+	if (c->notes.count && !c->notes.has_failed &&
+	    is_cut(w->config.state_fd, NOTES, c->notes.bytes))
+		lost = WREP_STATE_DIR "/" NOTES;
+	if (wrep_fetching(w)) /* a snapshot transfer removes both */
+		lost = NULL;
+	c->lost_note = lost;
+	pthread_mutex_unlock(&c->lock);
+	return lost;
 }
 
 bool wrep_current_manifest_delays_name(struct wrep *w, struct wrep_work *work, const char *path)

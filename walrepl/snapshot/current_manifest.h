@@ -20,6 +20,7 @@
  */
 
 #define WREP_RENAME_NOTES_LEVEL 6u
+#define WREP_MOVE_MARK "renamed-until" /* snapshot/dir_move.c */
 
 /* What this process has noted; all zeros at first. The lock of the manifest guards it. */
 struct wrep_rename_notes {
@@ -41,6 +42,8 @@ struct wrep_rename_note {
 int wrep_rename_notes_add(struct wrep_rename_notes *notes, int state_fd,
 			  const struct wrep_rename_note *note);
 
+/* Durably makes the regular file at the note's name moved-ID, unless that exists or no such file does. 0 or -errno. */
+int wrep_rename_take_back(int data_fd, int state_fd, const struct wrep_rename_note *note);
 /* After a restart: durably makes each file that was renamed behind `names_index` moved-ID, and discards the notes. It may be
  * interrupted and repeated. 0 or -errno. */
 int wrep_rename_notes_undo(int data_fd, int state_fd, uint64_t names_index);
@@ -59,6 +62,10 @@ void wrep_current_manifest_void(struct wrep *w);
 void wrep_current_manifest_close(struct wrep *w); /* none is written any more */
 /* Does the manifest rely on backlogs (db/backlog.h)? Then peers cannot use it. */
 bool wrep_current_manifest_has_backlog(const struct wrep *w);
+
+/* The path of the notes or of the mark, if the manifest relies on that file and it is removed or emptied; else NULL. No lock held.
+ * [any thread] */
+const char *wrep_current_manifest_lost_note(struct wrep *w);
 
 /* The manifest's encoded size, or 0 before this process has written one. [any thread] */
 size_t wrep_current_manifest_bytes(const struct wrep *w);
@@ -103,6 +110,7 @@ bool wrep_current_manifest_takes_notes(const struct wrep *w, uint64_t id, size_t
 /* Add a note, or remember in memory that a directory moves. False: call wrep_current_manifest_rename() instead. [applier] */
 bool wrep_current_manifest_note_rename(struct wrep *w, const struct wrep_rename_note *note);
 bool wrep_current_manifest_note_dir(struct wrep *w, const struct wrep_dir *dir, const char *to);
+void wrep_current_manifest_note_mark(struct wrep *w); /* it relies on WREP_MOVE_MARK from now on */
 /* The next two store a changed copy of the manifest, if there is one. 0, -EBUSY (none is written
  * any more), -errno. */
 /* Stores a manifest in which the database relies on no -wal. */

@@ -21,10 +21,11 @@
 #include "durable.h"
 #include "local/tree.h"
 #include "scope.h"
+#include "snapshot/current_manifest.h"
 #include "snapshot/exchange.h"
 #include "sqlite/names.h"
 
-#define MARK "renamed-until"
+#define MARK WREP_MOVE_MARK
 #define NOTE "renaming"
 #define NOTE_BYTES_MAX (2 * (WREP_PATH_MAX + 1) + 32)
 

@@ -65,6 +65,7 @@
 #include "scope.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/dir_move.h"
+#include "snapshot/foreign.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "state/state.h"
@@ -81,18 +82,11 @@
 void wrep_retired_note(struct wrep *w, const char *name)
 {
 	const size_t len = strlen(name) + 1;
-	enum wrep_kind kind;
-	bool written;
-	int fd;
+	AUTO_CLOSE const int fd =
+		openat(w->config.state_fd, NOTES,
+		       O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
 
-	if (wrep_names_kind(w->config.match, name, &kind, NULL))
-		return; /* restore.c finds it */
-	fd = openat(w->config.state_fd, NOTES,
-		    O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOFOLLOW, 0600);
-	written = fd >= 0 && write(fd, name, len) == (ssize_t)len;
-	if (fd >= 0)
-		close(fd);
-	if (!written)
+	if (fd < 0 || write(fd, name, len) != (ssize_t)len)
 		wrep_logf(w, 'W',
 			  "a file may stay in the data directory when its database is gone name=%s",
 			  name);
@@ -151,48 +145,106 @@ void wrep_retired_note_log(struct wrep *w, uint64_t names_index)
 			  strerror(-rc));
 }
 
-static void remove_unless_known(struct wrep *w, const char *name)
+/* Calls `each` for the noted names until it returns other than 0. Returns that, 0, or -errno. The last name may be cut short. */
+static int each_retired(struct wrep *w, int (*each)(void *ctx, const char *name), void *ctx)
 {
+	AUTO_CLOSE const int fd =
+		openat(w->config.state_fd, NOTES, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	AUTO_FREE char *notes = NULL;
+	struct stat st;
+	ssize_t len;
+	int rc = 0;
+
+	if (fd < 0 || fstat(fd, &st) < 0)
+		return errno == ENOENT ? 0 : -errno;
+	notes = calloc(1, (size_t)st.st_size + 1);
+	len = notes ? rlog_read_some(fd, notes, (size_t)st.st_size, 0) : -ENOMEM;
+	for (ssize_t at = 0; !rc && at < len; at += (ssize_t)strlen(notes + at) + 1)
+		if (wrep_names_path_valid(notes + at, strlen(notes + at)))
+			rc = each(ctx, notes + at);
+	return len < 0 ? (int)len : rc;
+}
+
+static int remove_unless_known(void *ctx, const char *name)
+{
+	struct wrep *w = ctx;
 	struct wrep_db *db = wrep_db_by_name(w, name);
 
 	wrep_db_unref(db);
-	if (db || !wrep_names_path_valid(name, strlen(name)))
-		return;
-	unlinkat(w->config.data_fd, name, 0);
-	wrep_side_files_remove(w, name);
+	if (!db) {
+		unlinkat(w->config.data_fd, name, 0);
+		wrep_side_files_remove(w, name);
+	}
+	return 0;
 }
 
 int wrep_retired_tidy(struct wrep *w)
 {
-	int fd = openat(w->config.state_fd, NOTES, O_RDONLY | O_CLOEXEC | O_NOFOLLOW), rc = 0;
-	struct stat st;
-	char *notes = NULL;
-	ssize_t len = 0;
+	const int rc = each_retired(w, remove_unless_known, w);
 
-	if (fd < 0)
-		return errno == ENOENT ? 0 : -errno;
-	if (fstat(fd, &st) < 0)
-		rc = -errno;
-	else if (!(notes = calloc(1, (size_t)st.st_size + 1)))
-		rc = -ENOMEM;
-	else
-		len = rlog_read_some(fd, notes, (size_t)st.st_size, 0);
-	close(fd);
-	/* The last may be cut short: then it is the name of nothing, or of what is known. */
-	for (ssize_t at = 0; !rc && at < len; at += (ssize_t)strlen(notes + at) + 1)
-		remove_unless_known(w, notes + at);
-	free(notes);
-	if (rc || len < 0)
-		return rc ? rc : (int)len;
+	if (rc)
+		return rc;
 	if (atomic_load(
 		    &w->transfer.keeping)) /* the mark stays, so a restart would know no names */
 		return 0;
-	return unlinkat(w->config.state_fd, NOTES, 0) < 0 ? -errno : 0;
+	return unlinkat(w->config.state_fd, NOTES, 0) < 0 && errno != ENOENT ? -errno : 0;
 }
 
 void wrep_retired_forget(struct wrep *w)
 {
 	unlinkat(w->config.state_fd, NOTES, 0); /* else the next start does it */
+}
+
+/* ---- foreign files ------------------------------------------------------------------------------ */
+
+struct account {
+	struct wrep *w;
+	struct wrep_name_history history;
+	uint64_t names_index;		    /* at a start */
+	const struct wrep_manifest *places; /* in a snapshot transfer; else NULL */
+};
+
+static int account_for_entry(void *history, const struct rlog_kept *entry)
+{
+	struct wrep_entry e;
+	const int rc = decode_name(entry, &e);
+
+	return rc > 0 ? wrep_name_history_apply(history, entry->index, &e) : rc;
+}
+
+static int account_for_name(void *history, const char *name)
+{
+	return wrep_name_history_add(history, name);
+}
+
+static int complete_account(void *account)
+{
+	struct account *a = account;
+	struct rlog_reading r = {.next = a->names_index + 1,
+				 .until = a->places ? 0 : a->w->restart.made_until,
+				 .entry = account_for_entry,
+				 .ctx = &a->history};
+	int rc = each_retired(a->w, account_for_name, &a->history);
+
+	/* The notes lack these if the disk is full. */
+	for (size_t i = 0; a->places && i < a->places->count && !rc; i++)
+		rc = wrep_name_history_add(&a->history, a->places->dbs[i].name);
+	while (!rc && r.next <= r.until)
+		rc = rlog_read(a->w->log, &r);
+	/* The rest was never committed, or is still being written, so it was never applied. */
+	return rc == -ENOENT || rc == -EBADMSG ? 0 : rc;
+}
+
+int wrep_restore_spare_foreign(struct wrep *w, const struct wrep_manifest *m,
+			       const struct wrep_manifest *places)
+{
+	struct account a = {.w = w, .names_index = m->names_index, .places = places};
+	int rc = wrep_name_history_begin(&a.history, m);
+
+	if (!rc)
+		rc = wrep_foreign_set_aside(w, &a.history, complete_account, &a);
+	wrep_name_history_clear(&a.history);
+	return rc;
 }
 
 /* ---- directories that the previous process may have made ---------------------------------------- */
@@ -673,6 +725,8 @@ int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_in
 		rc = wrep_dir_move_resume(w, m->names_index);
 	if (!rc)
 		rc = wrep_rename_notes_undo(w->config.data_fd, w->config.state_fd, m->names_index);
+	if (!rc && !wrep_fetching(w)) /* a snapshot transfer has done that first */
+		rc = wrep_restore_spare_foreign(w, m, NULL);
 	if (!rc)
 		rc = wrep_dirs_restore(w, m, wrep_locals_return, wrep_announce_dir);
 	if (!rc)

@@ -9,8 +9,7 @@
 /* ---- files that a snapshot transfer may leave behind -------------------------------------------- */
 
 /* A fetch reuses the files that are there, and replaces the names of all databases. Files that no database
- * has afterwards are removed. A scan of the directories finds those that are named like a database
- * (restore.c), but one with another name might be somebody else's. So such names are noted before the fetch,
+ * has afterwards are removed, unless they might be somebody else's. So the node's own names are noted before the fetch,
  * in DATA/.dqlitefs/retired, each with a zero byte behind it. The notes outlive an interrupted fetch. */
 
 struct wrep;
@@ -33,6 +32,10 @@ void wrep_retired_forget(struct wrep *w);
 
 /* ---- restoring ---------------------------------------------------------------------------------- */
 
+/* Sets aside the foreign files that restoring `m` would remove (foreign.h). A snapshot transfer calls it before it changes a
+ * file, with the `places` of this node's files. With NULL the Raft log accounts for the files that `m` lacks. 0 or -errno. */
+int wrep_restore_spare_foreign(struct wrep *w, const struct wrep_manifest *m,
+			       const struct wrep_manifest *places);
 int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_index);
 /* Removes all leftover files that belong to no known database. 0 or -errno. */
 int wrep_restore_nothing(struct wrep *w);

@@ -69,6 +69,7 @@
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "record/manifest.h"
+#include "rename_notes.h"
 #include "scope.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/wal_hold.h"
@@ -92,7 +93,8 @@
  * then durably holds all frames that were noted, and the new manifest is written without them.
  */
 
-#define BATCH 32 /* databases */
+#define LOST_NOTE_MS 1000 /* how long a check waits for the snapshot that replaces lost notes */
+#define BATCH 32	  /* databases */
 
 /* The open transaction that kept a snapshot from reaching its index. */
 struct wrep_point_limit {
@@ -550,6 +552,15 @@ int wrep_snapshotter_take(struct wrep *w, unsigned timeout_ms)
 	rc = wait_served(k, k->wanted, timeout_ms);
 	pthread_mutex_unlock(&k->lock);
 	return rc;
+}
+
+const char *wrep_rename_notes_keep(struct wrep *w)
+{
+	const char *lost = wrep_current_manifest_lost_note(w);
+
+	if (lost)
+		(void)wrep_snapshotter_take(w, LOST_NOTE_MS); /* or the next check asks again */
+	return lost;
 }
 
 /* ---- the thread ------------------------------------------------------------------------------------ */
