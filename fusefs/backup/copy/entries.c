@@ -29,8 +29,7 @@
 #include "node/log.h"
 #include "scope.h"
 
-#define SHOWN 10		      /* lines about local files, and about access control lists */
-#define BATCHED_HOLE_BYTES (64 << 10) /* a batch fills holes, so it takes only smaller ones */
+#define SHOWN 10 /* lines about local files, and about access control lists */
 #define NO_METADATA "its owner, mode or time cannot be set: %s"
 
 void fsd_copy_leave_out(struct fsd_copy *c, const char *path, const char *format, ...)
@@ -316,8 +315,9 @@ static bool add_to_batch(struct fsd_copy *c, struct fsd_entry *e)
 		return (to_fd < 0 || !fsd_copy_may_exist(to_fd, e->name)) &&
 		       !fsd_copy_is_own_data(c, &e->st) && !fsd_acl_is_inherited(e) &&
 		       !fsd_batch_add(c->batch, e);
-	return (uint64_t)e->st.st_size - fsd_holes_stored_bytes(&e->st) < BATCHED_HOLE_BYTES &&
-	       !is_imported_database(c, e) && !fsd_batch_add(c->batch, e);
+	/* A batch would fill holes. */
+	return !fsd_holes_are_in(e->fd) && !is_imported_database(c, e) &&
+	       !fsd_batch_add(c->batch, e);
 }
 
 static int copy_entry(void *copy, struct fsd_entry *e)

@@ -14,6 +14,7 @@
 #include "backup/restore/reading.h"
 #include "backup/restore/target.h"
 #include "backup/tree/hard_links.h"
+#include "backup/tree/holes.h"
 #include "backup/tree/sink.h"
 #include "backup/tree/walk.h"
 #include "client/cli.h"
@@ -290,6 +291,13 @@ static int make_way_above(struct fsd_restore *r, const char *path)
 	return rv;
 }
 
+/* Does the open entry get a hole? A batch would fill it. The first pass has read all of a tar file. */
+static bool has_holes(const struct fsd_restore *r, const struct fsd_member *m,
+		      const struct fsd_entry *e)
+{
+	return S_ISREG(m->type) && (r->tar ? m->stored_bytes < m->bytes : fsd_holes_are_in(e->fd));
+}
+
 static int store_member(void *restore, struct fsd_entry *e)
 {
 	struct fsd_restore *r = restore;
@@ -310,7 +318,8 @@ static int store_member(void *restore, struct fsd_entry *e)
 		     !fsd_extraneous_blocks(&r->extraneous, m->path) &&
 		     fsd_batch_takes(r->batch, e);
 	rv = open_for_mount(r, e);
-	if (!rv && is_batched)
+	is_batched = is_batched && !rv && !has_holes(r, m, e);
+	if (is_batched)
 		rv = fsd_batch_add(r->batch, e);
 	if (rv < 0)
 		fsd_complain("cannot restore %s: %s", m->path, strerror(-rv));

@@ -57,6 +57,19 @@ size_t fsd_holes_data_bytes(const void *bytes, size_t len, uint64_t offset)
 	return sum;
 }
 
+bool fsd_holes_are_in(int fd)
+{
+	char unit[MAP_UNIT_BYTES];
+	ssize_t got = sizeof(unit);
+
+	for (uint64_t at = 0; got == sizeof(unit); at += sizeof(unit)) {
+		got = rlog_read_some(fd, unit, sizeof(unit), at);
+		if (got < 0 || run_bytes(unit, (size_t)got, at, false) < (size_t)got)
+			return true;
+	}
+	return false;
+}
+
 uint64_t fsd_holes_stored_bytes(const struct stat *st)
 {
 	return MIN((uint64_t)st->st_size, (uint64_t)st->st_blocks * S_BLKSIZE);

@@ -3,6 +3,7 @@
 #ifndef FUSEFS_BACKUP_TREE_HOLES_H
 #define FUSEFS_BACKUP_TREE_HOLES_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>
@@ -13,6 +14,10 @@ int fsd_holes_write(int fd, const void *bytes, size_t len, uint64_t offset);
 
 /* How many of these bytes fsd_holes_write() would write. */
 size_t fsd_holes_data_bytes(const void *bytes, size_t len, uint64_t offset);
+
+/* Would fsd_holes_write() leave a hole in a copy of the regular file `fd`? Reads it, and keeps its position. True also if that
+ * fails. */
+bool fsd_holes_are_in(int fd);
 
 /* The size of a regular file without its holes, as far as its count of blocks shows them. */
 uint64_t fsd_holes_stored_bytes(const struct stat *st);

@@ -2,8 +2,11 @@
 
 import filecmp
 import os
+import shutil
 import tarfile
 
+import pytest
+from archives import Archiver
 from backups import unpack
 from copies import succeeds
 from small_disks import disks, small  # noqa: F401
@@ -87,3 +90,30 @@ def test_export_keeps_holes(workspace, node):
     make_sparse_files(node.mnt)
     succeeds("export", node.mnt, workspace.base / "out")
     check_sparse_files(workspace.base / "out", model)
+
+
+@pytest.mark.parametrize("way", ["restore", "archive", "import"])
+def test_small_files_keep_their_holes(workspace, node, way):
+    """Other small files are stored together, which writes all their bytes."""
+    source, saved = workspace.base / "source" if way == "import" else node.mnt, workspace.base / "saved"
+    wanted = {f"d/{size}": b"head".ljust(size, b"\0") for size in (9000, 60_000, 250_000)}
+    wanted |= {"d/tail": bytes(40_960) + b"tail", "d/dense": b"x" * 100}
+    (source / "d").mkdir(parents=True)
+    for name, data in wanted.items():
+        (source / name).write_bytes(data)
+    if way == "import":
+        succeeds("import", source, node.mnt)
+    else:
+        if way == "restore":
+            succeeds("backup", node.mnt, saved)
+        else:
+            archiver = Archiver(workspace, node, saved)
+            archiver.wait_base()
+            assert archiver.end() == 0
+        shutil.rmtree(node.path("d"))
+        succeeds("restore", saved, node.mnt)
+    succeeds("export", node.mnt, workspace.base / "out")
+    for name, data in wanted.items():
+        assert node.path(name).read_bytes() == data
+        for copy in node.data / name, workspace.base / "out" / name:
+            assert copy.stat().st_blocks * 512 <= 8192, copy
