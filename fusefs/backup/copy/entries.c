@@ -30,7 +30,6 @@
 #include "scope.h"
 
 #define SHOWN 10 /* lines about local files, and about access control lists */
-#define NO_METADATA "its owner, mode or time cannot be set: %s"
 
 void fsd_copy_leave_out(struct fsd_copy *c, const char *path, const char *format, ...)
 {
@@ -182,8 +181,37 @@ static void leave(void *copy, const struct fsd_entry *e)
 		     ? fsd_sink_time(&(struct fsd_sink){.dir_fd = fd, .name = "."}, e->st.st_mtim)
 		     : fsd_sink_metadata(fd, &e->st);
 	if (rv)
-		fsd_copy_leave_out(c, e->path, NO_METADATA, strerror(-rv));
+		fsd_copy_leave_out(c, e->path, FSD_NO_METADATA, strerror(-rv));
 	sync_directory(c, fd, e->path);
+}
+
+static int store_with_time(const struct fsd_sink *to, struct fsd_entry *e, bool is_database)
+{
+	const int rv = fsd_sink_store(to, e);
+
+	/* Each node has given a database the time of its commit. */
+	return rv || !is_database ? rv : fsd_sink_time(to, e->st.st_mtim);
+}
+
+/* The draft is private, and the entry has its own name there, because the name decides whether it is local. */
+int fsd_copy_store_whole(struct fsd_copy *c, struct fsd_entry *e, bool replaces, bool is_database)
+{
+	struct fsd_sink to = c->place;
+	int rv;
+
+	if (c->part.is_for_setup)
+		return store_with_time(&to, e, is_database);
+	rv = c->has_draft ? 0 : fsd_draft_begin(&c->draft, c->root_fd, c->draft_key, true);
+	if (rv)
+		return rv;
+	c->has_draft = true;
+	c->draft.file.progress = to.progress;
+	memcpy(c->draft.file.name, to.name, sizeof(to.name));
+	to.overwrites = replaces;
+	rv = store_with_time(&c->draft.file, e, is_database);
+	if (!rv && replaces && fsd_sink_may_be_open(c->own_data, fsd_copy_in_mount(c, e->path)))
+		rv = -EBUSY;
+	return fsd_draft_finish(&c->draft, &to, rv);
 }
 
 /* Replaces the symbolic link of an earlier export, by one rename. 0 or -errno. */
@@ -204,7 +232,10 @@ static int copy_link(struct fsd_copy *c, struct fsd_entry *e)
 	c->place.overwrites = !c->own_data &&
 			      !fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) &&
 			      S_ISLNK(there.st_mode);
-	if (!rv)
+	c->place.finishes_links = c->part.is_for_setup;
+	if (!rv && c->own_data && !fsd_copy_may_exist(c->place.dir_fd, e->name))
+		rv = fsd_copy_store_whole(c, e, false, false);
+	else if (!rv)
 		rv = c->place.overwrites ? replace_link(&c->place, e)
 					 : fsd_sink_store(&c->place, e);
 	if (rv)
@@ -383,7 +414,7 @@ static void copy_unstored(struct fsd_copy *c, struct fsd_entry *e)
 	} else if (!S_ISDIR(e->st.st_mode)) {
 		rv = fsd_sink_time(&c->place, e->st.st_mtim);
 		if (rv)
-			fsd_copy_leave_out(c, e->path, NO_METADATA, strerror(-rv));
+			fsd_copy_leave_out(c, e->path, FSD_NO_METADATA, strerror(-rv));
 	} else if ((made_fd = fsd_sink_directory(&c->place, &e->st)) < 0) {
 		fsd_copy_leave_out(c, e->path, "%s", strerror(-made_fd));
 		snprintf(c->unmade, sizeof(c->unmade), "%s", e->path);

@@ -37,6 +37,10 @@ bool fsd_copy_is_own_data(const struct fsd_copy *c, const struct stat *st);
 /* Does the name exist? In doubt it does. */
 bool fsd_copy_may_exist(int dir_fd, const char *name);
 
+/* Imports the open file or link `e` at c->place, where it appears with its owner, mode and time, or not at all. Setup writes it in
+ * place: nothing uses its mount before all files are there. 0 or -errno. */
+int fsd_copy_store_whole(struct fsd_copy *c, struct fsd_entry *e, bool replaces, bool is_database);
+
 /* The fsd_batch_fn of an import: counts a stored entry, and copies any other through the mount. Returns 0. */
 int fsd_copy_finish_batched(void *copy, struct fsd_entry *e, bool is_stored);
 

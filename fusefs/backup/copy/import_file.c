@@ -7,7 +7,6 @@
 #include <string.h>
 #include <unistd.h>
 #include "backup/copy/entries.h"
-#include "backup/draft.h"
 #include "backup/importable.h"
 #include "backup/tree/hard_links.h"
 #include "backup/tree/sink.h"
@@ -112,31 +111,27 @@ static bool is_unfinished(const struct fsd_copy *c, const char *path, struct wre
 	if (!S_ISREG(there->st_mode) || (uint64_t)there->st_size >= wrep_image_size(image))
 		return false;
 	return !there->st_size ||
-	       (wrep_image_is_database(image) &&
+	       ((c->part.is_for_setup || wrep_image_is_database(image)) &&
 		fsd_client_is_regular(c->own_data, c->node, fsd_copy_in_mount(c, path)) > 0 &&
 		is_equal(&c->place, image, SAME_START) > 0);
 }
 
-/* Stores the open file at c->place. The draft is private, and the file has its own name there, because the name decides whether it
- * is local. Setup needs no draft: nothing uses its mount before all files are there. 0 or -errno. */
-static int store_whole(struct fsd_copy *c, struct fsd_entry *e, bool replaces)
+/* Gives the equal file `there` the owner, mode and time of its source. Setup writes in place, so an interruption can leave the
+ * content without them. 0 or -errno. */
+static int finish_in_place(struct fsd_copy *c, const struct fsd_entry *e, struct wrep_image *image,
+			   const struct stat *there)
 {
-	struct fsd_sink to = c->place;
-	int rv;
+	struct stat st;
+	int rv = wrep_image_stat(image, &st);
 
-	if (c->part.is_for_setup || !e->st.st_size)
-		return fsd_sink_store(&to, e);
-	rv = c->has_draft ? 0 : fsd_draft_begin(&c->draft, c->root_fd, c->draft_key, true);
-	if (rv)
+	if (!rv)
+		rv = fsd_copy_drop_acl(c, e, &st);
+	if (rv || !memcmp(&st.st_mtim, &there->st_mtim, sizeof(st.st_mtim))) /* the last step */
 		return rv;
-	c->has_draft = true;
-	c->draft.file.progress = to.progress;
-	memcpy(c->draft.file.name, to.name, sizeof(to.name));
-	to.overwrites = replaces;
-	rv = fsd_sink_store(&c->draft.file, e);
-	if (!rv && replaces && fsd_sink_may_be_open(c->own_data, fsd_copy_in_mount(c, e->path)))
-		rv = -EBUSY;
-	return fsd_draft_finish(&c->draft, &to, rv);
+	AUTO_CLOSE const int fd =
+		openat(c->place.dir_fd, c->place.name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+
+	return fd < 0 ? -errno : fsd_sink_metadata(fd, &st);
 }
 
 /* Leaves a database out if the mount has a copied side file that SQLite would play into it. Returns whether it did. */
@@ -170,7 +165,12 @@ static void import_image(struct fsd_copy *c, const struct fsd_entry *e, struct w
 
 	if (exists && !is_unfinished(c, e->path, image, &there)) {
 		rv = is_equal(&c->place, image, SAME_CONTENT);
-		if (rv > 0)
+		const int failure =
+			rv > 0 && c->part.is_for_setup ? finish_in_place(c, e, image, &there) : 0;
+
+		if (failure)
+			fsd_copy_leave_out(c, e->path, FSD_NO_METADATA, strerror(-failure));
+		else if (rv > 0)
 			c->present++;
 		else
 			fsd_copy_leave_out(c, e->path,
@@ -185,10 +185,7 @@ static void import_image(struct fsd_copy *c, const struct fsd_entry *e, struct w
 	if (!rv)
 		rv = fsd_copy_drop_acl(c, e, &opened.st);
 	if (!rv)
-		rv = store_whole(c, &opened, exists);
-	if (!rv &&
-	    wrep_image_is_database(image)) /* each node has given it the time of the commit */
-		rv = fsd_sink_time(&c->place, opened.st.st_mtim);
+		rv = fsd_copy_store_whole(c, &opened, exists, wrep_image_is_database(image));
 	if (is_refused)
 		fsd_copy_leave_out(
 			c, e->path,

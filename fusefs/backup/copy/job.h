@@ -16,6 +16,7 @@
 
 #define FSD_EXPORT_DRAFT ".dqlitefs-export" /* the one copy of an export that is not complete yet */
 #define FSD_WRITER_ADVICE "check whether a program is writing to it"
+#define FSD_NO_METADATA "its owner, mode or time cannot be set: %s"
 
 struct fsd_copy {
 	const char *from, *to; /* in messages */

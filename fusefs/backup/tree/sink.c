@@ -13,6 +13,8 @@
 #include "scope.h"
 #include "whole.h"
 
+/* The mode of a new directory until it has its owner. By this a repeated command tells it from one that was there before. */
+#define UNFINISHED_MODE (S_ISVTX | S_IRWXU)
 #define ROLLBACK_LOOKS 50
 #define ROLLBACK_US 20000 /* between two looks */
 
@@ -84,18 +86,33 @@ static mode_t mode_for_reused(int fd, const struct fsd_entry *e)
 
 /* ---- directories --------------------------------------------------------------------------------- */
 
-/* Opens a directory, and makes it if it is missing. With `resets`, an existing one also gets the owner and the mode in `st`. */
+static int is_any_name(void *unused, const char *name)
+{
+	return 1;
+}
+
+/* Has an interrupted command made the directory `fd`, which `there` describes, and not given it its mode? */
+static bool is_unfinished(int fd, const struct stat *there)
+{
+	return (there->st_mode & ALLPERMS & ~(mode_t)S_ISGID) == UNFINISHED_MODE &&
+	       !fsd_each_name(fd, is_any_name, NULL);
+}
+
+/* Opens a directory, and makes it if it is missing. A new or unfinished one gets the owner and the mode in `st`; with `resets`, any
+ * does. */
 static int open_directory(const struct fsd_sink *to, const struct stat *st, bool resets)
 {
-	const bool is_new = !mkdirat(to->dir_fd, to->name, 0700);
+	const bool is_new = !mkdirat(to->dir_fd, to->name, UNFINISHED_MODE);
 	AUTO_CLOSE int fd =
 		is_new || errno == EEXIST ? openat(to->dir_fd, to->name, FSD_OPEN_DIRECTORY) : -1;
 	struct stat there;
 
 	assert(S_ISDIR(st->st_mode));
-	if (fd >= 0 && to->checks_owner && (fstat(fd, &there) || fsd_sink_is_foreign(&there, st)))
+	if (fd < 0 || fstat(fd, &there))
+		return -errno;
+	if (to->checks_owner && fsd_sink_is_foreign(&there, st))
 		return -EEXIST;
-	if (fd < 0 || ((is_new || resets) && set_owner_and_mode(fd, st)))
+	if ((is_new || resets || is_unfinished(fd, &there)) && set_owner_and_mode(fd, st))
 		return -errno;
 	return TAKE_FD(fd);
 }
@@ -116,7 +133,9 @@ static int enter(const struct fsd_sink *to, bool create)
 		fd = fsd_sink_directory(to, &above);
 	if (fd < 0 || fstat(fd, &st))
 		return fd < 0 ? fd : -errno;
-	return st.st_dev == above.st_dev ? TAKE_FD(fd) : -EXDEV;
+	if (st.st_dev != above.st_dev)
+		return -EXDEV;
+	return create && is_unfinished(fd, &st) ? fsd_sink_directory(to, &above) : TAKE_FD(fd);
 }
 
 int fsd_sink_find(struct fsd_sink *to, int root_fd, const char *path, bool create)
@@ -261,7 +280,10 @@ static int store_link(const struct fsd_sink *to, const struct fsd_entry *e)
 			return -errno;
 		if (readlinkat(to->dir_fd, to->name, there, sizeof(there) - 1) < 0)
 			return -EEXIST;
-		return strcmp(there, e->target) ? -EEXIST : 0;
+		if (strcmp(there, e->target) != 0)
+			return -EEXIST;
+		if (!to->finishes_links)
+			return 0;
 	}
 	/* The directory's owner may have put one of root's files in the place of the link. */
 	AUTO_CLOSE const int fd = openat(to->dir_fd, to->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);

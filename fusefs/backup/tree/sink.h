@@ -17,6 +17,7 @@ struct fsd_sink {
 	bool checks_owner; /* an entry for which fsd_sink_is_foreign() holds gives -EEXIST */
 	bool keeps_directory_time;     /* of `dir_fd`; in a mount that would cost a commit */
 	struct fsd_progress *progress; /* gets the position in a file; or NULL */
+	bool finishes_links;	       /* an equal link that exists gets the owner and the time */
 };
 
 /* Sets to->name to the last part of `path`, and opens the directory that holds it, beneath `root_fd`. Enters no other file
@@ -40,7 +41,8 @@ int fsd_sink_metadata(int fd, const struct stat *st);
 /* Gives a stored entry its modification time again, as a directory needs when it is filled. 0 or -errno. */
 int fsd_sink_time(const struct fsd_sink *to, struct timespec mtime);
 
-/* Opens a directory. A missing one is made with the owner and the mode in `st`. Returns a descriptor, or -errno. */
+/* Opens a directory. A missing one is made with the owner and the mode in `st`; so is one that an interrupted call has left
+ * unfinished. Any other stays as it is. Returns a descriptor, or -errno. */
 int fsd_sink_directory(const struct fsd_sink *to, const struct stat *st);
 
 /* Writes an open file into the empty regular file `fd`, whose position stays. Blocks of zeros become holes, except in a database

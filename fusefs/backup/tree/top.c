@@ -97,7 +97,9 @@ int fsd_saved_top_apply(const struct fsd_saved_top *top, const struct fsd_mounti
 		return 0;
 	if (fstat(mount_fd, &st))
 		return refuse(mount);
-	if ((st.st_uid || st.st_gid || (st.st_mode & (S_IWGRP | S_IWOTH))) &&
+	/* An interrupted command may have set the mode alone. */
+	if ((st.st_uid || st.st_gid ||
+	     ((st.st_mode & (S_IWGRP | S_IWOTH)) && (st.st_mode & ALLPERMS) != top->mode)) &&
 	    !(replaces && (top->uid || top->gid)))
 		return 0;
 	if (replicates_top(mount)) /* also if this node has them: the others may differ */
