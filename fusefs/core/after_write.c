@@ -229,8 +229,10 @@ static void clean(struct fsd_pend *pend)
 		pend->write.is_unlocked |= readable;
 		return;
 	}
-	/* A page that may be locked can only go after the answer. */
-	if (readable < 0 && needs_own_cleaner(pend))
+	/* A page that may be locked can only go after the answer. The lock may be that of a READ with the previous content. */
+	if (needs_own_cleaner(pend) &&
+	    (readable < 0 ||
+	     (!readable && open < pend->size && pend->write.refilled == FSD_REFILLED_LAST)))
 		outdate(pend);
 	answer(pend);
 	if (readable < 0 && !needs_own_cleaner(pend))
@@ -258,6 +260,10 @@ static void finish(struct fsd_pend *pend)
 
 void fsd_refusals_clean(struct fsd_pend *pend)
 {
+	if (needs_own_cleaner(pend) && atomic_load(&pend->held.answered)) { /* by give_up() */
+		finish(pend);
+		return;
+	}
 	if (pend->held.is_probe)
 		probe(pend);
 	else
