@@ -23,6 +23,7 @@
 #include "node/space.h"
 #include "peer_disks.h"
 #include "raftlog.h"
+#include "scope.h"
 
 /* ---- findings ----------------------------------------------------------------------------------- */
 
@@ -128,16 +129,17 @@ static void probe_system(struct fsd_findings *f)
 /* Adds a finding if the guard could not abort the mount's connection. */
 static void probe_fusectl(struct fsd_findings *f)
 {
-	const int fd = fsd_kernel_open_in("fusectl", ".", O_PATH);
+	static const char cost[] = "a daemon that is killed can hang, and is then not restarted";
+	static const char remedy[] = "bind the host's " FSD_FUSECTL " into the container, writable";
+	AUTO_CLOSE const int fd = fsd_kernel_open_in("fusectl", ".", O_PATH);
+	struct statvfs fs;
 
-	if (fd >= 0)
-		close(fd);
-	else
-		fsd_findings_add(
-			f, "fusectl",
-			limited("a daemon that is killed can hang, and is then not restarted",
-				"bind the host's " FSD_FUSECTL " into the container"),
-			"fusectl is not mounted, and cannot be: %s", strerror(-fd));
+	if (fd < 0)
+		fsd_findings_add(f, "fusectl", limited(cost, remedy),
+				 "fusectl is not mounted, and cannot be: %s", strerror(-fd));
+	else if (!fstatvfs(fd, &fs) && (fs.f_flag & ST_RDONLY))
+		fsd_findings_add(f, "fusectl", limited(cost, remedy),
+				 "fusectl is mounted read-only");
 }
 
 void fsd_probe_needs(struct fsd_findings *f, struct fsd_fuse_support *fuse)

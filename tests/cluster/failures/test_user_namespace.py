@@ -10,6 +10,7 @@ from processes import check_ended
 
 ENTER = """
 "$0" -IS "$1" --in-private-namespace && mount -n -t "$2" none /sys/fs/fuse/connections &&
+mount -n -o "remount,bind,$3" /sys/fs/fuse/connections &&
 exec unshare --map-root-user --mount sh -c 'echo ready; exec cat'
 """
 
@@ -20,11 +21,10 @@ def start(workspace, command):
     return process
 
 
-def container(workspace, file_system):
+def container(workspace, file_system, access="rw"):
     """Returns the prefix that enters it. The host has mounted `file_system` at the place of fusectl."""
-    holder = start(
-        workspace, ["unshare", "--mount", "sh", "-c", ENTER, PYTHON, WORKERS / "detach_fuse.py", file_system]
-    )
+    words = [PYTHON, WORKERS / "detach_fuse.py", file_system, access]
+    holder = start(workspace, ["unshare", "--mount", "sh", "-c", ENTER, *words])
     assert holder.stdout.readline() == "ready\n"
     return ["nsenter", f"--target={holder.pid}", "--user", "--mount", "--preserve-credentials"]
 
@@ -58,11 +58,12 @@ def test_killed_daemon_ends_by_the_fusectl_of_the_host(workspace, db, tmp_path_f
     assert "the mount has no guard" not in node.log_text()
 
 
-def test_doctor_names_a_missing_fusectl(workspace):
-    def finding(file_system):
-        report = json.loads(run([*container(workspace, file_system), PROGRAM, "doctor", "--json"]).out)
+def test_doctor_names_a_missing_or_read_only_fusectl(workspace):
+    def finding(*mount):
+        report = json.loads(run([*container(workspace, *mount), PROGRAM, "doctor", "--json"]).out)
         return [check for check in report["checks"] if check["name"] == "fusectl"]
 
     assert not finding("fusectl")
-    [missing] = finding("tmpfs")
-    assert "/sys/fs/fuse/connections" in missing["remedy"]
+    for unusable in finding("tmpfs"), finding("fusectl", "ro"):
+        assert [check["status"] for check in unusable] == ["limited"]
+        assert "/sys/fs/fuse/connections" in unusable[0]["remedy"]
