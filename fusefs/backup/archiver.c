@@ -987,6 +987,7 @@ static void keep_up(struct archive *a)
 	const bool was_damaged = a->upkeep.is_damaged;
 
 	a->upkeep.spared_last = a->omissions.spared_last;
+	a->upkeep.omits_files = a->omissions.ids;
 	/* After a gap, only expiry may make room for the next base. */
 	if (a->base.at_ms || (a->last_base.at_ms && a->told[TROUBLE_BASE] == NO_ROOM))
 		fsd_upkeep_turn(&a->upkeep, &a->last_base, a->base.at_ms ? last_written(a) : 0,

@@ -32,10 +32,11 @@ typedef int fsd_remove_fn(void *ctx, const char *name);
  * is not 0. */
 int fsd_expire(const struct fsd_catalog *c, uint32_t cluster, uint64_t horizon,
 	       fsd_remove_fn *remove, void *ctx);
+
 struct fsd_retention {
 	uint64_t horizon; /* as for fsd_expire() */
-	uint64_t
-		spared; /* the base that is complete at this entry stays too, with the log after it; or 0 */
+	/* The base that is complete at this entry stays too, with the log after it; or 0. */
+	uint64_t spared;
 };
 
 /* Like fsd_expire(), for an archive that may have a spared base (omissions.h). */

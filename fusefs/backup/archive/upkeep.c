@@ -352,6 +352,13 @@ bool fsd_upkeep_needs_base(const struct fsd_upkeep *u, const struct fsd_archived
 	return u->is_damaged && u->failed_base_ms == base->at_ms;
 }
 
+/* Several archivers can share a store, and none knows which bases the others spare. So any base there may have the last copy of
+ * an omitted file. */
+static bool may_expire(const struct fsd_upkeep *u)
+{
+	return u->keep_ms && !(u->is_uploaded && u->omits_files);
+}
+
 void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, uint64_t written,
 		     bool may_list)
 {
@@ -369,7 +376,7 @@ void fsd_upkeep_turn(struct fsd_upkeep *u, const struct fsd_archived *base, uint
 	if (u->base_ms != base->at_ms)
 		u->due_ms = 0;
 	u->base_ms = base->at_ms;
-	horizon = u->keep_ms ? fsd_ages_horizon(&u->ages, u->keep_ms) : 0;
+	horizon = may_expire(u) ? fsd_ages_horizon(&u->ages, u->keep_ms) : 0;
 	if (now >= u->save_ms)
 		save_ages(u);
 	if (u->child.pid && fsd_child_poll(&u->child) != -EINPROGRESS)

@@ -28,6 +28,7 @@ struct fsd_upkeep {
 	uint64_t every_ms;
 	uint64_t keep_ms;     /* 0: forever */
 	uint64_t spared_last; /* as in omissions.h; the caller may change it between turns */
+	bool omits_files;     /* the newest base does; likewise */
 	unsigned rivals;      /* out: fsd_line_rivals() at the last look */
 	bool is_reset;	      /* out: the place has a second history of this line */
 	bool is_damaged; /* out: the last archived entry cannot be restored; the caller may set it too */

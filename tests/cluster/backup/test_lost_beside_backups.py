@@ -134,6 +134,39 @@ def test_archive_keeps_and_restores_the_last_copy_until_the_file_is_removed(alon
     assert not whole.exists()
 
 
+def test_no_archiver_expires_the_last_copy_in_a_shared_store(alone, workspace):
+    """Each server's archiver uploads to the same store, and has its own last base before the loss."""
+    store, listings = workspace.base / "store", workspace.base / "listings"
+    store.mkdir()
+    listings.touch()
+    options = ["--command", f'cp "$1" {store}', "--list", f"echo >> {listings}; ls {store}"]
+    expiring = [*options, "--delete", f'rm -f "{store}/$1"', "--keep", "1s"]
+
+    def has_bases(count):
+        sql(alone, "app.db", "UPDATE t SET x = random() WHERE i = 1")
+        return len(files(store, "base")) >= count
+
+    for count, name in enumerate(["first", "second"], 1):
+        archiver = Archiver(workspace, alone, workspace.base / name, *options)
+        until("a base is uploaded", lambda count=count: has_bases(count), 60, 0.3)
+        archiver.end()
+    whole = [path for _, _, path in files(store, "base")]
+    (alone.data / "folder/upload").unlink()
+
+    archiver = Archiver(workspace, alone, workspace.base / "second", *expiring, "--base-every", "1s")
+    until("bases outlive --keep", lambda: has_bases(6) or not whole[0].exists(), 60, 0.3)
+    looks = listings.stat().st_size
+    until("a whole expiry has run since", lambda: listings.stat().st_size >= looks + 2, 60)
+    archiver.end()
+    assert all(path.exists() for path in whole)
+    result = restore(store, workspace.base / "out")
+    assert result.code == 0 and (workspace.base / "out/folder/upload").read_bytes() == CONTENT, result
+
+    alone.path("folder/upload").unlink()
+    Archiver(workspace, alone, workspace.base / "second", *expiring)
+    until("they expire", lambda: not any(path.exists() for path in whole), 60)
+
+
 def test_file_that_is_put_back_gets_a_new_base(alone, workspace):
     archive, aside = workspace.base / "archive", workspace.base / "aside"
     (alone.data / "folder/upload").rename(aside)
