@@ -200,6 +200,7 @@ walrepl_sources = files(
   'repair/page_check.c',
   'repair/page_server.c',
   'repair/places.c',
+  'repair/round.c',
   'repair/scrub_record.c',
   'repair/scrubber.c',
   'repair/wire.c',
