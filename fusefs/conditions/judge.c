@@ -57,8 +57,8 @@ static void add_told(const struct fsd_inquiry *q, const json_t *member)
 		struct fsd_inquiry about = *q;
 
 		about.row = fsd_condition_named(name) ? fsd_condition_named(name) : &later;
-		if (is_name(name) && about.row->scope == FSD_OF_NODE && about.row->find &&
-		    about.row->severity != FSD_NOTICE)
+		if (is_name(name) && about.row->scope == FSD_OF_NODE &&
+		    (about.row->find || about.row == &later) && about.row->severity != FSD_NOTICE)
 			fsd_found(&about, member, "%s", message[0] ? message : about.row->summary);
 	}
 }

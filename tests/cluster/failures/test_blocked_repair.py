@@ -4,6 +4,7 @@ import contextlib
 import errno
 import os
 import re
+from pathlib import Path
 
 import pytest
 
@@ -60,6 +61,20 @@ def test_no_copy_is_denied_until_each_member_has_answered(trio):
     wait_content(leader, kept)
     until("the last member has answered", lambda: repairs(leader) == {gone: "no-copy"})
     assert given_up(leader) == {gone} and "no other node has a copy" in leader.log_text()
+
+
+def test_member_that_does_not_know_the_condition_shows_it(trio, workspace):
+    leader, (silent, older) = trio.leader(), trio.followers()
+    older.stop()
+    older.program = workspace.base / "older"
+    older.program.write_bytes(Path(PROGRAM).read_bytes().replace(b"repair-waits\0", b"former-thing\0"))
+    older.program.chmod(0o755)
+    older.start()
+    silent.stop()
+    for node in leader, older:
+        (node.data / UPLOADS[0]).unlink()
+    assert_bad_message(leader.path(UPLOADS[0]).stat)
+    until("it is shown", lambda: "repair-waits" in [each["name"] for each in older.status()["conditions"]])
 
 
 @provokes("repair-failed")
