@@ -174,35 +174,53 @@ static bool file_is_whole(struct wrep_db *db) REQUIRES(db->lock)
 	return whole;
 }
 
-/* Is what was restored, and brought up to date since, what the checksums say? Begins the repair of what is not.
- * False: the node waits for a database, and this comes again. It waits neither for a regular file, whose users wait themselves,
- * nor for a database whose repair has failed. */
+/* Must the node have this file before it serves? The users of a regular file wait for its repair themselves. */
+static bool is_awaited(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return wrep_db_holds_database(db) || wrep_db_is_kept(db) || db->local.left_behind;
+}
+
+/* Is the file what its checksum says, or has its repair failed? Otherwise this begins its repair. */
+static bool prove(struct wrep *w, struct wrep_db *db, bool awaits_repair)
+{
+	bool sound;
+
+	pthread_mutex_lock(&db->lock);
+	sound = db->life != WREP_LIVE || db->local.obstacle ||
+		(wrep_version_verify(&db->state) && !db->local.lost && !db->local.damaged &&
+		 file_is_whole(db) && !db->local.is_suspect);
+	pthread_mutex_unlock(&db->lock);
+	if (!sound && awaits_repair)
+		atomic_store(&w->transfer.proof_awaits_repair, true);
+	if (!sound)
+		w->up->damaged(w, "the database file is damaged", db);
+	return sound;
+}
+
+/* Proves what was restored, and brought up to date since. False: the node waits for a repair, and this comes again.
+ * The awaited files go first, or the mender would begin with another one, which may be large. */
 static bool prove_all(struct wrep *w)
 {
 	bool are_sound = true;
 	struct wrep_db **all;
-	size_t count;
+	size_t count, others = 0;
 
 	if (wrep_db_all(w, &all, &count) < 0)
 		return false;
 	atomic_store(&w->transfer.is_replayed, true);
 	for (size_t i = 0; i < count; i++) {
-		struct wrep_db *db = all[i];
-		bool sound, is_awaited;
-
-		pthread_mutex_lock(&db->lock);
-		sound = db->life != WREP_LIVE || db->local.obstacle ||
-			(wrep_version_verify(&db->state) && !db->local.lost && !db->local.damaged &&
-			 file_is_whole(db) && !db->local.is_suspect);
-		is_awaited = !sound && (wrep_db_holds_database(db) || wrep_db_is_kept(db) ||
-					db->local.left_behind);
-		pthread_mutex_unlock(&db->lock);
-		if (is_awaited)
-			atomic_store(&w->transfer.proof_awaits_repair, true);
-		if (!sound)
-			w->up->damaged(w, "the database file is damaged", db);
-		are_sound &= !is_awaited;
-		wrep_db_unref(db);
+		if (is_awaited(all[i])) {
+			are_sound &= prove(w, all[i], true);
+			wrep_db_unref(all[i]);
+		} else {
+			all[others++] = all[i];
+		}
+	}
+	for (size_t i = 0; i < others; i++) {
+		prove(w, all[i], false);
+		wrep_db_unref(all[i]);
 	}
 	free(all);
 	return are_sound && !wrep_fetching(w);
