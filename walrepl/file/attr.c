@@ -62,6 +62,14 @@ static int stat_backing(struct wrep_file *f, struct stat *st) REQUIRES(f->db->lo
 	return st->st_ino != f->ino && should_be_in_place(f) ? -ENOENT : 0;
 }
 
+/* May a repair still replace the attributes of the backing file? A file that was cut gets its size back before its time. */
+static bool awaits_attributes(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (db->life != WREP_LIVE)
+		return db->local.lost && !db->opens;
+	return db->local.lost || (db->state.plain && db->local.damaged && !db->local.obstacle);
+}
+
 int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 {
 	struct wrep_db *db = f->db;
@@ -73,8 +81,7 @@ int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 	is_missing = rc == -ENOENT && should_be_in_place(f);
 	if (!rc && db->files[WREP_DB] == f)
 		is_missing = wrep_db_is_cut(db, (uint64_t)st->st_size);
-	is_unknown = is_missing || (!rc && f->kind == WREP_DB && db->local.lost &&
-				    (db->life == WREP_LIVE || !db->opens));
+	is_unknown = is_missing || (!rc && f->kind == WREP_DB && awaits_attributes(db));
 	if (is_unknown) {
 		*st = (struct stat){.st_mode = S_IFREG, .st_nlink = 1};
 		rc = 0;
