@@ -220,7 +220,7 @@ def test_last_step_without_space_is_repeated(trio, tmp_path_factory, is_open):
     leader.path("old/file").write_text("previous")
     trio.wait_equal()
     node.path("old/.~a").write_text("local")
-    (node.data / "left.db").touch()
+    (node.data / "left.db-wal").touch()
     holder = child(HOLDER, node.path("old"), *["file"] * is_open)
     with away(node, leader) as seen:
         leader.path("old").rename(leader.path("new"))

@@ -1,5 +1,5 @@
 /* For LD_PRELOAD: the disk refuses two calls in the last step of a snapshot transfer, once each. One returns a directory's
- * local files, before any database is loaded. The other removes "left.db", after all are. */
+ * local files, before any database is loaded. The other removes "left.db-wal", after all are. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <stdio.h>
@@ -27,7 +27,7 @@ int unlinkat(int fd, const char *name, int flags)
 {
 	static _Atomic unsigned calls;
 
-	if (!strcmp(name, "left.db") && !calls++)
+	if (!strcmp(name, "left.db-wal") && !calls++)
 		return refuse("unlinkat");
 	return (int)syscall(SYS_unlinkat, fd, name, flags);
 }
