@@ -133,9 +133,7 @@ static int enter(const struct fsd_sink *to, bool create)
 		fd = fsd_sink_directory(to, &above);
 	if (fd < 0 || fstat(fd, &st))
 		return fd < 0 ? fd : -errno;
-	if (st.st_dev != above.st_dev)
-		return -EXDEV;
-	return create && is_unfinished(fd, &st) ? fsd_sink_directory(to, &above) : TAKE_FD(fd);
+	return st.st_dev == above.st_dev ? TAKE_FD(fd) : -EXDEV;
 }
 
 int fsd_sink_find(struct fsd_sink *to, int root_fd, const char *path, bool create)

@@ -73,3 +73,14 @@ def test_import_keeps_the_owner_and_mode_of_what_the_mount_had(node, source):
     succeeds("import", source, node.mnt)
     assert node.path("d").stat().st_uid == 0 and stat.S_IMODE(node.path("d").stat().st_mode) == 0o700
     assert [node.path(name).lstat().st_uid for name in ("d/link", "d/file")] == [5, 5]
+
+
+def test_folder_with_the_mode_of_an_unfinished_one_keeps_it(node, source, tmp_path):
+    (source / "d").chmod(0o1700)
+    succeeds("import", source, node.mnt)
+    succeeds("backup", node.mnt, tmp_path / "backup")
+    reset(node)
+    for target in node.mnt, tmp_path / "plain":
+        succeeds("restore", tmp_path / "backup", target)
+        about = (target / "d").stat()
+        assert (about.st_uid, stat.S_IMODE(about.st_mode)) == (33, 0o1700), target
