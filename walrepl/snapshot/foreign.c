@@ -82,21 +82,27 @@ static int note_entry(struct search *s, const char *dir, const struct dirent *en
 	return name && name->is_listed ? 0 : add_path(&s->unknown, strdup(path));
 }
 
-/* Lists one directory, unless something is mounted there. 0 or -errno. */
+/* Lists one directory. One with a mount is not even opened, because the node may lack the right. 0 or -errno. */
 static int list(struct search *s, const char *path)
 {
-	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(s->w->config.data_fd, *path ? path : ".");
+	const char *name = *path ? path : ".";
 	const struct dirent *entry;
 	struct stat st;
 	int rc = 0;
 
-	if (!dir || fstat(dirfd(dir), &st) < 0)
+	if (fstatat(s->w->config.data_fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
 		return errno == ENOENT ? 0 : -errno;
 	if (!*path)
 		s->device = st.st_dev;
-	while (!rc && st.st_dev == s->device && (errno = 0, entry = readdir(dir)))
+	if (st.st_dev != s->device)
+		return 0;
+	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(s->w->config.data_fd, name);
+
+	if (!dir)
+		return errno == ENOENT ? 0 : -errno;
+	while (!rc && (errno = 0, entry = readdir(dir)))
 		rc = note_entry(s, path, entry);
-	return rc || st.st_dev != s->device ? rc : -errno;
+	return rc ? rc : -errno;
 }
 
 /* ---- the verdict --------------------------------------------------------------------------------- */

@@ -4,7 +4,7 @@ import os
 
 import pytest
 from database_trees import lead, make, ok, values
-from harness import Cluster, Node, until
+from harness import Cluster, Node, run, until
 from transfers import OPTIONS, away, wait_serving
 
 NOTES = ["renamed", "renamed-until"]
@@ -95,6 +95,21 @@ def test_start_without_a_snapshot_sets_aside_a_foreign_database(workspace):
     put(node.data, ["mine.db"])
     lead(node)
     assert set_aside(node) == {"mine.db": "mine.db"}
+
+
+def test_start_does_not_open_a_mount_in_the_data_directory(workspace):
+    """The node may not read it, as on a network file system that squashes root."""
+    node = node_with_snapshot_of(workspace, "echo 0 >file")
+    node.stop()
+    other = node.data / "other"
+    other.mkdir()
+    assert run(["mount", "-t", "tmpfs", "-o", "uid=33,mode=700", "none", other]).code == 0
+    try:
+        node.prefix = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
+        lead(node)
+        assert ok("cat", "file", node=node) == "0\n"
+    finally:
+        run(["umount", other])
 
 
 def test_snapshot_transfer_sets_aside_only_foreign_files(workspace):
