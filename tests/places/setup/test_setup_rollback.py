@@ -217,6 +217,21 @@ def test_undo_returns_the_original_only_if_nothing_has_changed(app):
     app.assert_serves(False)
 
 
+def test_repeated_setup_finishes_the_files_of_a_killed_import(app):
+    run_script(app, "exec sleep 999")
+    listing = f"cd {app.quoted}; find uploads ! -type d -printf '%p %U:%G %m %s %Ts %l\\n' | sort; cat uploads/cut"
+    app.machine.sh(f"""cd {app.quoted}/uploads; echo whole >cut; touch empty; ln -s one link
+        chown -h app:app *; chmod 4750 one; touch -h -d @1000 *""")
+    before = app.machine.sh(listing)
+    assert was_killed(app.setup(f"--service {app.name}", f"{killed_at('fchown', 1)} -P {app.quoted}"))
+    assert app.is_mounted() and app.machine.sh(listing) == before, "it has just imported all files"
+    # A kill leaves one such entry.
+    app.machine.sh(f"cd {app.quoted}/uploads; truncate -s 2 cut; chown -h 0:0 * ../app.db; touch -h * ../app.db")
+    app.set_up()
+    assert app.machine.sh(listing) == before
+    app.assert_serves(True)
+
+
 def test_undo_that_is_killed_around_the_rename_still_returns_the_original(app):
     run_script(app, "exec sleep 999")
     app.machine.sh(f"cd {app.quoted}; mkdir lost+found; echo rescued >lost+found/12")
