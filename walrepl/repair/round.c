@@ -142,16 +142,24 @@ static const struct wrep_wire *ask_sums(struct repair *r, unsigned i, uint32_t f
 										       : NULL;
 }
 
-/* Counts the members that call their copy sound (WREP_STREAM_SUMS), or damaged or missing (WREP_STREAM_DAMAGED). A member that
- * does not know the file counts as neither: it lags, or gets a snapshot transfer, which may spare a good copy. */
-static unsigned count_answers(struct repair *r, enum wrep_wire_type type)
+/* Does an answer about attributes say that the member's file lacks an entry up to `index`? */
+static bool lags_behind(const struct wrep_wire *answer, uint64_t index)
+{
+	return answer->len == WREP_STREAM_SUMS_HEAD + 8 &&
+	       rlog_get64(answer->body + WREP_STREAM_SUMS_HEAD) < index;
+}
+
+/* Counts the members that have all entries up to `index`, and call their copy sound (WREP_STREAM_SUMS), or damaged or missing
+ * (WREP_STREAM_DAMAGED). A member that does not know the file counts as neither: it lags, or gets a snapshot transfer, which
+ * may spare a good copy. */
+static unsigned count_answers(struct repair *r, enum wrep_wire_type type, uint64_t index)
 {
 	unsigned count = 0;
 
 	for (unsigned i = 0; i < r->round->status.member_count; i++) {
 		const struct wrep_wire *answer = ask_sums(r, i, WREP_STREAM_ATTRIBUTES);
 
-		count += answer && answer->type == type;
+		count += answer && answer->type == type && !lags_behind(answer, index);
 	}
 	return count;
 }
@@ -159,7 +167,7 @@ static unsigned count_answers(struct repair *r, enum wrep_wire_type type)
 /* Has each member answered all questions of this attempt, and said that it has no sound copy? */
 static bool have_all_denied(struct repair *r)
 {
-	return count_answers(r, WREP_STREAM_DAMAGED) + 1 == r->round->status.member_count &&
+	return count_answers(r, WREP_STREAM_DAMAGED, 0) + 1 == r->round->status.member_count &&
 	       !r->round->lacks_answer;
 }
 
@@ -175,8 +183,7 @@ static bool fetch_attributes(struct repair *r, uint64_t index)
 
 		if (!answer || rlog_get32(answer->body + 8) == WREP_STREAM_NO_MODE)
 			continue;
-		if (answer->len == WREP_STREAM_SUMS_HEAD + 8 &&
-		    rlog_get64(answer->body + WREP_STREAM_SUMS_HEAD) < index) {
+		if (lags_behind(answer, index)) {
 			lags = true;
 			continue;
 		}
@@ -810,14 +817,17 @@ static int discard(struct repair *r)
 	return rc;
 }
 
-/* Gives up an open file that has no name, to make room for the members' pages. A majority must have a sound copy, or the only
- * other member. Returns whether it did. */
+/* Gives up an open file that has no name, to make room for the members' pages. A majority must have a sound and current copy.
+ * Those are at least two, because one may hide a bad page. Returns whether it did. */
 static bool make_room(struct repair *r)
 {
-	const unsigned members = r->round->status.member_count;
+	uint64_t index;
 
-	return members > 1 &&
-	       count_answers(r, WREP_STREAM_SUMS) >= MIN(members / 2 + 1, members - 1) &&
+	pthread_mutex_lock(&r->db->lock);
+	index = r->db->state.index;
+	pthread_mutex_unlock(&r->db->lock);
+	return count_answers(r, WREP_STREAM_SUMS, MAX(index, 1)) >
+		       r->round->status.member_count / 2 &&
 	       !on_applier(r, discard);
 }
 
@@ -827,6 +837,8 @@ static enum wrep_repair_state obstacle_of(struct repair *r, int rc)
 		return WREP_REPAIR_DISK_FULL;
 	if (rc == -ENODATA && have_all_denied(r))
 		return WREP_REPAIR_NO_COPY;
+	if (rc == -EBUSY && !is_alone(r->round)) /* the members lag behind the file's commits */
+		return WREP_REPAIR_MEMBER_SILENT;
 	return rc == -ENODATA || rc == -EAGAIN ? WREP_REPAIR_MEMBER_SILENT : WREP_REPAIR_FAILED;
 }
 
@@ -864,8 +876,8 @@ static void note_failure(struct repair *r, int rc)
 	else if (obstacle == WREP_REPAIR_MEMBER_SILENT)
 		wrep_damagef(
 			db->w, false,
-			"the database file is damaged, and a node that may have a copy is down "
-			"or lags: start the other nodes database=%s",
+			"the database file is damaged, and no node that answers has a copy: start "
+			"the other nodes, and let them catch up database=%s",
 			db->name);
 	else
 		wrep_damagef(
