@@ -39,6 +39,11 @@ static const json_t *first_database(const struct fsd_inquiry *q, bool (*holds)(c
 	return NULL;
 }
 
+bool fsd_repair_runs(const json_t *database)
+{
+	return fsd_says_at(database, "repair", "running");
+}
+
 bool fsd_repair_waits(const json_t *database)
 {
 	return fsd_says_at(database, "repair", "member-silent");
@@ -48,6 +53,11 @@ bool fsd_repair_has_failed(const json_t *database)
 {
 	return fsd_says_at(database, "repair", "disk-full") ||
 	       fsd_says_at(database, "repair", "failed");
+}
+
+void fsd_find_repair_runs(struct fsd_inquiry *q)
+{
+	add_entry(q, first_database(q, fsd_repair_runs), "repair_runs", q->row->summary);
 }
 
 void fsd_find_repair_waits(struct fsd_inquiry *q)

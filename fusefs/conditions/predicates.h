@@ -33,6 +33,7 @@ void fsd_find_archive_unattended(struct fsd_inquiry *q);
 void fsd_find_database_damaged(struct fsd_inquiry *q);
 void fsd_find_reader_delays(struct fsd_inquiry *q);
 void fsd_find_repair_failed(struct fsd_inquiry *q);
+void fsd_find_repair_runs(struct fsd_inquiry *q);
 void fsd_find_repair_waits(struct fsd_inquiry *q);
 void fsd_find_encryption_refused(struct fsd_inquiry *q);
 void fsd_find_wal_grows(struct fsd_inquiry *q);

@@ -157,6 +157,13 @@ const struct fsd_condition fsd_conditions[] = {
 	 .remedy =
 		 "keep the node running while it repairs that, and keep cleaners and virus scanners "
 		 "out of the data directory; if this lasts, free some space and take a backup"},
+	{.name = "repair-runs",
+	 .find = fsd_find_repair_runs,
+	 .scope = FSD_OF_NODE,
+	 .severity = FSD_WARNING,
+	 .is_private = true,
+	 .summary = "the node repairs damaged or missing files",
+	 .remedy = "keep the other nodes running until it has ended"},
 	{.name = "revoked-held",
 	 .find = fsd_find_revoked_held,
 	 .scope = FSD_OF_NODE,

@@ -199,7 +199,7 @@ static void redact_databases(const struct fsd *fs, const struct fsd_user *user, 
 {
 	json_t *shown = json_array(), *db;
 	bool damaged = false, backlog = false, refused = false;
-	bool repair_waits = false, repair_failed = false;
+	bool repair_runs = false, repair_waits = false, repair_failed = false;
 	size_t i;
 
 	json_array_foreach(json_object_get(status, "databases"), i, db)
@@ -209,6 +209,7 @@ static void redact_databases(const struct fsd *fs, const struct fsd_user *user, 
 			json_array_append(shown, db);
 		} else {
 			damaged |= fsd_flag_at(db, "damaged");
+			repair_runs |= fsd_repair_runs(db);
 			repair_waits |= fsd_repair_waits(db);
 			repair_failed |= fsd_repair_has_failed(db);
 			refused |= json_is_string(json_object_get(db, "encryption_refused"));
@@ -218,11 +219,12 @@ static void redact_databases(const struct fsd *fs, const struct fsd_user *user, 
 	/* Deleted first, so that nothing stays if memory runs out. */
 	json_object_del(status, "databases");
 	json_object_del(status, "files");
-	json_object_update_new(status, json_pack("{s:o, s:n, s:{s:b, s:b, s:b, s:b, s:b}}",
+	json_object_update_new(status, json_pack("{s:o, s:n, s:{s:b, s:b, s:b, s:b, s:b, s:b}}",
 						 "databases", shown, "files", "withheld", "damaged",
 						 (int)damaged, "backlog", (int)backlog, "refused",
-						 (int)refused, "repair_waits", (int)repair_waits,
-						 "repair_failed", (int)repair_failed));
+						 (int)refused, "repair_runs", (int)repair_runs,
+						 "repair_waits", (int)repair_waits, "repair_failed",
+						 (int)repair_failed));
 }
 
 static void redact_archives(json_t *archives)

@@ -36,7 +36,7 @@ struct listing {
 	bool has_looked;
 	uint64_t next_ms;
 	_Atomic bool has_damage, has_backlog, has_refusal; /* in any of them */
-	_Atomic bool has_waiting_repair, has_failed_repair;
+	_Atomic bool has_running_repair, has_waiting_repair, has_failed_repair;
 	_Atomic uint64_t waits_ms; /* the longest wait for a delegation */
 };
 
@@ -55,13 +55,14 @@ static void let_go(struct known *all, size_t count)
 static void sum_up(struct listing *l, const struct wrep_db_status *dbs, size_t count)
 {
 	bool has_damage = false, has_backlog = false, has_refusal = false;
-	bool has_waiting_repair = false, has_failed_repair = false;
+	bool has_running_repair = false, has_waiting_repair = false, has_failed_repair = false;
 	uint64_t waits_ms = 0;
 
 	for (size_t i = 0; i < count; i++) {
 		if (dbs[i].delegation.waits_ms > waits_ms)
 			waits_ms = dbs[i].delegation.waits_ms;
 		has_damage |= dbs[i].repair == WREP_REPAIR_NO_COPY;
+		has_running_repair |= dbs[i].repair == WREP_REPAIR_RUNNING;
 		has_waiting_repair |= dbs[i].repair == WREP_REPAIR_MEMBER_SILENT;
 		has_failed_repair |= dbs[i].repair == WREP_REPAIR_DISK_FULL ||
 				     dbs[i].repair == WREP_REPAIR_FAILED;
@@ -70,6 +71,7 @@ static void sum_up(struct listing *l, const struct wrep_db_status *dbs, size_t c
 	}
 	l->waits_ms = waits_ms;
 	l->has_damage = has_damage;
+	l->has_running_repair = has_running_repair;
 	l->has_waiting_repair = has_waiting_repair;
 	l->has_failed_repair = has_failed_repair;
 	l->has_backlog = has_backlog;
@@ -233,9 +235,10 @@ json_t *fsd_monitor_unlisted(const struct fsd_monitor *m)
 {
 	const struct listing *l = &m->watch->databases;
 
-	return json_pack("{s:b, s:b, s:b, s:b, s:b}", "damaged", (int)l->has_damage, "backlog",
-			 (int)l->has_backlog, "refused", (int)l->has_refusal, "repair_waits",
-			 (int)l->has_waiting_repair, "repair_failed", (int)l->has_failed_repair);
+	return json_pack("{s:b, s:b, s:b, s:b, s:b, s:b}", "damaged", (int)l->has_damage, "backlog",
+			 (int)l->has_backlog, "refused", (int)l->has_refusal, "repair_runs",
+			 (int)l->has_running_repair, "repair_waits", (int)l->has_waiting_repair,
+			 "repair_failed", (int)l->has_failed_repair);
 }
 
 uint64_t fsd_monitor_longest_wait_ms(const struct fsd_monitor *m)

@@ -57,6 +57,7 @@ def test_no_copy_is_denied_until_each_member_has_answered(trio):
     assert run([PROGRAM, "status", leader.mnt, "--check"]).code == 6
     assert not given_up(leader) and " REPAIR member-silent" in leader.text_status()
     assert "no other node has a copy" not in leader.text_status() + leader.log_text()
+    assert "no node that answers has a copy: start the other nodes" in leader.log_text()
     silent.start()
     wait_content(leader, kept)
     until("the last member has answered", lambda: repairs(leader) == {gone: "no-copy"})
@@ -174,6 +175,7 @@ def test_mode_that_is_set_during_the_loss_counts_although_the_substitute_has_it(
     wait_content(trio.leader(), name)
 
 
+@provokes("repair-runs")
 def test_start_and_a_waiting_call_overtake_the_repair_of_other_files(trio, kill_at, tmp_path):
     node, gate = trio.followers()[0], tmp_path / "gate"
     sql(trio.leader(), "app.db", "CREATE TABLE t(a); INSERT INTO t VALUES(8)")
@@ -190,6 +192,7 @@ def test_start_and_a_waiting_call_overtake_the_repair_of_other_files(trio, kill_
         assert sql(node, "app.db", "SELECT a FROM t") == "8"
         *_, last = waiting = list(repairs(node))
         assert len(waiting) == len(UPLOADS) - 1
+        seen_everywhere([node, trio.leader()], "repair-runs")
         assert_bad_message(node.path(last).stat)
     until("all are repaired", lambda: not repairs(node))
     order = re.findall(r"is repaired database=(\S+)", node.log_text())
