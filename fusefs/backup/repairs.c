@@ -22,7 +22,8 @@ static const char *obstacle(const char *state)
 	if (!state || !strcmp(state, RUNNING))
 		return NULL;
 	if (!strcmp(state, "no-copy"))
-		return "no other node has a copy: restore it or remove it";
+		return "no other node has a copy: restore it or remove it; "
+		       "'dqlitefs restore --force --only NAME' changes no other file";
 	if (!strcmp(state, "member-silent"))
 		return "a node that may have a copy does not answer: start the other "
 		       "nodes, and repeat the command";

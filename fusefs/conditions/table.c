@@ -55,7 +55,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "a database is damaged, and no other node has a copy",
 	 .remedy =
 		 "see the daemon log, and restore it from a backup or remove it; first start any node that is down; "
-		 "'dqlitefs verify' names the damaged database or file",
+		 "'dqlitefs verify' names the damaged database or file, and 'dqlitefs restore --force --only NAME' changes no other",
 	 .command = "journalctl -n 50 -u dqlitefs@{instance}"},
 	{.name = "repair-failed",
 	 .find = fsd_find_repair_failed,
@@ -262,7 +262,8 @@ const struct fsd_condition fsd_conditions[] = {
 	 .scope = FSD_OF_NODE,
 	 .severity = FSD_NOTICE,
 	 .summary = "the node has found damage in its files since it started",
-	 .remedy = "check the disk and the kernel's messages"},
+	 .remedy =
+		 "check the disk and the kernel's messages; 'dqlitefs verify' finds and repairs further damage"},
 	{.name = "daemon-older",
 	 .find = fsd_find_daemon_older,
 	 .scope = FSD_OF_NODE,

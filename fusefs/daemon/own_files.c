@@ -188,7 +188,8 @@ static int check(struct fsd *fs) REQUIRES(lock)
 			"scanners out of %s",
 			found, fs->data_path);
 	else if (!found && lost)
-		fsd_log('I', "this node has all its files again");
+		fsd_log('I', "this node has all its files again in " FSD_STATE_DIR
+			     ": run 'dqlitefs verify' to check the replicated files");
 	lost = found;
 	return 0;
 }

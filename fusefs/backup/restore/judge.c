@@ -215,8 +215,9 @@ int fsd_restore_judge(struct fsd_restore *r)
 	if (r->present)
 		fsd_complain(
 			"%u file%s would be replaced, and nothing was changed: move %s aside, or "
-			"use --force; --exact also removes newer files",
-			r->present, r->present == 1 ? "" : "s", r->present == 1 ? "it" : "them");
+			"use --force; --exact also removes newer files%s",
+			r->present, r->present == 1 ? "" : "s", r->present == 1 ? "it" : "them",
+			r->present == 1 ? "" : ", and --only NAME restores a single one");
 	else if (r->obstacles)
 		fsd_complain("nothing was changed");
 	return r->present || r->obstacles ? -ECANCELED : 0;
