@@ -688,6 +688,17 @@ static void file_that_is_replicated_after_a_failover_gets_no_early_lock(void **s
 	assert_int_equal(ask_and_wait(3, SHARED), NO_RESULT);
 }
 
+static void try_is_not_denied_for_a_grant_that_may_still_fail(void **state)
+{
+	world.nodes[1].cut_until_ms = world.nodes[2].cut_until_ms = world.now_ms + 400;
+	ask(0, 7, EXCLUSIVE | TRY);
+	assert_int_equal(ask_and_wait(1, EXCLUSIVE | TRY), NO_RESULT);
+	assert_int_equal(result_of(0), NO_RESULT);
+	run_ms(500);
+	assert_int_equal(result_of(0), 0);
+	assert_int_equal(result_of(1), -EAGAIN);
+}
+
 static void grant_names_the_read_index(void **state)
 {
 	world.log.read_index = UINT64_C(1) << 40;
@@ -923,6 +934,7 @@ int main(void)
 		flock_test(shared_lock_waits_if_the_members_have_changed),
 		flock_test(shared_lock_waits_for_an_unannounced_adopted_lock),
 		flock_test(file_that_is_replicated_after_a_failover_gets_no_early_lock),
+		flock_test(try_is_not_denied_for_a_grant_that_may_still_fail),
 		flock_test(grant_names_the_read_index),
 		flock_test(rival_of_a_lock_that_may_be_regained_asks_the_leader),
 		flock_test(early_shared_locks_meet_no_exclusive_one),

@@ -1072,14 +1072,16 @@ static void tell_local(void *ctx, const struct wrep_flock_row *row, enum wrep_fl
 	take_verdict(ctx, find(ctx, row->key.ticket), verdict, row->serial);
 }
 
-/* The next lock for which the answer to a probe, whether it is still held, is due now; or NULL. */
+/* The next lock for which the answer to a probe, whether it is still held, is due now; or NULL. A grant that is not HELD yet
+ * may still come to nothing, so it denies no other request. */
 static struct wrep_flock_claim *next_probed(struct wrep_flock_claims *all)
 {
 	all->has_probes = false;
 	EACH_CLAIM(c, all) {
 		all->has_probes |= c->probe > 0;
-		if (c->probe && (all->now_ms >= c->leaving_until_ms ||
-				 all->now_ms >= c->probed_ms + WREP_FLOCK_LEAVING_MS))
+		if (c->probe && c->state == WREP_FLOCK_HELD &&
+		    (all->now_ms >= c->leaving_until_ms ||
+		     all->now_ms >= c->probed_ms + WREP_FLOCK_LEAVING_MS))
 			return c;
 	}
 	return NULL;
