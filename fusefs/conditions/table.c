@@ -55,7 +55,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "a database is damaged, and no other node has a copy",
 	 .remedy =
 		 "see the daemon log, and restore it from a backup or remove it; first start any node that is down; "
-		 "'dqlitefs verify' names the damaged database or file, and 'dqlitefs restore --force --only NAME' changes no other",
+		 "'dqlitefs verify' names the damaged database or file",
 	 .command = "journalctl -n 50 -u dqlitefs@{instance}"},
 	{.name = "repair-failed",
 	 .find = fsd_find_repair_failed,
@@ -75,7 +75,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .is_private = true,
 	 .code = FSD_DAMAGED,
 	 .summary = "the repair of a damaged file waits for a node that may have a copy",
-	 .remedy = "keep the file, and start the nodes that are down"},
+	 .remedy = "keep the file, and start the nodes that are down; if all run, wait"},
 	{.name = "request-stuck",
 	 .find = fsd_find_request_stuck,
 	 .scope = FSD_OF_NODE,

@@ -156,7 +156,6 @@ def test_file_that_no_node_has_shows_no_attributes_and_can_be_replaced(trio, wor
     assert run(["rm", "-f", leader.path(removed)]).code == 0
     replace(leader.path(renamed))
     assert given_up(leader) == {restored, extra}
-    assert "--force --only NAME" in leader.text_status()
     assert "--force --only NAME" in run([PROGRAM, "backup", leader.mnt, workspace.base / "partial.tar"]).err
     assert "--only NAME" in run([PROGRAM, "restore", backup, leader.mnt]).err
     result = run([PROGRAM, "restore", backup, leader.mnt, "--exact", "--force"])
