@@ -52,11 +52,17 @@ static bool is_revoked_by_undoing(struct connection *c)
 	return false;
 }
 
-/* Another node's first open of an import revokes read-only connections, and reaches a stale node late (docs/reference/sqlite.md). */
+/* Another node's first open of an import revokes read-only connections, and reaches a stale node late (docs/reference/sqlite.md).
+ * If that happens within sqlite3_open_v2(), the connection has no file left to ask. */
 static bool is_revoked_by_import(struct connection *c)
 {
-	return c->databases[0]->is_imported && sqlite3_db_readonly(c->db, "main") == 1 &&
-	       !sim_node_reads_fresh(process_node()) && has_moved(c, 0);
+	const int access = sqlite3_db_readonly(c->db, "main"); /* -1 without a file */
+
+	if (!c->databases[0]->is_imported || sim_node_reads_fresh(process_node()))
+		return false;
+	if (access < 0)
+		return c->is_read_only && sqlite3_system_errno(c->db) == ESTALE;
+	return access == 1 && has_moved(c, 0);
 }
 
 /* A connection to an empty file reads the unfinished copy that its node then writes into it, as on a local disk
@@ -221,6 +227,7 @@ static int open_main(struct connection *c)
 	char path[PATH_BYTES + 1];
 	int rc;
 
+	c->is_read_only = flags == SQLITE_OPEN_READONLY;
 	snprintf(path, sizeof(path), "/%s", t->path);
 	sqlite_os_begin_open();
 	rc = judge(c, "open",

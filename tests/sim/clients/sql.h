@@ -48,6 +48,7 @@ struct connection {
 	uint64_t linger_ns; /* a transaction may stay open for so long */
 
 	struct sqlite3 *db;
+	bool is_read_only; /* opened with SQLITE_OPEN_READONLY */
 	uint64_t opened_at;
 	uint64_t returned_at; /* of its previous call of SQLite */
 	/* The results of the last transaction, in the first database; or NULL. */
