@@ -163,6 +163,13 @@ static void import_image(struct fsd_copy *c, const struct fsd_entry *e, struct w
 	int rv = fstatat(c->place.dir_fd, e->name, &there, AT_SYMLINK_NOFOLLOW) ? -errno : 0;
 	const bool exists = !rv;
 
+	if (rv == -EBADMSG) {
+		fsd_copy_leave_out(
+			c, e->path,
+			"Bad message: the mount has a damaged file of that name; if 'dqlitefs status' "
+			"says that no other node has a copy, remove it with 'rm -f'");
+		return;
+	}
 	if (exists && !is_unfinished(c, e->path, image, &there)) {
 		rv = is_equal(&c->place, image, SAME_CONTENT);
 		const int failure =

@@ -158,6 +158,11 @@ def test_file_that_no_node_has_shows_no_attributes_and_can_be_replaced(trio, wor
     assert given_up(leader) == {restored, extra}
     assert "--force --only NAME" in run([PROGRAM, "backup", leader.mnt, workspace.base / "partial.tar"]).err
     assert "--only NAME" in run([PROGRAM, "restore", backup, leader.mnt]).err
+    source = workspace.base / "source"
+    (source / "uploads").mkdir(parents=True)
+    (source / restored).write_bytes(CONTENT)
+    result = run([PROGRAM, "import", source, leader.mnt])
+    assert result.code == 1 and "'rm -f'" in result.err, result
     result = run([PROGRAM, "restore", backup, leader.mnt, "--exact", "--force"])
     assert result.code == 0, result
     assert not repairs(leader) and len(os.listdir(leader.path("uploads"))) == 5
