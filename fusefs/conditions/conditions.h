@@ -92,8 +92,8 @@ bool fsd_condition_is_own(const json_t *status, const json_t *entry);
 /* Has this node's disk enough bytes but few inodes? It then stores commits, even with "disk_full". */
 bool fsd_lacks_only_inodes(const json_t *status);
 
-/* Of an element of a status' "databases": is its repair under way? Does it wait for a member? Has it failed for a reason of
- * this node? */
+/* These take an element of a status' "databases". They tell whether its repair is under way, waits for a member, or has failed
+ * for a reason of this node. */
 bool fsd_repair_runs(const json_t *database);
 bool fsd_repair_waits(const json_t *database);
 bool fsd_repair_has_failed(const json_t *database);
