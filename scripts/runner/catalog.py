@@ -221,8 +221,10 @@ class Catalog:
 
     def preparation(self, call: str) -> Suite:
         """A step that evaluates MODULE.CALL, for a module of the tests that caches what it downloads or builds."""
-        command = [*PYTHON, "-c", f"import {call.partition('.')[0]}; {call}"]
-        path = "tests/places:tests/places/software:tests/cluster/support"
+        module, path = call.partition(".")[0], "tests/cluster/support"
+        command = [*PYTHON, "-c", f"import {module}; {call}"]
+        if not (TOP / path / f"{module}.py").exists():  # a module of tests/places could hide one that it imports
+            path = f"tests/places:tests/places/software:{path}"
         return self.step("build/" + "-".join(re.findall(r"\w+", call)), command, 300, PYTHONPATH=path)
 
     def slots_of(self, source: Path) -> int:

@@ -156,6 +156,15 @@ def test_failed_preparation_fails_only_its_claim_and_is_tried_again(tree):
     assert release(tree)[:2] == (0, ["b"])
 
 
+def test_preparation_of_cluster_tests_imports_nothing_of_places(tree):
+    write(tree, ".ci/release.list", LIST.replace(f"    {B}", f"    prepare tool.get()\n    {B}"))
+    write(tree, "tests/cluster/support/tool.py", "import sys\nsys.path.append('scripts')\nfrom debian import get\n")
+    write(tree, "scripts/debian.py", "get = print\n")
+    write(tree, "tests/places/debian.py", "")
+    commit(tree)
+    assert release(tree)[:2] == (0, ["a", "b"])
+
+
 def test_each_check_and_each_suite_has_new_seeds(tree):
     write_simulators(tree)
     write(tree, ".ci/release.list", "seeds: new ones\n    simulator/replica-1\n    simulator/replica-2\n")
