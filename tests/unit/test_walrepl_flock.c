@@ -690,10 +690,12 @@ static void file_that_is_replicated_after_a_failover_gets_no_early_lock(void **s
 
 static void try_is_not_denied_for_a_grant_that_may_still_fail(void **state)
 {
-	world.nodes[1].cut_until_ms = world.nodes[2].cut_until_ms = world.now_ms + 400;
+	world.nodes[1].cut_until_ms = world.nodes[2].cut_until_ms = world.now_ms + 2000;
 	ask(0, 7, EXCLUSIVE | TRY);
-	assert_int_equal(ask_and_wait(1, EXCLUSIVE | TRY), NO_RESULT);
+	ask(1, 7, EXCLUSIVE | TRY);
+	run_ms(2000);
 	assert_int_equal(result_of(0), NO_RESULT);
+	assert_int_equal(result_of(1), NO_RESULT);
 	run_ms(500);
 	assert_int_equal(result_of(0), 0);
 	assert_int_equal(result_of(1), -EAGAIN);

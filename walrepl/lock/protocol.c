@@ -417,11 +417,13 @@ static void table_announce(struct wrep_flock_table *t, uint64_t buckets)
 				tell_grant(t, r);
 }
 
-static void table_tick(struct wrep_flock_table *t, uint64_t now_ms)
+/* Denies the tries whose holder has stayed silent. Unless a majority has answered since the try, at `majority_ms`, the
+ * leader may be the one that is cut off, and the grant in the way may still fail. */
+static void table_tick(struct wrep_flock_table *t, uint64_t now_ms, uint64_t majority_ms)
 {
 	EACH_FILE(f, t)
 		EACH_ROW(r, f)
-			if (r->standing == WREP_FLOCK_TRIES &&
+			if (r->standing == WREP_FLOCK_TRIES && majority_ms >= r->since_ms &&
 			    now_ms >= r->since_ms + WREP_FLOCK_PROBE_MS && is_blocked(f, r))
 				deny(t, f, r);
 }
@@ -777,7 +779,7 @@ void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_conta
 		if (now_ms >= p->heard_ms + l->lease_ms || is_ended_writer(l, p->node))
 			drop_all(l, p);
 	end_grace_if_due(l, now_ms);
-	table_tick(&l->table, now_ms);
+	table_tick(&l->table, now_ms, confirmed_ms(l));
 	EACH_FILE(f, &l->table)
 		review_reclaims(l, f);
 	keep_leases(l, now_ms);
