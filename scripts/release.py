@@ -6,6 +6,8 @@ run to its end, and has passed without skipping a test. It takes at most 90 minu
 The whole check needs a tree that equals its commit. On the same commit, it continues after an interruption, and
 repeats only the suites that were skipped or cut. A check of some claims takes any tree, and counts for no release.
 
+The line of a suite ends with the time that it took, and with its processor time ("works").
+
 Exit status: 0 every claim holds, 1 one does not or nothing was run, 2 wrong usage, 130 interrupted.
 """
 
@@ -19,14 +21,15 @@ import time
 from runner import claims
 from runner.catalog import SWITCHES
 from runner.quick import StaleEntry
-from runner.release import KEPT, Record, Refused, Release, clean_commit
+from runner.release import KEPT, Record, Refused, Release, clean_commit, git
 from runner.run import DELAY_VARIABLES, JOBS
 from runner.scratch import Scratch, why_nothing_mounts
 from runner.soak import SEED_VARIABLES
 from runner.suite import TOP
 
 # These choose another program, other options, old seeds or fewer tests.
-CHANGING = ("DQLITEFS", "DQLITEFS_LOCKS", "PYTEST_ADDOPTS", *SWITCHES.values(), *SEED_VARIABLES, *DELAY_VARIABLES)
+CHANGING = ("DQLITEFS", "DQLITEFS_LOCKS", "DQLITEFS_CUT", "DQLITEFS_RECORDING", "PYTEST_ADDOPTS")
+CHANGING += (*SWITCHES.values(), *SEED_VARIABLES, *DELAY_VARIABLES)
 INTERRUPTED = 130
 
 
@@ -66,9 +69,12 @@ def record_of_whole_check(restart: bool) -> Record:
     if variables := list(filter(os.getenv, CHANGING)):
         raise Refused(f"{variables[0]} changes what the suites test: unset it")
     commit = clean_commit()
+    if git("rev-parse", "--is-shallow-repository") == "true":
+        raise Refused("the upgrade tests build earlier releases, which this clone lacks: run 'git fetch --unshallow'")
     record = Record(commit) if restart else Record.of(commit)
     record.save()
-    print(f"release: commit {commit[:12]}; {len(record.passed) + len(record.failed)} suites have a result", flush=True)
+    kept = len(record.passed) + len(record.failed)
+    print(f"release: commit {commit[:12]}" + (f"; {kept} suites have a result" if kept else ""), flush=True)
     return record
 
 
@@ -76,6 +82,10 @@ def prepare() -> Release:
     """Raises Refused, StaleEntry and OSError."""
     begun, listed = time.monotonic(), claims.read()
     options = parse_options(listed)
+    if os.geteuid():
+        raise Refused("the suites mount, and boot machines: run it as root")
+    if not os.path.isdir(os.getenv("DQLITEFS_TMP") or "/"):
+        raise Refused("DQLITEFS_TMP names no directory: create that, or unset the variable")
     lock()
     record = Record() if options.claims else record_of_whole_check(options.restart)
     if subprocess.run([TOP / "scripts/setup", "--for-soak"]).returncode:

@@ -20,6 +20,8 @@ jobs:
     steps:
       - run: apt-get update && apt-get install -y git ca-certificates
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the full static analysis takes the files that changed last
       - run: ./scripts/test --lint
       - run: ./scripts/test
         if: ${{ !cancelled() }}

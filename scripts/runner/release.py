@@ -23,6 +23,7 @@ from .suite import INTERRUPTED, TOP, Suite
 KEPT = TOP / "build" / "release"
 RECORD = KEPT / "record.json"
 BUDGET = 90 * 60  # seconds for one run, with the builds
+PROGRESS_EVERY = 5  # suites
 
 
 class Refused(Exception):
@@ -145,6 +146,8 @@ class Release(Run):
         else:
             self.record.passed[suite.name] = result.passed
         self.save()
+        if not suite.is_step and self.count % PROGRESS_EVERY == 0:
+            print(f"release: {len(self.waiting)} suites wait to begin", flush=True)
 
     def wait(self) -> None:
         super().wait()

@@ -156,6 +156,16 @@ def test_failed_preparation_fails_only_its_claim_and_is_tried_again(tree):
     assert release(tree)[:2] == (0, ["b"])
 
 
+def test_mistakes_are_refused_before_the_build(tree):
+    write(tree, "scripts/setup", "#!/bin/sh\necho building\n")
+    commit(tree)
+    outputs = {"unset it": release(tree, DQLITEFS_CUT="3")[2], "no directory": release(tree, DQLITEFS_TMP="/absent")[2]}
+    shutil.copy(tree / ".git" / (tree / ".git/HEAD").read_text().split()[1], tree / ".git/shallow")
+    outputs["git fetch --unshallow"] = release(tree)[2]
+    for remedy, output in outputs.items():
+        assert remedy in output and "nothing was run" in output and "building" not in output
+
+
 def test_preparation_of_cluster_tests_imports_nothing_of_places(tree):
     write(tree, ".ci/release.list", LIST.replace(f"    {B}", f"    prepare tool.get()\n    {B}"))
     write(tree, "tests/cluster/support/tool.py", "import sys\nsys.path.append('scripts')\nfrom debian import get\n")
