@@ -570,7 +570,7 @@ static bool is_beside_first_write(const struct step *s)
 	const struct posix_version *v = version_at(s, inode_at(s, s->progress->at[0])->newest);
 	const struct posix_call *writer = &s->history->calls[v->call];
 
-	return s->history->has_one_writer && v->age == 1 && writer->verb == CALL_WRITE &&
+	return v->age == 1 && writer->verb == CALL_WRITE &&
 	       (s->history->calls[writer->file].flags & O_ACCMODE) == O_RDWR &&
 	       writer->node == s->call->node && overlaps(s, writer);
 }

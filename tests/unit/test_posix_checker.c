@@ -950,7 +950,6 @@ static void read_may_be_empty_beside_the_first_cached_write_of_its_node(void **s
 	const unsigned reader = opened(0, "a", O_RDONLY);
 	const unsigned slow = ON(0, CALL_WRITE, .file = writer, .tag = 'x');
 
-	history.has_one_writer = true;
 	ON(0, CALL_STAT, .path = "a", .mode = S_IFREG | 0600, .content.size = 1);
 	ON(0, CALL_READ, .file = reader, TEXT(""));
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
