@@ -461,15 +461,6 @@ bool wrep_plain_size_is_doubtful(const struct wrep_db *db)
 	return wrep_delegating(db->w) && !wrep_stale_has_lease(db->w);
 }
 
-/* Would the truncation `w` change nothing here? */
-static bool keeps_size(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
-{
-	struct stat st;
-
-	return !(db->overlay && wrep_overlay_dirty(db->overlay)) && !fstat(w->file->fd, &st) &&
-	       size_after(w, (uint64_t)st.st_size) == (uint64_t)st.st_size;
-}
-
 /* Truncates the file. Without a note (unsynced.h), no rename would learn that the truncation was
  * lost, so the call then waits for the commit. */
 static int cut(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
@@ -493,7 +484,8 @@ static int cut_at_open(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock
 
 int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w)
 {
-	if (db->files[WREP_DB] == w->file && wrep_plain_size_is_doubtful(db) && keeps_size(db, w))
+	if (db->files[WREP_DB] == w->file && wrep_plain_size_is_doubtful(db) &&
+	    !(db->overlay && wrep_overlay_dirty(db->overlay)))
 		return wrep_delegation_ask(db);
 	return cut(db, w);
 }

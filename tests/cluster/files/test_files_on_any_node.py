@@ -326,18 +326,19 @@ def test_appends_continue_when_the_holder_is_killed(cluster, programs, role):
 
 
 def test_truncation_to_the_size_that_a_paused_holder_knows_takes_effect(cluster, programs):
-    """The calls wait in the kernel, so the daemon meets them before it learns that it has lost the delegations."""
+    """The calls wait in the kernel, so the daemon meets them before it learns that it has lost the delegations.
+    It may or may not have applied the other node's writes by then, so one call also changes the size."""
     first, node = programs[0], cluster.followers()[0]
-    holders = {"": Program(node), "old": Program(node)}
+    holders = {"": Program(node), "old": Program(node), "longer": Program(node)}
     for text, holder in holders.items():
         holder.do(f"fd = open('paused-{text}', O_RDWR | O_CREAT | O_EXCL); write(fd, b'{text}'); fsync(fd)")
     node.pause()
     try:
         for text, holder in holders.items():
             first.do(f"fd = open('paused-{text}', O_WRONLY | O_APPEND); write(fd, b'more'); close(fd)")
-            holder.send(f"ftruncate(fd, {len(text)}); close(fd)")
+            holder.send(f"ftruncate(fd, {len(text[:3])}); close(fd)")
     finally:
         node.resume()
-    assert [holder.receive() for holder in holders.values()] == [None, None]
+    assert [holder.receive() for holder in holders.values()] == [None] * 3
     for text in holders:
-        wait_content(cluster, f"paused-{text}", text)
+        wait_content(cluster, f"paused-{text}", text[:3])
