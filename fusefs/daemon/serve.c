@@ -150,9 +150,9 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_disks_start(fs);
 	fsd_self_check_start(fs);
 	fsd_shared_options_start(fs);
+	fsd_http_note_serving(&fs->daemon->monitor); /* whoever gets a status may ask HTTP next */
 	start_servers(fs, s);
 	fsd_own_files_start(fs, s->control, s->control_fd, fsd_control_listen);
-	fsd_http_note_serving(&fs->daemon->monitor);
 }
 
 static void shut_down(struct fsd *fs, const struct serving *s)
