@@ -1305,6 +1305,26 @@ static bool overtakes(const struct step *s, const char *name)
 	       (strcmp(s->call->path, name) != 0 || may_lose_its_file(s));
 }
 
+/* May a stale node have missed an earlier change of the call's name, or the removal of another link to its file? */
+static bool has_missed_a_change(const struct step *s)
+{
+	const struct posix_history *h = s->history;
+	const char *path = s->call->path, *other = path;
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
+		if (c->error || !c->ended || c->ended > s->call->began)
+			continue;
+		if (c->verb == CALL_LINK && !strcmp(c->target, path))
+			other = c->path;
+		else if (c->verb >= CALL_UNLINK && c->verb < CALL_LINK &&
+			 c->node != s->call->node &&
+			 (overtakes(s, c->path) || overtakes(s, c->target) ||
+			  !strcmp(c->path, other)))
+			return true;
+	}
+	return false;
+}
+
 /* The kernel repeats a call once after ESTALE. A rename onto the name can cause two: see fusefs/ops/lookup.h. */
 static bool is_overtaken(struct step *s)
 {
@@ -1337,6 +1357,7 @@ static bool is_overtaken(struct step *s)
 	}
 	/* A link spends the kernel's retry on its new name, if the kernel has cached that as missing (fusefs/core/name_cache.c). */
 	if (changes == 1 && (is_renamed_database(s) || overwrites_own_database(s) ||
+			     (s->call->is_stale && has_missed_a_change(s)) ||
 			     (verb == CALL_LINK && has_named_database(s))))
 		changes++;
 	return changes >= 2 && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));

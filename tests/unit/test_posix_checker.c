@@ -837,6 +837,21 @@ static void overwrite_of_an_own_open_database_may_fail_beside_one_other(void **s
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
 }
 
+static void open_on_a_stale_node_may_fail_after_one_removal_and_beside_another(void **state)
+{
+	unsigned earlier, slow;
+
+	make("a", CALL_WRITE, 'x');
+	ON(0, CALL_LINK, .path = "a", .target = "b");
+	earlier = ON(0, CALL_UNLINK, .path = "a");
+	ON(0, CALL_UNLINK, .path = "b");
+	slow = ON(1, CALL_OPEN, .path = "b", .flags = O_RDWR, .error = ESTALE, .is_stale = true);
+	beside(slow);
+	assert_calmly_needs(OVERTAKEN_OPEN);
+	history.calls[earlier].node = 1;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+}
+
 static void open_of_a_renamed_database_may_fail_beside_one_removal(void **state)
 {
 	make("c.db", CALL_COPY, 'x');
@@ -1223,6 +1238,7 @@ int main(void)
 		TEST(report_excuses_no_later_write_and_no_earlier_rename),
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
 		TEST(overwrite_of_an_own_open_database_may_fail_beside_one_other),
+		TEST(open_on_a_stale_node_may_fail_after_one_removal_and_beside_another),
 		TEST(open_of_a_renamed_database_may_fail_beside_one_removal),
 		TEST(open_may_fail_beside_a_rename_of_a_database_only),
 		TEST(rename_to_itself_may_fail_only_while_another_node_changes_the_type),
