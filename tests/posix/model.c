@@ -1004,6 +1004,15 @@ static bool create_file(struct step *s, bool is_late)
 	return true;
 }
 
+/* Has another node begun to overwrite the database? Only its commit revokes descriptors. */
+static bool is_overwritten_elsewhere(const struct step *s, unsigned inode)
+{
+	const struct posix_inode *n = inode_at(s, inode);
+
+	return n->has_held_database && n->committed != n->newest &&
+	       version_at(s, n->newest)->node != s->call->node;
+}
+
 static bool open_found(struct step *s, unsigned inode)
 {
 	if (inode_at(s, inode)->type == DT_LNK)
@@ -1018,6 +1027,8 @@ static bool open_found(struct step *s, unsigned inode)
 		if (f->inode == inode && (s->call->flags & O_TRUNC))
 			f->may_be_revoked |= inode_at(s, inode)->has_held_database;
 	add_file(s, inode);
+	if (s->role->file)
+		own_file(s)->may_be_revoked = is_overwritten_elsewhere(s, inode);
 	if (!(s->call->flags & O_TRUNC) || inode_at(s, inode)->only_on)
 		return returns(s, 0);
 	resize(s, inode, 0);

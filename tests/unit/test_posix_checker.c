@@ -837,6 +837,20 @@ static void overwrite_of_an_own_open_database_may_fail_beside_one_other(void **s
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
 }
 
+static void descriptor_may_be_revoked_by_an_overwrite_that_began_before_its_open(void **state)
+{
+	unsigned copier, file;
+
+	make("a", CALL_COPY, 'x');
+	copier = opened(0, "a", O_WRONLY | O_TRUNC);
+	file = opened(1, "a", O_RDWR);
+	ON(0, CALL_FSYNC, .file = copier);
+	ON(1, CALL_WRITE, .file = file, .tag = 'y', .error = ESTALE);
+	assert_calmly_needs(REVOKED_DATABASE);
+	ON(1, CALL_WRITE, .file = opened(1, "a", O_RDWR), .tag = 'z', .error = ESTALE);
+	assert_calmly_wrong();
+}
+
 static void open_on_a_stale_node_may_fail_after_one_removal_and_beside_another(void **state)
 {
 	unsigned earlier, slow;
@@ -1239,6 +1253,7 @@ int main(void)
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
 		TEST(overwrite_of_an_own_open_database_may_fail_beside_one_other),
 		TEST(open_on_a_stale_node_may_fail_after_one_removal_and_beside_another),
+		TEST(descriptor_may_be_revoked_by_an_overwrite_that_began_before_its_open),
 		TEST(open_of_a_renamed_database_may_fail_beside_one_removal),
 		TEST(open_may_fail_beside_a_rename_of_a_database_only),
 		TEST(rename_to_itself_may_fail_only_while_another_node_changes_the_type),
