@@ -191,7 +191,8 @@ void inode_set_size(struct inode *inode, uint64_t size)
 	pages_cut(inode, 0);
 }
 
-/* The caller gets the answer. The cache gets it only if nothing newer has come meanwhile. */
+/* The caller gets the answer. The cache gets it only if nothing newer has come meanwhile. A new inode always gets the size, as
+ * in fuse_init_inode(). */
 int inode_stat(struct inode *inode, bool force, struct stat *st)
 {
 	const uint64_t version = inode->mount->st_version;
@@ -208,6 +209,8 @@ int inode_stat(struct inode *inode, bool force, struct stat *st)
 	/* While a cached write that extends the file waits for its delegation, reads end at the previous size. */
 	if (!rv && inode->size_is_unstable && st->st_size > inode->st.st_size)
 		freshness_excuse();
+	if (!rv && !inode->st.st_mode && !size_of(inode))
+		inode->st = *st;
 	if (rv || inode->st_version > version || inode->size_is_unstable)
 		return rv;
 	if (st->st_size != inode->st.st_size)
