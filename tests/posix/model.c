@@ -1371,6 +1371,10 @@ static bool is_overtaken(struct step *s)
 			     (s->call->is_stale && has_missed_a_change(s)) ||
 			     (verb == CALL_LINK && has_named_database(s))))
 		changes++;
+	/* A stale node refuses a writer while it applies the removal of the file, however often the kernel asks. */
+	if (verb == CALL_OPEN && (s->call->flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY &&
+	    s->call->is_stale && has_missed_a_change(s))
+		changes = 2;
 	return changes >= 2 && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
 }
 

@@ -859,10 +859,23 @@ static void open_on_a_stale_node_may_fail_after_one_removal_and_beside_another(v
 	ON(0, CALL_LINK, .path = "a", .target = "b");
 	earlier = ON(0, CALL_UNLINK, .path = "a");
 	ON(0, CALL_UNLINK, .path = "b");
-	slow = ON(1, CALL_OPEN, .path = "b", .flags = O_RDWR, .error = ESTALE, .is_stale = true);
+	slow = ON(1, CALL_OPEN, .path = "b", .flags = O_RDONLY, .error = ESTALE, .is_stale = true);
 	beside(slow);
 	assert_calmly_needs(OVERTAKEN_OPEN);
 	history.calls[earlier].node = 1;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+}
+
+static void open_on_a_stale_node_may_fail_after_a_replacement_only_for_a_writer(void **state)
+{
+	unsigned late;
+
+	make("a", CALL_WRITE, 'x');
+	make("b", CALL_WRITE, 'y');
+	ON(0, CALL_RENAME, .path = "b", .target = "a");
+	late = ON(1, CALL_OPEN, .path = "a", .flags = O_WRONLY, .error = ESTALE, .is_stale = true);
+	assert_calmly_needs(OVERTAKEN_OPEN);
+	history.calls[late].flags = O_RDONLY;
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
 }
 
@@ -1254,6 +1267,7 @@ int main(void)
 		TEST(overwrite_of_an_own_open_database_may_fail_beside_one_other),
 		TEST(open_on_a_stale_node_may_fail_after_one_removal_and_beside_another),
 		TEST(descriptor_may_be_revoked_by_an_overwrite_that_began_before_its_open),
+		TEST(open_on_a_stale_node_may_fail_after_a_replacement_only_for_a_writer),
 		TEST(open_of_a_renamed_database_may_fail_beside_one_removal),
 		TEST(open_may_fail_beside_a_rename_of_a_database_only),
 		TEST(rename_to_itself_may_fail_only_while_another_node_changes_the_type),
