@@ -305,10 +305,15 @@ static void print_step(const char *step)
 static int stop_or_release(struct parsed *p)
 {
 	struct fsd_workload *w = &p->workload;
+	const char *end_of_run = getenv("SERVICE_RESULT"); /* systemd sets it for ExecStopPost= */
 
-	if (fsd_proxy_is_present(w))
+	/* The watchdog kills only `run`. Its proxy lives until this command has ended. */
+	if (fsd_proxy_is_present(w) && !(end_of_run && !strcmp(end_of_run, "watchdog")))
 		return fsd_fail(w->error, -EBUSY, "a 'dqlitefs run' supervises %s: stop that first",
 				w->id);
+	/* Another node takes over from a `run` that is gone, and does not wait for this stop. */
+	if (end_of_run && p->options.failover_after && !w->grace_ms)
+		w->grace_ms = p->options.grace_ms;
 	if (p->stops && fsd_workload_is_running(w) && fsd_workload_stop(w))
 		return -EIO;
 	w->announce = print_step;
