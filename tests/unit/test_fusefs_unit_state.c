@@ -16,6 +16,7 @@
 	"ActiveState=failed\nResult=" result "\nExecMainCode=" #how "\nExecMainStatus=" #status "\n"
 #define LEFT_FIRST "ActiveExitTimestampMonotonic=10\nExecMainExitTimestampMonotonic=20\n"
 #define EXITED_FIRST "ActiveExitTimestampMonotonic=20\nExecMainExitTimestampMonotonic=10\n"
+#define TRIED_AT(time) "ConditionTimestampMonotonic=" #time "\n"
 #define NO_MAIN_PROCESS "Type=forking\nActiveExitTimestampMonotonic=10\n"
 #define TIMEOUTS(start, stop) "TimeoutStartUSec=" start "\nTimeoutStopUSec=" stop "\n"
 #define TRIGGER "\nActiveState=active\n"
@@ -42,6 +43,9 @@ static void only_an_order_counts_as_a_stop(void **state)
 		{CLEAN LEFT_FIRST, FSD_PHASE_STOPPED},
 		{FAILED("exit-code", 1, 143) LEFT_FIRST, FSD_PHASE_STOPPED},
 		{FAILED("timeout", 2, 9) LEFT_FIRST, FSD_PHASE_STOPPED},
+		{FAILED("exit-code", 0, 0) LEFT_FIRST TRIED_AT(5), FSD_PHASE_STOPPED},
+		{FAILED("exit-code", 0, 0) LEFT_FIRST TRIED_AT(30), FSD_PHASE_ENDED},
+		{CLEAN LEFT_FIRST TRIED_AT(30), FSD_PHASE_ENDED},
 		{CLEAN EXITED_FIRST, FSD_PHASE_ENDED},
 		{CLEAN, FSD_PHASE_ENDED},
 		{FAILED("exit-code", 1, 143) EXITED_FIRST, FSD_PHASE_ENDED},

@@ -83,7 +83,8 @@ static int exit_code(const json_t *service)
  * with any code, or be killed. A service can also leave that state by STOPPING=1, or by dropping its bus name: then the code
  * matters.
  *
- * systemd may know no main process of a forking service. Its crash then looks like a stop, and in doubt it is restarted. */
+ * systemd may know no main process of a forking service. Its crash then looks like a stop, and in doubt it is restarted.
+ * Each start tests the unit's conditions first. One that follows the stop, as in a restart, has failed. */
 static bool was_stopped(const json_t *service)
 {
 	const uint64_t left = fsd_number_at(service, "ActiveExitTimestampMonotonic");
@@ -91,7 +92,8 @@ static bool was_stopped(const json_t *service)
 	const bool leaves_by_itself = strstr(fsd_text_at(service, "Type"), "notify") ||
 				      fsd_says_at(service, "Type", "dbus");
 
-	if (!left || (ended && ended <= left && !fsd_says_at(service, "Type", "oneshot")) ||
+	if (!left || fsd_number_at(service, "ConditionTimestampMonotonic") > left ||
+	    (ended && ended <= left && !fsd_says_at(service, "Type", "oneshot")) ||
 	    (!ended && fsd_says_at(service, "Type", "forking") &&
 	     fsd_says_at(service, "RemainAfterExit", "no")))
 		return false;

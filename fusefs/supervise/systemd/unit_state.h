@@ -13,6 +13,7 @@
 	"ActiveState,SubState,Result,Job,Type,MainPID,ControlGroup,NRestarts,InvocationID,"        \
 	"ExecMainCode,ExecMainStatus,ActiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic," \
 	"RemainAfterExit,ConditionResult,DropInPaths,StateChangeTimestampMonotonic,"               \
+	"ConditionTimestampMonotonic,"                                                             \
 	"BindsTo,Requires,Requisite,PartOf,TimeoutStartUSec,TimeoutStopUSec"
 
 /* Does `name` end with a `suffix` such as ".target"? */
