@@ -423,6 +423,7 @@ fusefs_sources = files(
   'supervise/run/address_report.c',
   'supervise/run/handles.c',
   'supervise/run/health.c',
+  'supervise/run/parts.c',
   'supervise/run/place.c',
   'supervise/run/process.c',
   'supervise/run/prover.c',

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 #include "client/client.h"
+#include "conditions/inquiry.h"
 #include "conditions/prospects.h"
 #include "node/report_json.h"
 
@@ -17,6 +18,7 @@ struct summary {
 	/* How many nodes have a supervisor; run the application, or have not failed too often yet; and run it. */
 	unsigned supervised, hopeful, running;
 	unsigned banned; /* for a cause that does not end by itself */
+	bool has_broken_part;
 	uint64_t failures;
 	char why[FSD_SHOWN_SIZE];
 };
@@ -40,6 +42,7 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 		const uint64_t before =
 			fsd_number_at(fsd_entry_about(fsd_at(first, "application"), r), "failures");
 		const bool runs = fsd_says_at(r, "state", "running");
+		const json_t *part = elsewhere ? NULL : fsd_member_down_part(status, r);
 		const bool is_banned =
 			fsd_application_report_of(r).hindrance >= FSD_HINDRANCE_UNBOUND;
 
@@ -54,6 +57,11 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 		if (runs && elsewhere && lacks_address(status, r)) {
 			snprintf(s->why, sizeof(s->why), "%.300s lacks the floating address",
 				 address);
+		} else if (runs && part) {
+			s->has_broken_part = failures >= before + FAILURES_MAX;
+			snprintf(s->why, sizeof(s->why),
+				 "%.200s is down on %.300s, while the rest runs",
+				 fsd_client_text(part, "name", cause), address);
 		} else if (runs) {
 			s->running++;
 			s->failures += failures;
@@ -120,7 +128,8 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 			    !fsd_says_at(status, "application_state", "unknown");
 		if (is_steady && (now.running || !now.supervised))
 			return now.running ? FSD_ARRIVAL_RUNS : FSD_ARRIVAL_UNSUPERVISED;
-		if ((is_steady && !now.hopeful) || waited_ms >= timeout_ms + STEADY_MS)
+		if ((is_steady && !now.hopeful) || now.has_broken_part ||
+		    waited_ms >= timeout_ms + STEADY_MS)
 			break;
 		if (!now.running && waited_ms >= EXPLAIN_MS && !is_explained) {
 			fsd_complain("waiting for the application to start");

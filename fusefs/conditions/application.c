@@ -106,6 +106,29 @@ void fsd_find_application_failed(struct fsd_inquiry *q)
 		}
 }
 
+void fsd_find_part_down(struct fsd_inquiry *q)
+{
+	FSD_EACH(report, fsd_at(q->status, "application")) {
+		const json_t *part = fsd_member_down_part(q->status, report);
+		const char *name = fsd_text_at(part, "name"),
+			   *address = fsd_text_at(report, "address");
+
+		if (fsd_flag_at(part, "has_failed"))
+			fsd_found(q, report,
+				  "%s fails on %s, while the rest of the application runs", name,
+				  address);
+		else if (part)
+			fsd_found_remedy(
+				q,
+				fsd_found(
+					q, report,
+					"an operator has stopped %s on %s, while the rest of the application runs",
+					name, address),
+				"when the work is done, start it again, as with 'dqlitefs app start {dir}'",
+				"dqlitefs app start {dir}");
+	}
+}
+
 static bool is_voting_server(const json_t *status, const json_t *member)
 {
 	return fsd_says_at(member, "role", "voter") && !fsd_flag_at(member, "tiebreaker") &&

@@ -35,6 +35,11 @@ bool fsd_is_same_node(const json_t *a, const json_t *b);
 json_t *fsd_entry_about(const json_t *list, const json_t *member);
 /* A topic of a member's facts, or NULL. */
 json_t *fsd_member_facts(const json_t *status, const json_t *member, const char *topic);
+/* The unit or container that is down on a member, as in the "part" of supervise/run/prover.h; or NULL. */
+static inline json_t *fsd_member_down_part(const json_t *status, const json_t *member)
+{
+	return json_object_get(fsd_member_facts(status, member, "application"), "part");
+}
 /* The member on which an `app exec` runs, or NULL. */
 json_t *fsd_member_in_exec(const json_t *status);
 /* Is the member this node, or connected to it? */

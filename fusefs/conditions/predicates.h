@@ -16,6 +16,7 @@ void fsd_find_application_down(struct fsd_inquiry *q);
 void fsd_find_maintenance(struct fsd_inquiry *q);
 void fsd_find_restore_unfinished(struct fsd_inquiry *q);
 void fsd_find_application_failed(struct fsd_inquiry *q);
+void fsd_find_part_down(struct fsd_inquiry *q);
 void fsd_find_run_missing(struct fsd_inquiry *q);
 void fsd_find_no_standby(struct fsd_inquiry *q);
 

@@ -540,6 +540,15 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "the application stays stopped until a restore finishes",
 	 .remedy =
 		 "if it was interrupted, repeat that command (with --force, unless it had --if-empty)"},
+	{.name = "part-down",
+	 .find = fsd_find_part_down,
+	 .scope = FSD_OF_CLUSTER,
+	 .severity = FSD_CRITICAL,
+	 .check = FSD_CHECK_APPLICATION,
+	 .code = FSD_APPLICATION_DOWN,
+	 .summary = "a unit or container of the application is down, while the rest runs",
+	 .remedy =
+		 "see its own log on that machine, and repair the cause; it is restarted meanwhile"},
 	{.name = "application-failed",
 	 .find = fsd_find_application_failed,
 	 .scope = FSD_OF_CLUSTER,

@@ -107,6 +107,8 @@ static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 		if (!r->failover == !own->failover ? r->hindrance > own->hindrance : !own->failover)
 			own->hindrance = r->hindrance;
 		own->turns = MAX(own->turns, r->turns);
+		if (r->failover > own->failover || (r->failover == own->failover && !r->partial))
+			own->partial = r->partial;
 		if (r->failover > own->failover)
 			own->failover = r->failover;
 		if (r->yielded_ago_s < own->yielded_ago_s)
@@ -507,6 +509,7 @@ static bool parse_request(const json_t *request, struct source *out)
 						  fsd_number_at(request, "hindrance")),
 					  .turns = (unsigned)MIN(fsd_number_at(request, "turns"),
 								 FSD_APP_TURNS_MAX),
+					  .partial = (uint8_t)fsd_number_at(request, "partial"),
 					  .failures = (uint32_t)failures,
 					  .yielded_ago_s = (uint32_t)ago_s}};
 	snprintf(out->report.cause, sizeof(out->report.cause), "%s", cause);

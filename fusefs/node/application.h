@@ -46,6 +46,13 @@ enum fsd_hindrance {
 	FSD_HINDRANCES,
 };
 
+/* Does only a part of the application fail, while the rest runs? */
+enum fsd_partial {
+	FSD_PARTIAL_NO,
+	FSD_PARTIAL_UNCHECKED,
+	FSD_PARTIAL_HEALTHY, /* and the health check passes */
+};
+
 #define FSD_APP_REPORT_MS 1000	     /* between reports that say the same */
 #define FSD_APP_VALID_MS 5000	     /* how long a report counts */
 #define FSD_APP_START_MAX_MS 3600000 /* the default limit of a start that makes progress */
@@ -57,6 +64,7 @@ struct fsd_application_report {
 	enum fsd_failover failover;
 	enum fsd_operator_stop operator_stop;
 	enum fsd_hindrance hindrance;
+	enum fsd_partial partial;	/* only the node's own daemon hears it */
 	bool is_drained;		/* the daemon adds it */
 	unsigned turns;			/* in which it gave up lately, up to FSD_APP_TURNS_MAX */
 	uint32_t failures;		/* since `run` started */

@@ -37,6 +37,27 @@ void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms)
 	b->declines_until_ms = now_ms + fsd_backoff_rest_ms(b->turns);
 }
 
+void fsd_backoff_time_out(struct fsd_backoff *b, uint64_t now_ms)
+{
+	if (b->failures + 1 < b->limit)
+		b->failures = b->limit - 1;
+	fsd_backoff_fail(b, now_ms);
+}
+
+bool fsd_backoff_part_is_at_limit(const struct fsd_backoff *b)
+{
+	return b->limit && b->part_failures >= b->limit;
+}
+
+void fsd_backoff_fail_part(struct fsd_backoff *b, bool is_overdue, uint64_t now_ms)
+{
+	b->calm_since_ms = 0;
+	b->part_failures =
+		is_overdue && b->part_failures < b->limit ? b->limit : b->part_failures + 1;
+	if (fsd_backoff_part_is_at_limit(b))
+		b->yielded_ms = now_ms;
+}
+
 void fsd_backoff_stand_by(struct fsd_backoff *b)
 {
 	if (!fsd_backoff_is_at_limit(b))

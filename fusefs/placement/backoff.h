@@ -23,6 +23,7 @@ struct fsd_backoff {
 	uint64_t
 		handover_ms; /* since when `run` has waited for a handover without an instance, or 0 */
 	uint64_t calm_since_ms; /* or 0 */
+	unsigned part_failures; /* of this instance; they delay no start of the whole */
 };
 
 /* How long a node declines leadership after so many turns that reached the limit. */
@@ -30,6 +31,15 @@ uint64_t fsd_backoff_rest_ms(unsigned turns);
 
 /* Counts a failure. */
 void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms);
+
+/* Counts a start that has used up its deadline. That ends the turn. */
+void fsd_backoff_time_out(struct fsd_backoff *b, uint64_t now_ms);
+
+/* Counts the failure of a part while the rest runs; `is_overdue` as for fsd_backoff_time_out(). At the limit, the node yields
+ * leadership, but does not rest. */
+void fsd_backoff_fail_part(struct fsd_backoff *b, bool is_overdue, uint64_t now_ms);
+
+bool fsd_backoff_part_is_at_limit(const struct fsd_backoff *b);
 
 bool fsd_backoff_is_at_limit(const struct fsd_backoff *b);
 

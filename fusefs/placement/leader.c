@@ -32,7 +32,8 @@ static bool has_lasted(uint64_t *since_ms, bool holds, uint64_t ms, uint64_t now
 
 static void observe(struct fsd_placement *p, const struct fsd_placement_view *v, uint64_t now_ms)
 {
-	bool runs = v->self.is_leader && v->self.report.state == FSD_APP_RUNNING;
+	bool runs = v->self.is_leader && v->self.report.state == FSD_APP_RUNNING &&
+		    !v->self.report.partial;
 
 	EACH_OTHER(c, v)
 		runs |= c->is_leader && c->report.state == FSD_APP_RUNNING;
@@ -59,6 +60,19 @@ static enum fsd_placement_reason why_stay(const struct fsd_placement *p,
 								  : FSD_STAY_CONTENT;
 }
 
+/* Is `c` worth the move of an application that serves, although a part of it fails? Each member gets one turn. Further ones come
+ * at the longest rest, and only without a health check. */
+static bool may_try_part(const struct fsd_candidate *c, enum fsd_partial partial,
+			 uint32_t trouble_s)
+{
+	const uint32_t rest_s = partial == FSD_PARTIAL_HEALTHY
+					? trouble_s
+					: (uint32_t)(fsd_backoff_rest_ms(FSD_APP_TURNS_MAX) / 1000);
+
+	return fsd_rank_of(c) <= FSD_RANK_GAVE_UP && !c->is_doubtful &&
+	       c->report.yielded_ago_s >= rest_s;
+}
+
 /* Does `reason` hold on this leader, and would a handover to `c` help? */
 static bool helps(const struct fsd_placement *p, const struct fsd_placement_view *v,
 		  enum fsd_placement_reason reason, const struct fsd_candidate *c,
@@ -72,7 +86,8 @@ static bool helps(const struct fsd_placement *p, const struct fsd_placement_view
 	switch (reason) {
 	case FSD_LEAVE_FAILING:
 		return own->failover == FSD_FAILOVER_YIELDS && has_turn &&
-		       fsd_rank_precedes(c, &v->self, trouble_s);
+		       (own->partial ? may_try_part(c, own->partial, trouble_s)
+				     : fsd_rank_precedes(c, &v->self, trouble_s));
 	case FSD_LEAVE_NO_RUN:
 		return !own->failover &&
 		       (own->state == FSD_APP_RUNNING ? fsd_rank_is_sound(c) : has_turn);

@@ -47,10 +47,11 @@ const char **fsd_family_of(struct fsd_workload *w, pid_t command)
 	FSD_EACH(container, fsd_engine_containers(w))
 		fsd_family_add(fsd_engine_pid(container), &pids);
 	FSD_EACH_MEMBER(member, w) {
+		AUTO_STRV const char **names = fsd_strv_concat(member->units, member->wanted);
 		json_auto_t *units = NULL;
 
 		if (!w->kind->is_container)
-			fsd_unit_show(member, "Id,ControlGroup", member->units, &units);
+			fsd_unit_show(member, "Id,ControlGroup", names, &units);
 		FSD_EACH(unit, units)
 			fsd_unit_add_pids(unit, &pids);
 	}

@@ -190,6 +190,15 @@ static int prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 static void add_sight(struct fsd_instance_state *all, const struct fsd_instance_state *one,
 		      const char *id)
 {
+	struct fsd_part_state *part = &all->parts[all->part_count++];
+
+	*part = (struct fsd_part_state){.phase = one->phase,
+					.instance = one->instance,
+					.is_brief = one->is_brief,
+					.restarts_itself = one->restarts_itself,
+					.is_overdue = one->is_overdue};
+	snprintf(part->name, sizeof(part->name), "%.*s", NAME_MAX, id);
+	all->is_overdue |= one->is_overdue;
 	if (one->phase > all->phase) {
 		all->phase = one->phase;
 		snprintf(all->cause, sizeof(all->cause), "%.25s failed", id);
@@ -219,6 +228,7 @@ static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 
 /* ---- changing ----------------------------------------------------------------------------------- */
 
+/* Starts the members. For a proxy, only a job's failure keeps the later ones down: it restarts the others. */
 static int start(struct fsd_workload *w)
 {
 	int rv = check(w);
@@ -227,8 +237,21 @@ static int start(struct fsd_workload *w)
 		struct fsd_workload *member = briefed(w, &w->members[i]);
 
 		rv = pass_up(w, member, member->kind->start(member));
+		if (rv == -EIO && w->cancel_fd && !fsd_unit_is_oneshot(member)) {
+			fsd_log('W', "dqlitefs: %s", w->error);
+			rv = 0;
+		}
 	}
 	return rv;
+}
+
+static int start_part(struct fsd_workload *w, const char *name)
+{
+	FSD_EACH_MEMBER(member, w)
+		if (!strcmp(member->id, name))
+			return pass_up(w, member,
+				       member->kind->start_part(briefed(w, member), name));
+	return 0;
 }
 
 static int stop(struct fsd_workload *w)
@@ -253,7 +276,7 @@ static int release(struct fsd_workload *w)
 
 #define OF_EVERY_GROUP                                                                            \
 	.find = find, .check = check, .prove = prove, .look = look, .start = start, .stop = stop, \
-	.kill = kill_all, .hold = hold, .release = release
+	.start_part = start_part, .kill = kill_all, .hold = hold, .release = release
 
 static const struct fsd_workload_kind units = {OF_EVERY_GROUP};
 static const struct fsd_workload_kind containers = {OF_EVERY_GROUP, .is_container = true,

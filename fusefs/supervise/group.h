@@ -1,5 +1,5 @@
 /* Several units, or several containers, as one workload. Its members start in order, each after the start of the previous one has
- * finished, and stop in reverse. The failure of one is the failure of all, and so is an operator's stop.
+ * finished, and stop in reverse. Each is a part (kind.h), which fails and restarts alone.
  *
  * A target of systemd stands for its parts, followed by itself. [main thread]
  */

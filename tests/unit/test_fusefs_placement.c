@@ -63,6 +63,25 @@ static void lapsed_lease_returns_the_application_but_an_ended_one_does_not(void 
 	assert_int_equal(fsd_placement_step(&p, &v, NOW + 100).to, 0);
 }
 
+static void failing_part_gives_each_fit_machine_one_turn(void **state)
+{
+	struct fsd_placement_view v = healthy();
+	struct fsd_placement p = {0};
+
+	v.self.report.failover = FSD_FAILOVER_YIELDS;
+	v.self.report.partial = FSD_PARTIAL_UNCHECKED;
+	v.self.report.yielded_ago_s = 0;
+	v.others[0].report.yielded_ago_s = 299;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, THIRD);
+	v.others[1].is_unfit = true;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+	v.others[0].report.yielded_ago_s = 300;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
+	v.self.report.partial = FSD_PARTIAL_HEALTHY;
+	v.others[0].report.yielded_ago_s = 86400;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+}
+
 static void notification_names_the_ban_of_a_machine(void **state)
 {
 	json_auto_t *status =
@@ -128,6 +147,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(doubtful_leader_hands_on_only_if_no_server_chose_it),
 		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
+		cmocka_unit_test(failing_part_gives_each_fit_machine_one_turn),
 		cmocka_unit_test(notification_names_the_ban_of_a_machine),
 		cmocka_unit_test(standby_that_cannot_lead_promises_no_turn),
 		cmocka_unit_test(standby_promises_no_turn_after_an_operators_stop),

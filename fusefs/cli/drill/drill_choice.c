@@ -36,6 +36,11 @@ static enum verdict judge_application(struct fsd_drill *d)
 				  FSD_DRILL_LABEL(d, leader));
 		fsd_drill_explain_whereabouts(d);
 		fsd_drill_explain_output(d);
+	} else if (fsd_member_down_part(d->status, leader)) {
+		fsd_drill_explain(d, "%s is down on the leader, %s: see 'dqlitefs status'",
+				  fsd_client_text(fsd_member_down_part(d->status, leader), "name",
+						  line),
+				  FSD_DRILL_LABEL(d, leader));
 	} else {
 		return READY;
 	}

@@ -146,7 +146,8 @@ static bool is_called_off(struct fsd_drill *d)
 bool fsd_drill_still_runs(struct fsd_drill *d)
 {
 	if (fsd_drill_new_failures(d) &&
-	    (d->is_tour || !fsd_drill_is_in_state(d, d->move.to, "running")))
+	    (d->is_tour || !fsd_drill_is_in_state(d, d->move.to, "running") ||
+	     fsd_member_down_part(d->status, d->move.to)))
 		return explain_failure(d);
 	if (is_called_off(d))
 		return false;

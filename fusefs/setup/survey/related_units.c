@@ -194,6 +194,7 @@ bool fsd_related_units_check(struct fsd_job *job)
 	fsd_strv_extend(&s.packaged, fsd_ties_files_of_directories(job));
 	FSD_EACH_MEMBER(member, &job->application) {
 		fsd_strv_extend(&s.taken, member->units);
+		fsd_strv_extend(&s.taken, member->wanted);
 		if (!fsd_shared_unit_is(job, member))
 			read_package(&s, member);
 	}

@@ -30,6 +30,7 @@ int fsd_kind_find(struct fsd_workload *w)
 void fsd_kind_forget(struct fsd_workload *w)
 {
 	fsd_strv_clear(&w->units);
+	fsd_strv_clear(&w->wanted);
 	fsd_strv_clear(&w->tool);
 	json_decref(w->memory);
 	w->memory = NULL;
@@ -37,17 +38,29 @@ void fsd_kind_forget(struct fsd_workload *w)
 
 int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
+	int rv;
+
 	*out = (struct fsd_instance_state){0};
-	return w->kind->look(w, out);
+	rv = w->kind->look(w, out);
+	for (const struct fsd_part_state *part = out->parts; part < out->parts + out->part_count;
+	     part++)
+		if (!part->is_brief && part->phase < out->phase)
+			out->phase = part->phase;
+	return rv;
 }
 
 bool fsd_workload_is_replacing(struct fsd_workload *w, uint64_t instance)
 {
 	struct fsd_instance_state observed;
 
-	return !fsd_workload_look(w, &observed) &&
-	       (observed.phase == FSD_PHASE_STOPPING || observed.phase == FSD_PHASE_STOPPED ||
-		observed.instance != instance);
+	if (fsd_workload_look(w, &observed))
+		return false;
+	for (unsigned i = 0; i < observed.part_count; i++)
+		if (observed.parts[i].phase == FSD_PHASE_STOPPING && !observed.parts[i].is_brief)
+			return true;
+	/* A part that keeps restarting must not excuse the others. */
+	return observed.phase == FSD_PHASE_STOPPING || observed.phase == FSD_PHASE_STOPPED ||
+	       (observed.instance != instance && !observed.part_count);
 }
 
 int fsd_workload_is_running(struct fsd_workload *w)

@@ -15,7 +15,6 @@
 #define FSD_STOP_MS 90000   /* for the stop of a failed instance, as systemd's default */
 #define FSD_STALL_MS 300000 /* without progress, for a start or a planned stop */
 
-/* Of several containers, the highest counts. */
 enum fsd_phase {
 	FSD_PHASE_UP,
 	FSD_PHASE_STARTING,
@@ -24,16 +23,31 @@ enum fsd_phase {
 	FSD_PHASE_ENDED,   /* by itself, also if the manager has restarted it since */
 };
 
+/* One of a workload's several units or containers. */
+struct fsd_part_state {
+	char name[NAME_MAX + 1];
+	enum fsd_phase phase;
+	uint64_t instance;
+	bool is_brief;	      /* a job, a timer or a target: it serves nobody by being up */
+	bool restarts_itself; /* its manager does that, or has done it */
+	bool is_overdue;
+};
+
 /* What the manager says about a workload. */
 struct fsd_instance_state {
 	enum fsd_phase phase;
 	bool is_gone; /* nothing of it runs, or is about to */
 	bool is_held;
-	bool is_timed;	   /* the manager is starting or stopping it, and has a timeout for that */
-	uint64_t instance; /* differs after each start */
+	bool is_timed; /* the manager is starting or stopping it, and has a timeout for that */
+	bool is_brief, restarts_itself; /* as of a part */
+	bool was_restarted;		/* by its manager, since the last order to start */
+	bool is_overdue;		/* it has ENDED because its start timed out */
+	uint64_t instance;		/* differs after each start */
 	char cause[FSD_APP_CAUSE_SIZE]; /* of FSD_PHASE_ENDED */
 	pid_t pids[FSD_INSTANCE_PIDS];	/* main processes, whose end is worth another look */
 	unsigned pid_count;
+	struct fsd_part_state parts[FSD_INSTANCE_PIDS]; /* none for a single unit or container */
+	unsigned part_count;
 };
 
 struct fsd_workload_kind {
@@ -47,6 +61,8 @@ struct fsd_workload_kind {
 		    struct fsd_instance_state *out);	      /* `out` is all zeros */
 	int (*places)(struct fsd_workload *w, json_t *state); /* state.h */
 	int (*start)(struct fsd_workload *w);
+	/* Starts a part that is down, while the others run. It need not wait for that. */
+	int (*start_part)(struct fsd_workload *w, const char *name);
 	/* The success of these two is no proof that the workload has ended. Only a look is.
 	 * `stop` gives -EINPROGRESS if it has ceased to wait before any timeout of the workload, and can then be repeated. */
 	int (*stop)(struct fsd_workload *w);
@@ -60,13 +76,15 @@ int fsd_kind_find(struct fsd_workload *w);
 /* Frees what fsd_kind_find() has allocated, except for a group's members. */
 void fsd_kind_forget(struct fsd_workload *w);
 
-/* Asks the manager for the workload's state. */
+/* Asks the manager for the workload's state. Of several parts, the lowest phase counts, but not that of a brief one. If all are
+ * brief, the highest counts. */
 int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out);
 
 /* Asks for `is_timed`. False if the manager does not answer. */
 bool fsd_workload_is_timed(struct fsd_workload *w);
 
-/* Does the manager say that it stops `instance`, has stopped it, or runs another one? False if it does not answer. */
+/* Does the manager say that it stops `instance` or a part, has stopped `instance`, or runs another one? False if it does not
+ * answer. */
 bool fsd_workload_is_replacing(struct fsd_workload *w, uint64_t instance);
 
 #endif

@@ -59,8 +59,10 @@ struct fsd_workload {
 	uid_t user; /* FSD_UNKNOWN_USER: only the image knows the number, or there are several */
 	bool has_dynamic_user; /* DynamicUser=: the number can differ with each start */
 	const char **units;    /* of a unit: the service, and then its triggers */
-	const char **tool;     /* of a project: the command that runs Compose */
-	const char **names;    /* of a group: the full names, as they were given */
+	const char *
+		*wanted; /* of a service: the units that systemd starts with it, and for it alone */
+	const char **tool;  /* of a project: the command that runs Compose */
+	const char **names; /* of a group: the full names, as they were given */
 	/* Of a group: its units or containers, in the order of their start. */
 	struct fsd_workload *members;
 	size_t member_count;

@@ -1,8 +1,8 @@
 /* See engine.h.
  *
- * The workload's `memory` has "containers", those of the last look, and three maps from a container's ID to its start time:
- * "before" for those that were down when the workload was started, "stopped" for those that an operator has stopped, and
- * "running" for those that ran last. */
+ * The workload's `memory` has "containers", those of the last look, and four maps from a container's ID to its start time:
+ * "before" for those that were down when the workload was started, "stopped" for those that an operator has stopped,
+ * "restarted" for those whose restart by the engine a look has reported, and "running" for those that ran last. */
 #include "supervise/containers/engine.h"
 
 #include <fcntl.h>
@@ -245,8 +245,12 @@ static enum fsd_phase phase_of(struct fsd_workload *w, const json_t *c, bool is_
 {
 	if (has_status(c, "stopping") || has_status(c, "removing"))
 		return FSD_PHASE_STOPPING;
-	if (!fsd_engine_is_down(c) && (has_status(c, "restarting") || number(c, "RestartCount")))
+	if (has_status(c, "restarting"))
 		return FSD_PHASE_ENDED;
+	if (!fsd_engine_is_down(c) && number(c, "RestartCount") && !is_noted(w, "restarted", c)) {
+		note(w, "restarted", c);
+		return FSD_PHASE_ENDED;
+	}
 	if (!fsd_engine_is_down(c))
 		return FSD_PHASE_UP;
 	if (!json_object_get(w->memory, "before") || is_new(c) || is_noted(w, "before", c))
@@ -256,14 +260,31 @@ static enum fsd_phase phase_of(struct fsd_workload *w, const json_t *c, bool is_
 	return was_stopped(w, c) ? FSD_PHASE_STOPPED : FSD_PHASE_ENDED;
 }
 
+static void add_part(const json_t *c, enum fsd_phase phase, uint64_t instance,
+		     struct fsd_instance_state *observed)
+{
+	struct fsd_part_state *part = &observed->parts[observed->part_count++];
+
+	*part = (struct fsd_part_state){.phase = phase,
+					.instance = instance,
+					.is_brief = fsd_engine_is_down(c) && phase == FSD_PHASE_UP,
+					.restarts_itself = !fsd_engine_is_down(c)};
+	snprintf(part->name, sizeof(part->name), "%s", fsd_engine_name(c));
+}
+
 static void judge(struct fsd_workload *w, const json_t *c, struct fsd_instance_state *observed)
 {
 	const enum fsd_phase phase =
 		phase_of(w, c, observed->is_gone && c == last_to_change(fsd_engine_containers(w)));
 	const char *started = fsd_text_at(c, "State.StartedAt");
+	const uint64_t instance = XXH64(started, strlen(started), 0);
+	const size_t count = json_array_size(fsd_engine_containers(w));
 	const pid_t pid = fsd_engine_is_down(c) ? 0 : fsd_engine_pid(c);
 
-	observed->instance += XXH64(started, strlen(started), 0);
+	observed->instance += instance;
+	observed->restarts_itself |= phase == FSD_PHASE_ENDED && !fsd_engine_is_down(c);
+	if (count > 1 && count <= FSD_INSTANCE_PIDS)
+		add_part(c, phase, instance, observed);
 	observed->is_held &= fsd_policy_is_held(w, c);
 	if (pid && observed->pid_count < FSD_INSTANCE_PIDS)
 		observed->pids[observed->pid_count++] = pid;
@@ -331,10 +352,16 @@ void fsd_engine_begin(struct fsd_workload *w)
 
 	json_object_set_new(w->memory, "before", json_object());
 	json_object_set_new(w->memory, "stopped", json_object());
+	json_object_set_new(w->memory, "restarted", json_object());
 	note_running(w, containers);
 	for (size_t i = 0; i < json_array_size(containers); i++)
 		if (fsd_engine_is_down(json_array_get(containers, i)))
 			note(w, "before", json_array_get(containers, i));
+}
+
+int fsd_engine_start_part(struct fsd_workload *w, const char *name)
+{
+	return fsd_step_run(w, FSD_CALL(w->engine, "start", name));
 }
 
 static bool lacks_stop_timeout(const struct fsd_workload *w)

@@ -48,6 +48,9 @@ json_t *fsd_engine_containers(const struct fsd_workload *w);
 /* Call it before a start. Later looks then ignore how the previous run of each container ended. */
 void fsd_engine_begin(struct fsd_workload *w);
 
+/* Starts the container `name` alone. */
+int fsd_engine_start_part(struct fsd_workload *w, const char *name);
+
 /* How long a client's stop may take. */
 uint64_t fsd_engine_stop_ms(const struct fsd_workload *w);
 

@@ -49,6 +49,16 @@ struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *
 				       .has_passed = !options->argv};
 }
 
+void fsd_run_health_excuse(struct fsd_run_health *h)
+{
+	if (h->counts_from_ms)
+		return;
+	h->began_ms = rlog_clock_ms();
+	h->counts_from_ms = h->began_ms + h->options->start_period_ms;
+	h->last_ms = MAX(h->last_ms, h->began_ms);
+	h->misses = 0;
+}
+
 void fsd_run_health_observe(struct fsd_run_health *h, uint64_t activity)
 {
 	const uint64_t now_ms = rlog_clock_ms();
@@ -89,10 +99,13 @@ static const char *judge(struct fsd_run_health *h, const char *cause, uint64_t n
 {
 	if (!cause) {
 		h->has_passed = true;
+		h->passed_ms = h->last_ms;
 		h->counts_from_ms = 0;
 		h->misses = 0;
 	} else if (h->last_ms >= h->counts_from_ms) {
 		h->misses++;
+	} else {
+		h->has_passed = false;
 	}
 	h->last_ms = now_ms;
 	return h->misses >= h->options->retries ? cause : NULL;

@@ -21,9 +21,10 @@ struct fsd_run_health {
 	uint64_t last_ms;	 /* when the current check began, or the last one ended */
 	uint64_t
 		heard_ms; /* when a check could last print its errors; the start period limits that */
-	uint64_t activity; /* as last observed */
-	unsigned misses;   /* in a row */
-	bool has_passed;   /* once; true without a check */
+	uint64_t activity;  /* as last observed */
+	uint64_t passed_ms; /* when the last check began that has passed; or 0 */
+	unsigned misses;    /* in a row */
+	bool has_passed; /* in this start period, or before one that has had no failure; true without a check */
 };
 
 /* Returns the program and arguments of a --health command, as a new list (strv.h); NULL after an error message. */
@@ -31,6 +32,9 @@ const char **fsd_run_health_parse(const char *command);
 
 /* The initial state of the health checks, for a command that has just started. */
 struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *options);
+
+/* Begins another start period, as for a part that has restarted, unless no check has passed since the last one began. */
+void fsd_run_health_excuse(struct fsd_run_health *h);
 
 /* `activity` changes while programs write to the mount. In the start period, each change begins that period again. */
 void fsd_run_health_observe(struct fsd_run_health *h, uint64_t activity);

@@ -10,6 +10,7 @@
  *   version, platform             what would start, and on which kind of processor; null if that is unknown
  *   release                       a more exact `version`, which 0.6.0 does not report: node/outdated.h
  *   checksum, nameless_checksum   of its settings, or null; two machines agree if either one is equal
+ *   part                          {"name", "has_failed"} of one that fails, or that an operator has stopped, while the rest runs
  *   has_health                    `run` has a health check
  *   ticket                        the last order for a proof that this one fulfils: daemon/fitness.h
  *   undecided, more_undecided     the names of its places that are neither replicated nor left (state.h); true if not all fit

@@ -24,9 +24,8 @@
 #define LOCK_LOOK_MS 20
 #define LOCK_QUIET_MS 5000
 #define LOOK_MIN_MS 50
-#define LOOK_MAX_MS 5000    /* while no process tells of a change */
-#define LOOK_CALM_MS 60000  /* while one does */
-#define PAUSE_AFTER_MS 3000 /* a shorter stop is reported as a restart */
+#define LOOK_MAX_MS 5000   /* while no process tells of a change */
+#define LOOK_CALM_MS 60000 /* while one does */
 #define ORPHAN_GRACE_MS 10000
 #define REEXEC_MS 10000
 #define REEXEC_LOOK_MS 250
@@ -37,8 +36,11 @@ struct proxy {
 	struct fsd_workload *w;
 	struct fsd_proxy_board *board;
 	struct fsd_instance_state observed; /* of the last look that succeeded */
-	/* SIGTERM, and then the observed processes. One that has ended has the descriptor -1. */
-	struct pollfd fds[1 + FSD_INSTANCE_PIDS];
+	/* SIGTERM, the observed processes, and a place for `order_fd`. A process that has ended has the descriptor -1. */
+	struct pollfd fds[1 + FSD_INSTANCE_PIDS + 1];
+	int order_fd; /* SIGUSR1: start the parts that are down */
+	struct fsd_parts parts;
+	bool are_parts_up;
 	unsigned living;
 	uint64_t changed_ms;
 };
@@ -61,12 +63,14 @@ static bool is_ordered_to_stop(struct proxy *p, int wait_ms)
 	return poll(p->fds, 1, wait_ms) > 0;
 }
 
-/* Waits for `wait_ms`, or until a process of the workload ends, or until SIGTERM if it `is_cancellable`. */
+/* Waits for `wait_ms`, or until a process of the workload ends, or until a signal if it `is_cancellable`. */
 static void await_change(struct proxy *p, uint64_t wait_ms, bool is_cancellable)
 {
 	const unsigned first = !is_cancellable;
 
-	poll(p->fds + first, 1 + p->observed.pid_count - first, (int)wait_ms);
+	p->fds[1 + p->observed.pid_count] =
+		(struct pollfd){.fd = is_cancellable ? p->order_fd : -1, .events = POLLIN};
+	poll(p->fds + first, 2 + p->observed.pid_count - first, (int)wait_ms);
 	for (unsigned i = 1; i <= p->observed.pid_count; i++)
 		if (p->fds[i].fd >= 0 && p->fds[i].revents) {
 			close(TAKE_FD(p->fds[i].fd));
@@ -226,8 +230,9 @@ static void publish(struct proxy *p)
 
 	if (p->observed.phase == FSD_PHASE_STOPPED &&
 	    (p->board->state == FSD_PROXY_PAUSED ||
-	     rlog_clock_ms() - p->changed_ms >= PAUSE_AFTER_MS))
+	     rlog_clock_ms() - p->changed_ms >= FSD_PAUSE_AFTER_MS))
 		state = FSD_PROXY_PAUSED;
+	p->board->is_partly_new = p->observed.part_count || p->observed.was_restarted;
 	p->board->instance = p->observed.instance;
 	p->board->state = state;
 	kill(getppid(), SIGCHLD);
@@ -237,7 +242,8 @@ static uint64_t pause_ms(const struct proxy *p)
 {
 	const uint64_t ms = LOOK_MIN_MS + (rlog_clock_ms() - p->changed_ms) / 4;
 
-	if (p->observed.phase == FSD_PHASE_UP && p->living && p->living == p->observed.pid_count)
+	if (p->observed.phase == FSD_PHASE_UP && p->are_parts_up && p->living &&
+	    p->living == p->observed.pid_count)
 		return LOOK_CALM_MS;
 	return ms < LOOK_MAX_MS ? ms : LOOK_MAX_MS;
 }
@@ -253,21 +259,38 @@ static int look_patiently(struct proxy *p)
 	return rv;
 }
 
+/* Follows the parts after a look, and restarts those that are due. */
+static void tend_parts(struct proxy *p, bool is_ordered)
+{
+	const bool were_up = p->are_parts_up;
+
+	p->are_parts_up = fsd_parts_observe(&p->parts, &p->observed, &p->board->parts);
+	if ((p->observed.phase <= FSD_PHASE_STARTING &&
+	     fsd_parts_restart(&p->parts, p->w, is_ordered)) ||
+	    were_up != p->are_parts_up)
+		p->changed_ms = rlog_clock_ms();
+}
+
 /* Waits until the workload ends, and returns why; NULL after SIGTERM. An operator's stop outlasts a silent manager. */
 static const char *watch(struct proxy *p)
 {
 	for (bool is_first = true;; is_first = false) {
+		struct signalfd_siginfo order;
+		const bool is_ordered = read(p->order_fd, &order, sizeof(order)) > 0;
+
 		if (look_patiently(p)) {
 			SAY('W', "%s", p->w->error);
 			if (is_first || (p->observed.phase != FSD_PHASE_STOPPED &&
 					 (p->living < p->observed.pid_count || !p->living)))
 				return "its manager does not answer";
 		} else if (p->observed.phase == FSD_PHASE_ENDED) {
+			p->board->is_overdue = p->observed.is_overdue;
 			return p->observed.cause;
 		} else if (is_first && p->observed.phase == FSD_PHASE_STOPPED) {
 			return "it did not start";
 		} else {
 			mark(p);
+			tend_parts(p, is_ordered);
 			publish(p);
 			if (hold(p))
 				SAY('W', "%s", p->w->error);
@@ -306,6 +329,8 @@ static const char *start_and_watch(struct proxy *p)
 	if (!rv)
 		return watch(p);
 	SAY('W', "%s", p->w->error);
+	p->board->is_overdue = rv == -ETIMEDOUT ||
+			       (!p->w->kind->is_container && !look(p) && p->observed.is_overdue);
 	return "it could not start";
 }
 
@@ -322,6 +347,9 @@ static void begin(struct proxy *p)
 	sigaddset(&signals, SIGINT);
 	p->w->cancel_fd = signalfd(-1, &signals, SFD_CLOEXEC);
 	p->fds[0] = (struct pollfd){.fd = p->w->cancel_fd, .events = POLLIN};
+	sigemptyset(&signals);
+	sigaddset(&signals, SIGUSR1);
+	p->order_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
 static int sweep(struct fsd_workload *w, struct fsd_proxy_board *board)
@@ -372,7 +400,8 @@ bool fsd_proxy_start(struct fsd_workload *w, struct fsd_proxy_board *board,
 
 	board->state = FSD_PROXY_STARTING;
 	board->instance = 0;
-	board->stop_is_planned = board->crashes = false;
+	board->stop_is_planned = board->crashes = board->is_overdue = false;
+	memset(&board->parts, 0, sizeof(board->parts));
 	board->progress_ms = rlog_clock_ms();
 	snprintf(board->cause, sizeof(board->cause), "its supervisor was killed");
 	pid = fsd_run_fork(child);
@@ -389,6 +418,12 @@ bool fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board,
 	if (!pid)
 		_exit(sweep(w, board));
 	return pid > 0;
+}
+
+void fsd_proxy_start_parts(const struct fsd_proxy_board *board, const struct fsd_run_child *child)
+{
+	if (board->instance && child->pid)
+		kill(child->pid, SIGUSR1);
 }
 
 void fsd_proxy_observe(struct fsd_proxy_board *board, uint64_t activity)

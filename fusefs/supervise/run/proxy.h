@@ -2,7 +2,8 @@
  *
  * A proxy takes the workload's lock, holds the workload, and stops any instance that it finds. A sweep ends there. Otherwise the
  * proxy starts the workload, and lives until that ends by itself, or until SIGTERM, which it also gets when `run` is killed.
- * It stops the workload before it exits. An operator's stop or restart does not end it.
+ * It stops the workload before it exits. An operator's stop or restart does not end it, nor does the failure of a
+ * part: parts.h.
  */
 #ifndef FUSEFS_SUPERVISE_RUN_PROXY_H
 #define FUSEFS_SUPERVISE_RUN_PROXY_H
@@ -10,6 +11,7 @@
 #include <stdatomic.h>
 #include "supervise/base/kind.h"
 #include "supervise/run/health.h"
+#include "supervise/run/parts.h"
 #include "supervise/run/process.h"
 
 enum fsd_proxy_state {
@@ -21,8 +23,11 @@ enum fsd_proxy_state {
 /* Memory that `run` shares with its proxies. They write it, and send SIGCHLD after a change. */
 struct fsd_proxy_board {
 	_Atomic enum fsd_proxy_state state;
-	_Atomic bool may_run;		/* no look has shown the workload gone */
-	_Atomic uint64_t instance;	/* as in struct fsd_instance_state */
+	_Atomic bool may_run;	    /* no look has shown the workload gone */
+	_Atomic uint64_t instance;  /* as in struct fsd_instance_state */
+	_Atomic bool is_partly_new; /* no order for the whole workload has made that instance */
+	struct fsd_parts_board parts;
+	bool is_overdue;		/* the last proxy exited because the start timed out */
 	bool has_complained;		/* of a sweep that failed */
 	char cause[FSD_APP_CAUSE_SIZE]; /* why the last proxy exited */
 
@@ -42,6 +47,9 @@ bool fsd_proxy_start(struct fsd_workload *w, struct fsd_proxy_board *board,
 		     struct fsd_run_child *child);
 bool fsd_proxy_sweep(struct fsd_workload *w, struct fsd_proxy_board *board,
 		     struct fsd_run_child *child);
+
+/* Makes the proxy `child` start the parts that are down. */
+void fsd_proxy_start_parts(const struct fsd_proxy_board *board, const struct fsd_run_child *child);
 
 /* Stops the workload through its proxy, or through a sweep if that was killed, and calls `meanwhile` until that has ended.
  * Returns an exit code, which is not 0 if the workload may still run. */

@@ -29,14 +29,16 @@ void fsd_run_report(struct fsd_run_reporter *r, const struct fsd_application_rep
 	if (!busy_ms && !is_due(r, report))
 		return;
 	answer = fsd_query_ask(
-		r->query, json_pack("{s:s, s:o, s:i, s:i, s:o, s:o, s:s, s:i, s:i, s:i, s:o, s:O*}",
-				    "command", "application", "id", fsd_number_json(r->id), "state",
-				    (int)report->state, "failover", (int)report->failover,
-				    "failures", fsd_number_json(report->failures), "yielded_ago_s",
-				    fsd_number_json(report->yielded_ago_s), "cause", report->cause,
-				    "operator_stop", (int)report->operator_stop, "hindrance",
-				    (int)report->hindrance, "turns", (int)report->turns, "busy_ms",
-				    fsd_number_json(busy_ms), "proof", *r->proof));
+		r->query,
+		json_pack("{s:s, s:o, s:i, s:i, s:o, s:o, s:s, s:i, s:i, s:i, s:i, s:o, s:O*}",
+			  "command", "application", "id", fsd_number_json(r->id), "state",
+			  (int)report->state, "failover", (int)report->failover, "failures",
+			  fsd_number_json(report->failures), "yielded_ago_s",
+			  fsd_number_json(report->yielded_ago_s), "cause", report->cause,
+			  "operator_stop", (int)report->operator_stop, "hindrance",
+			  (int)report->hindrance, "turns", (int)report->turns, "partial",
+			  (int)report->partial, "busy_ms", fsd_number_json(busy_ms), "proof",
+			  *r->proof));
 	r->sent = *report;
 	r->next_ms = rlog_clock_ms() + FSD_APP_REPORT_MS;
 	r->reply = reply_of(answer);

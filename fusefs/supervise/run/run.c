@@ -12,7 +12,7 @@
  *
  *   start     the node is in place and gives no order, and the back-off has ended
  *   stop      the node has left its place, gives an order, or has revoked the command's files; or `run` is to end
- *   failure   the command has exited, or its checks fail
+ *   failure   the command has exited, or its checks fail; a part that fails alone changes no state (parts.h)
  *
  * Each state in the right box can change to each other one there.
  * A stop or a failure ends the instance before the loop continues. Until then the daemon hears "active", and a planned move waits.
@@ -41,6 +41,7 @@
 #include "supervise/run/sweeps.h"
 
 #define MUTE_MS 600000
+#define STEADY_MS 30000 /* for which a part has to stay up after repeated failures */
 
 /* One line with the time. It shares its stream with the command, so it names the program. */
 #define SAY(level, ...) fsd_log(level, "dqlitefs: " __VA_ARGS__)
@@ -106,6 +107,14 @@ struct run {
 	bool has_failed; /* and has not run since */
 	uint64_t proved_instance;
 	uint64_t instance; /* of the workload, to which `health` refers */
+	struct parts_view {
+		unsigned failures; /* of the board, as far as they are counted */
+		uint64_t
+			steady_ms; /* until then, a part that has failed repeatedly counts as failing */
+		bool is_failing;
+		uint64_t
+			pausing_ms; /* the board's `stopped_ms`, if that stop makes the health check fail */
+	} parts;
 };
 
 /* Sets the state for CHANGE(), and returns whether to log that. */
@@ -175,6 +184,28 @@ static bool is_paused(const struct run *r)
 	return r->state == PAUSED && r->processes.command.pid;
 }
 
+/* Does a part fail? An operator who has stopped another one wants no move. */
+static enum fsd_partial partial_of(const struct run *r)
+{
+	if (!r->parts.is_failing || r->board->parts.stopped_ms)
+		return FSD_PARTIAL_NO;
+	return r->options->health.argv && !r->health.misses ? FSD_PARTIAL_HEALTHY
+							    : FSD_PARTIAL_UNCHECKED;
+}
+
+/* The part that is down while the rest runs, as a new object for the fact; or NULL. */
+static json_t *part_fact(const struct run *r)
+{
+	const struct fsd_parts_board *parts = r->board ? &r->board->parts : NULL;
+
+	if (!parts || !has_instance(r) || is_paused(r) ||
+	    (!r->parts.is_failing && !parts->has_stopped_part))
+		return NULL;
+	return json_pack("{s:o, s:b}", "name",
+			 fsd_bytes_json(r->parts.is_failing ? parts->failed : parts->stopped),
+			 "has_failed", (int)r->parts.is_failing);
+}
+
 /* What the policy needs to know. It looks at the mount only before a start, or after a failed proof: after `umount -l` the
  * daemon still answers, but the command would write beneath the mount. */
 static struct fsd_turn turn_of(struct run *r)
@@ -191,6 +222,7 @@ static struct fsd_turn turn_of(struct run *r)
 		.has_processes = r->processes.command.group,
 		.is_stuck = r->state == STUCK,
 		.is_paused = is_paused(r),
+		.partial = partial_of(r),
 		.is_missing = r->state == MISSING,
 		.is_unbound = may_be_banned && !fsd_query_is_mounted(&r->node.query),
 		.is_unfit = r->prover.is_unfit,
@@ -222,7 +254,9 @@ static void report(struct run *r, enum fsd_application_state state)
 	if (!r->is_service)
 		return;
 	fsd_turn_report(&turn, &r->backoff, state, &r->report);
-	r->has_failed &= state != FSD_APP_RUNNING;
+	r->has_failed &= state != FSD_APP_RUNNING || r->parts.is_failing;
+	json_object_del(r->prover.fact, "part");
+	json_object_set_new(r->prover.fact, "part", part_fact(r));
 	json_object_set_new(r->prover.fact, "has_failed", json_boolean(r->has_failed));
 	sent = r->report;
 	if (is_paused(r))
@@ -327,14 +361,23 @@ static int stop(struct run *r, bool restarts, const char *why)
 	return code;
 }
 
-/* Counts a failure, and stops the command. The report comes first, so that the daemon can begin a move. */
-static void fail(struct run *r, const char *cause)
+static void note_failure(struct run *r, const char *cause)
 {
-	fsd_backoff_fail(&r->backoff, rlog_clock_ms());
-	fsd_prover_hurry(&r->prover);
 	r->report.failures++;
 	r->has_failed = true;
 	snprintf(r->report.cause, sizeof(r->report.cause), "%s", cause);
+}
+
+/* Counts a failure, and stops the command. The report comes first, so that the daemon can begin a move. */
+static void fail(struct run *r, const char *cause)
+{
+	if (r->board && r->board->is_overdue)
+		fsd_backoff_time_out(&r->backoff, rlog_clock_ms());
+	else
+		fsd_backoff_fail(&r->backoff, rlog_clock_ms());
+	fsd_prover_hurry(&r->prover);
+	note_failure(r, cause);
+	r->parts.is_failing = false;
 	report(r, FSD_APP_FAILED);
 	if (r->reporter.reply == FSD_RUN_HANDS_OVER)
 		CHANGE(r, FAILED, 'W', "moving %s to another node: %s", r->name, cause);
@@ -359,6 +402,8 @@ static void start(struct run *r)
 	r->health = fsd_run_health_begin(&r->options->health);
 	r->start_order = r->node.start_order;
 	r->instance = 0;
+	r->parts = (struct parts_view){0};
+	r->backoff.part_failures = 0;
 	CHANGE(r, r->board || r->options->health.argv ? STARTING : RUNNING, 'I',
 	       "starting %s: this node %s", r->name,
 	       r->lowest_place == FSD_RUN_LEADER ? "is the leader" : "serves databases");
@@ -408,6 +453,7 @@ static void follow_node(struct run *r)
 	}
 	if (now != FSD_RUN_LEADER)
 		fsd_backoff_stand_by(&r->backoff);
+	r->parts.is_failing &= now >= r->lowest_place;
 	if (r->waking_order != r->node.start_order)
 		fsd_backoff_wake(&r->backoff);
 	r->waking_order = r->node.start_order;
@@ -440,7 +486,11 @@ static void follow_node(struct run *r)
 /* Changes between STARTING, RUNNING and PAUSED, as the proxy and the health checks say. */
 static void follow_instance(struct run *r)
 {
-	const enum fsd_proxy_state proxy = r->board ? r->board->state : FSD_PROXY_UP;
+	const bool is_paused_by_part =
+		r->parts.pausing_ms && r->parts.pausing_ms == r->board->parts.stopped_ms;
+	const enum fsd_proxy_state proxy = is_paused_by_part ? FSD_PROXY_PAUSED
+					   : r->board	     ? r->board->state
+							     : FSD_PROXY_UP;
 	const bool runs = proxy == FSD_PROXY_UP && r->health.has_passed;
 
 	if (proxy == FSD_PROXY_PAUSED && r->state != PAUSED)
@@ -514,11 +564,15 @@ static bool needs_checks(const struct run *r)
 /* Discards the running health check, and begins a new start period. */
 static void reset_health(struct run *r)
 {
+	const uint64_t passed_ms = r->health.passed_ms;
+
 	fsd_run_kill_check(&r->processes);
 	r->health = fsd_run_health_begin(&r->options->health);
+	r->health.passed_ms = passed_ms;
 }
 
-/* Has `app start` just ended an operator's stop? The proxy may not have reported that stop yet. */
+/* Has `app start` just ended an operator's stop of the whole? The proxy may not have reported that stop yet. It also gets the
+ * order, for the parts. */
 static bool is_ordered_to_start(struct run *r)
 {
 	struct fsd_instance_state observed;
@@ -526,8 +580,50 @@ static bool is_ordered_to_start(struct run *r)
 	if (!r->board || r->start_order == r->node.start_order)
 		return false;
 	r->start_order = r->node.start_order;
-	return r->board->instance && !fsd_workload_look(r->options->workload, &observed) &&
-	       observed.phase >= FSD_PHASE_STOPPING;
+	if (r->board->instance && !fsd_workload_look(r->options->workload, &observed) &&
+	    observed.phase >= FSD_PHASE_STOPPING)
+		return true;
+	r->parts.steady_ms = 0;
+	fsd_proxy_start_parts(r->board, &r->processes.command);
+	return false;
+}
+
+/* Counts the new failures of parts. Returns the fault of the node that explains one, or NULL. */
+static const char *follow_parts(struct run *r)
+{
+	const struct fsd_parts_board *parts = &r->board->parts;
+	const uint64_t now_ms = rlog_clock_ms();
+	const bool is_new = r->parts.failures != parts->failures;
+	const char *fault = is_new ? fault_of_node(r) : NULL;
+	char cause[FSD_APP_CAUSE_SIZE];
+
+	if (is_new && !fault) {
+		r->parts.failures = parts->failures;
+		fsd_backoff_fail_part(&r->backoff, parts->is_overdue, now_ms);
+		snprintf(cause, sizeof(cause), "%.25s failed", parts->failed);
+		note_failure(r, cause);
+		if (!r->parts.is_failing)
+			SAY('W', "%s has failed, and restarts while the rest of %s runs",
+			    parts->failed, r->name);
+	}
+	if ((is_new || (parts->has_failed_part && r->parts.steady_ms)) &&
+	    (r->backoff.part_failures > 1 || fsd_backoff_part_is_at_limit(&r->backoff)))
+		r->parts.steady_ms = now_ms + STEADY_MS;
+	r->parts.is_failing = is_new || parts->has_failed_part || now_ms < r->parts.steady_ms;
+	return fault;
+}
+
+/* Gives a new instance its start period. */
+static void follow_restart(struct run *r)
+{
+	const uint64_t instance = r->board->instance;
+
+	if (r->state == PAUSED ||
+	    (instance != r->instance && !(r->instance && r->board->is_partly_new)))
+		reset_health(r);
+	else if (instance != r->instance)
+		fsd_run_health_excuse(&r->health);
+	r->instance = instance;
 }
 
 /* Runs the health checks, and restarts the instance if they fail, if its files are revoked, or on an operator's order. */
@@ -540,12 +636,17 @@ static void watch_command(struct run *r)
 		return;
 	}
 	fsd_run_health_observe(&r->health, r->node.activity);
-	if (r->board && (r->state == PAUSED || r->board->instance != r->instance)) {
-		r->instance = r->board->instance;
-		reset_health(r);
+	if (r->board) {
+		follow_restart(r);
+		why = follow_parts(r);
+		if (why) {
+			stop(r, true, why);
+			return;
+		}
 	}
 	follow_instance(r);
 	if (r->board && fsd_proxy_start_has_stalled(r->options->workload, r->board, &r->health)) {
+		r->board->is_overdue = true;
 		recover(r, "its start makes no progress");
 		return;
 	}
@@ -554,6 +655,9 @@ static void watch_command(struct run *r)
 		why = fsd_run_handles_look(&r->handles, r->processes.command.pid);
 		if (why)
 			stop(r, true, why);
+	} else if (r->board && r->health.passed_ms < r->board->parts.stopped_ms) {
+		r->parts.pausing_ms = r->board->parts.stopped_ms;
+		follow_instance(r);
 	} else if (r->instance && fsd_workload_is_replacing(r->options->workload, r->instance)) {
 		reset_health(r); /* the proxy has not yet seen an operator's stop or restart */
 	} else {

@@ -2,13 +2,16 @@
  *
  * The hold is a drop-in with a condition that only a running supervisor meets. systemd skips such a unit without an error, so a
  * boot and a package's scripts succeed. Masking would fail those scripts, and disabling would not stop them.
+ * systemd starts what a skipped unit wants, so the `wanted` units get the same drop-in, and stop with the service.
  * A Quadlet gets one more drop-in, so that its start pulls no image.
  *
  * A package's upgrade may stop its unit, and then starts it only if it is enabled. So between our start and our stop, the units have a
  * link in WANTED. That makes them "enabled-runtime", and has no other effect, because no such target exists.
  *
  * The memory has "is_oneshot" for the type of the service, and a Quadlet's "source".
- * "should_run" is set between our start and our stop, and "operator_stop" has the time of the last stop that no dependency explained.
+ * "should_run" is set between our start and our stop. "stop" has the time of the last stop that was judged, and "blamed" whether a
+ * dependency's failure caused it. "restarts" is the number of automatic restarts that looks have accounted for, and "invocation"
+ * the last one that a look has seen.
  */
 #include "supervise/systemd/unit.h"
 
@@ -17,6 +20,7 @@
 #include <string.h>
 #include "node/escape.h"
 #include "node/json.h"
+#include "node/values.h"
 #include "scope.h"
 #include "supervise/base/proof.h"
 #include "supervise/base/state.h"
@@ -33,13 +37,19 @@
 	"Id,LoadState,ActiveState,Type,User,DynamicUser,Triggers,TriggeredBy,WantedBy,RequiredBy,DropInPaths,SourcePath"
 #define NO_PULL \
 	"# Written by dqlitefs: a failover starts the image that this machine has.\n[Container]\nPull=never\n"
+#define UNIT_SUCCEEDED "MESSAGE_ID=7ad2d189f7e94e70a38c781354912448" /* in systemd's catalog */
 #define TEXT_SIZE 16384
 #define STOPPED_UNITS_MAX 16 /* dependencies can form a cycle */
+
+bool fsd_unit_is_oneshot(const struct fsd_workload *w)
+{
+	return fsd_flag_at(w->memory, "is_oneshot");
+}
 
 /* Should only its triggers start the service? */
 static bool is_job(const struct fsd_workload *w)
 {
-	return fsd_strv_length(w->units) > 1 && fsd_flag_at(w->memory, "is_oneshot");
+	return fsd_strv_length(w->units) > 1 && fsd_unit_is_oneshot(w);
 }
 
 /* Is this a proxy of `run`, between its start and its stop of the units? Only a proxy has a `cancel_fd`. */
@@ -153,7 +163,8 @@ static int find(struct fsd_workload *w)
 			    json_boolean(fsd_says_at(service, "Type", "oneshot")));
 	if (fsd_unit_is(fsd_text_at(service, "SourcePath"), ".container"))
 		json_object_set(w->memory, "source", json_object_get(service, "SourcePath"));
-	return find_triggers(w, service, w->id);
+	rv = find_triggers(w, service, w->id);
+	return rv || !fsd_unit_is(id, ".service") ? rv : fsd_unit_find_wanted(w);
 }
 
 bool fsd_unit_absorb(struct fsd_workload *w, const struct fsd_workload *other)
@@ -196,22 +207,71 @@ static int blame_dependencies(struct fsd_workload *w, const json_t *unit, json_t
 }
 
 /* Corrects `observed` if a dependency has stopped the service. It judges each stop once, so no later failure ends an
- * operator's stop. */
+ * operator's stop, and no later restart makes one. */
 static int judge_stop(struct fsd_workload *w, json_t *service, struct fsd_instance_state *observed)
 {
 	json_t *stop = json_object_get(service, "ActiveExitTimestampMonotonic");
 	json_auto_t *stopped = json_pack("[O]", service);
 
-	if (json_equal(stop, json_object_get(w->memory, "operator_stop")))
+	if (json_equal(stop, json_object_get(w->memory, "stop"))) {
+		if (fsd_flag_at(w->memory, "blamed"))
+			observed->phase = FSD_PHASE_ENDED;
 		return 0;
-	for (size_t i = 0; i < json_array_size(stopped) && i < STOPPED_UNITS_MAX; i++) {
+	}
+	for (size_t i = 0; i < json_array_size(stopped) && i < STOPPED_UNITS_MAX &&
+			   observed->phase == FSD_PHASE_STOPPED;
+	     i++) {
 		const int rv = blame_dependencies(w, json_array_get(stopped, i), stopped, observed);
 
-		if (rv || observed->phase != FSD_PHASE_STOPPED)
+		if (rv || observed->phase == FSD_PHASE_STOPPING)
 			return rv;
 	}
-	json_object_set(w->memory, "operator_stop", stop);
+	json_object_set(w->memory, "stop", stop);
+	json_object_set_new(w->memory, "blamed", json_boolean(observed->phase == FSD_PHASE_ENDED));
 	return 0;
+}
+
+/* Did the invocation that a look has seen last end with success? systemd forgets that at a restart, but logs it. */
+static bool has_succeeded(struct fsd_workload *w)
+{
+	AUTO_FREE char *lines = NULL;
+	char which[64];
+
+	snprintf(which, sizeof(which), "INVOCATION_ID=%s", fsd_text_at(w->memory, "invocation"));
+	fsd_step_ask(w, FSD_CALL("journalctl", "--sync"), NULL);
+	return !fsd_step_ask(w, FSD_CALL("journalctl", "--quiet", "--boot", UNIT_SUCCEEDED, which),
+			     &lines) &&
+	       lines[0];
+}
+
+/* Sets the service's "NRestarts" to whether it has failed and was restarted between two looks of a proxy. */
+static void account_for_restarts(struct fsd_workload *w, json_t *service)
+{
+	const uint64_t count = fsd_number_at(service, "NRestarts");
+	const uint64_t known = fsd_number_at(w->memory, "restarts");
+	const bool has_failed =
+		is_supervised(w) && count > known && (count > known + 1 || !has_succeeded(w));
+
+	json_object_set_new(w->memory, "restarts",
+			    fsd_number_json(count + fsd_unit_awaits_restart(service)));
+	json_object_set(w->memory, "invocation", json_object_get(service, "InvocationID"));
+	json_object_set_new(service, "NRestarts", json_string(has_failed ? "1" : "0"));
+}
+
+/* Corrects `observed` for the wanted units, which systemd alone watches. */
+static int look_at_wanted(struct fsd_workload *w, struct fsd_instance_state *observed)
+{
+	json_auto_t *found = NULL;
+	const int rv = fsd_unit_show(w, "LoadState," FSD_UNIT_STATE_PROPERTIES, w->wanted, &found);
+
+	FSD_EACH(unit, found) {
+		json_auto_t *alone = json_pack("[O]", unit);
+		const struct fsd_instance_state its = fsd_unit_judge(alone);
+
+		observed->is_gone &= its.is_gone;
+		observed->is_held &= its.is_held || !fsd_says_at(unit, "LoadState", "loaded");
+	}
+	return rv;
 }
 
 /* Corrects `observed` for a group's member, which need not have a lasting process. A job's run is no new instance, which would begin
@@ -235,17 +295,20 @@ static void judge_member(const struct fsd_workload *w, const json_t *unit,
 static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
 	json_auto_t *found = NULL;
-	const int rv = fsd_unit_show(w, FSD_UNIT_STATE_PROPERTIES, w->units, &found);
+	int rv = fsd_unit_show(w, FSD_UNIT_STATE_PROPERTIES, w->units, &found);
 
 	if (rv)
 		return rv;
+	account_for_restarts(w, json_array_get(found, 0));
 	*out = fsd_unit_judge(found);
+	out->was_restarted = fsd_number_at(w->memory, "restarts");
+	rv = look_at_wanted(w, out);
 	if (is_supervised(w))
 		fsd_timers_share(w, w->units);
 	if (w->membership != FSD_ALONE)
 		judge_member(w, json_array_get(found, 0), out);
-	if (out->phase != FSD_PHASE_STOPPED || !fsd_flag_at(w->memory, "should_run"))
-		return 0;
+	if (rv || out->phase != FSD_PHASE_STOPPED || !fsd_flag_at(w->memory, "should_run"))
+		return rv;
 	return judge_stop(w, json_array_get(found, 0), out);
 }
 
@@ -318,8 +381,16 @@ static int start(struct fsd_workload *w)
 			    first);
 }
 
+static int start_part(struct fsd_workload *w, const char *name)
+{
+	(void)name;
+	reset_failed(w);
+	return run_on_units(w, FSD_CALL("systemctl", "start", "--no-block"), is_job(w));
+}
+
 static int stop(struct fsd_workload *w)
 {
+	AUTO_STRV const char **words = fsd_strv_concat(FSD_STRV("systemctl", "stop"), w->wanted);
 	const bool was_supervised = is_supervised(w);
 	int rv;
 
@@ -327,7 +398,7 @@ static int stop(struct fsd_workload *w)
 	if (!w->is_dry_run)
 		fsd_marks_clear(WANTED);
 	rv = run_on_units(w,
-			  (struct fsd_call){.words = FSD_STRV("systemctl", "stop"),
+			  (struct fsd_call){.words = words,
 					    .limit_ms = w->grace_ms ? w->grace_ms : FSD_STOP_MS},
 			  0);
 	if (!rv) /* many programs answer SIGTERM with a code that leaves their unit failed */
@@ -342,14 +413,24 @@ static int kill_all(struct fsd_workload *w)
 	AUTO_STRV const char **words =
 		fsd_strv_concat(FSD_STRV("systemctl", "stop", "--no-block"), w->units);
 
+	fsd_strv_extend(&words, w->wanted);
 	fsd_step_run(w, (struct fsd_call){.words = words});
+	FSD_EACH_STRING(unit, w->wanted)
+		fsd_step_run(w, FSD_CALL("systemctl", "kill", "--signal=KILL", unit));
 	return fsd_step_run(w, FSD_CALL("systemctl", "kill", "--signal=KILL", w->service));
+}
+
+/* How many units have a drop-in. */
+static size_t count_held(const struct fsd_workload *w)
+{
+	return fsd_strv_length(w->units) + fsd_strv_length(w->wanted);
 }
 
 /* Writes the path of the drop-in that holds unit `i` to `out`, and returns it. After the last unit, it is that of the slice. */
 static const char *drop_in(const struct fsd_workload *w, size_t i, char out[PATH_MAX])
 {
-	const char *unit = fsd_strv_get(w->units, i);
+	const size_t own = fsd_strv_length(w->units);
+	const char *unit = i < own ? w->units[i] : fsd_strv_get(w->wanted, i - own);
 
 	if (unit[0])
 		snprintf(out, PATH_MAX, UNITS "/%s.d/" FSD_UNIT_DROP_IN, unit);
@@ -365,7 +446,7 @@ const char *fsd_unit_release_command(const struct fsd_workload *w,
 
 	strcpy(out, "rm");
 	FSD_EACH_MEMBER(member, w) {
-		for (size_t i = 0; i <= fsd_strv_length(member->units); i++)
+		for (size_t i = 0; i <= count_held(member); i++)
 			snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out), " %s",
 				 FSD_SHELL_WORD(drop_in(member, i, path)));
 		if (quadlet_drop_in(member, path))
@@ -379,7 +460,7 @@ const char *fsd_unit_release_command(const struct fsd_workload *w,
 
 static int hold(struct fsd_workload *w)
 {
-	const size_t count = fsd_strv_length(w->units);
+	const size_t count = count_held(w);
 	char path[PATH_MAX], text[TEXT_SIZE], by_hand[FSD_RELEASE_COMMAND_SIZE];
 	AUTO_STRV const char **lines = NULL;
 	AUTO_FREE char *reference = NULL;
@@ -411,7 +492,7 @@ static int release(struct fsd_workload *w)
 	char path[PATH_MAX];
 	int rv = 0;
 
-	for (size_t i = 0; i <= fsd_strv_length(w->units) && !rv; i++)
+	for (size_t i = 0; i <= count_held(w) && !rv; i++)
 		rv = fsd_step_remove(w, drop_in(w, i, path));
 	if (!rv && quadlet_drop_in(w, path))
 		rv = fsd_step_remove(w, path);
@@ -423,6 +504,7 @@ const struct fsd_workload_kind fsd_kind_unit = {.find = find,
 						.places = fsd_unit_places,
 						.look = look,
 						.start = start,
+						.start_part = start_part,
 						.stop = stop,
 						.kill = kill_all,
 						.hold = hold,

@@ -14,6 +14,13 @@ void fsd_unit_add_pids(const json_t *unit, const char ***pids);
 /* Is systemd executing an order to stop, and not to restart, a service of the workload? False if it does not answer. */
 bool fsd_unit_has_stop_job(struct fsd_workload *w);
 
+/* Is the workload a service of Type=oneshot? False for a container. */
+bool fsd_unit_is_oneshot(const struct fsd_workload *w);
+
+/* Sets the workload's `wanted`, after its `units`. Such a unit is one that the service starts, and that either stops with it, or
+ * has its ordinary user and is started by nothing else. */
+int fsd_unit_find_wanted(struct fsd_workload *w);
+
 /* If both have the same service, adds the triggers of `other` to `w`, and returns true. */
 bool fsd_unit_absorb(struct fsd_workload *w, const struct fsd_workload *other);
 

@@ -1,4 +1,4 @@
-/* Which units belong to a target. See unit.h. */
+/* Which units belong to a target, or to a service. See unit.h. */
 #include <errno.h>
 #include <string.h>
 #include "node/json.h"
@@ -6,16 +6,22 @@
 #include "supervise/systemd/unit.h"
 
 #define PROPERTIES \
-	"Id,LoadState,Documentation,Wants,Requires,BindsTo,Upholds,PartOf,WantedBy,RequiredBy"
+	"Id,LoadState,Documentation,Wants,Requires,BindsTo,Upholds,PartOf,WantedBy,RequiredBy,User"
 
 static bool is_of_the_system(const json_t *unit)
 {
 	return strstr(fsd_text_at(unit, "Documentation"), "man:systemd.special");
 }
 
-static bool is_part(const json_t *unit, const char *target, const char *const *siblings)
+static bool stops_with(const json_t *unit, const char *name)
 {
 	AUTO_STRV const char **stoppers = fsd_unit_related(unit, "PartOf BindsTo Requires");
+
+	return fsd_strv_contains(stoppers, name);
+}
+
+static bool is_part(const json_t *unit, const char *target, const char *const *siblings)
+{
 	const char *const *types = FSD_STRV(".service", ".socket", ".timer", ".path", ".target");
 	const char *type = strrchr(fsd_text_at(unit, "Id"), '.');
 
@@ -24,7 +30,7 @@ static bool is_part(const json_t *unit, const char *target, const char *const *s
 		return false;
 	FSD_EACH_OWNED(starter, fsd_unit_related(unit, "WantedBy RequiredBy"))
 		if (strcmp(starter, target) != 0 && !fsd_strv_contains(siblings, starter))
-			return fsd_strv_contains(stoppers, target);
+			return stops_with(unit, target);
 	return true;
 }
 
@@ -46,6 +52,29 @@ static int add_parts(struct fsd_workload *w, const json_t *target, const char **
 		fsd_strv_add_sorted(parts, id);
 		if (fsd_unit_is(id, ".target"))
 			json_array_append(targets, unit);
+	}
+	return rv;
+}
+
+int fsd_unit_find_wanted(struct fsd_workload *w)
+{
+	json_auto_t *services = NULL, *found = NULL;
+	int rv = fsd_unit_show(w, PROPERTIES, FSD_STRV(w->service), &services);
+	const json_t *service = json_array_get(services, 0);
+	AUTO_STRV const char **names = fsd_unit_related(service, "Wants Requires BindsTo Upholds");
+
+	if (!rv)
+		rv = fsd_unit_show(w, PROPERTIES, names, &found);
+	fsd_strv_clear(&w->wanted);
+	FSD_EACH(unit, found) {
+		const bool has_its_user = w->user && w->user != FSD_UNKNOWN_USER &&
+					  fsd_says_at(unit, "User", fsd_text_at(service, "User"));
+
+		/* A machine may need any other unit, such as an engine or an NFS helper. */
+		if (is_part(unit, w->service, names) &&
+		    (has_its_user || stops_with(unit, w->service)) &&
+		    !fsd_strv_contains(w->units, fsd_text_at(unit, "Id")))
+			fsd_strv_add_sorted(&w->wanted, fsd_text_at(unit, "Id"));
 	}
 	return rv;
 }

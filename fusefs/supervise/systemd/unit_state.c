@@ -104,12 +104,32 @@ static bool was_stopped(const json_t *service)
 		exit_code(service) == EXIT_SIGNAL + SIGKILL);
 }
 
+bool fsd_unit_awaits_restart(const json_t *service)
+{
+	return strstr(fsd_text_at(service, "SubState"), "auto-restart");
+}
+
+/* Has an order to stop ended the wait for an automatic restart? Without one, the service would be failed, or restarted. */
+static bool was_kept_from_restart(const json_t *service)
+{
+	if (!fsd_says_at(service, "ActiveState", "inactive") ||
+	    fsd_says_at(service, "ConditionResult", "no") ||
+	    strstr(fsd_text_at(service, "Result"), "condition"))
+		return false;
+	if (!fsd_says_at(service, "Result", "success"))
+		return !fsd_says_at(service, "Result", "");
+	return fsd_number_at(service, "ExecMainCode") &&
+	       fsd_says_at(service, "RestartPreventExitStatus", "") &&
+	       (fsd_says_at(service, "Restart", "always") ||
+		fsd_says_at(service, "Restart", "on-success"));
+}
+
 static enum fsd_phase phase_of(const json_t *service, bool can_be_triggered)
 {
 	/* A job that a timer starts may fail without harm. */
 	if (can_be_triggered && fsd_says_at(service, "Type", "oneshot"))
 		return FSD_PHASE_UP;
-	if (strstr(fsd_text_at(service, "SubState"), "auto-restart"))
+	if (fsd_unit_awaits_restart(service))
 		return FSD_PHASE_ENDED;
 	if (fsd_says_at(service, "ActiveState", "deactivating"))
 		return FSD_PHASE_STOPPING;
@@ -122,7 +142,8 @@ static enum fsd_phase phase_of(const json_t *service, bool can_be_triggered)
 		return FSD_PHASE_STARTING;
 	if (can_be_triggered && (fsd_says_at(service, "Result", "success") || was_stopped(service)))
 		return FSD_PHASE_UP;
-	return was_stopped(service) ? FSD_PHASE_STOPPED : FSD_PHASE_ENDED;
+	return was_stopped(service) || was_kept_from_restart(service) ? FSD_PHASE_STOPPED
+								      : FSD_PHASE_ENDED;
 }
 
 enum fsd_phase fsd_unit_blame(const json_t *service, const json_t *dependency, bool is_bound)
@@ -181,7 +202,17 @@ struct fsd_instance_state fsd_unit_judge(const json_t *units)
 			strstr(fsd_text_at(unit, "DropInPaths"), FSD_UNIT_DROP_IN) != NULL;
 	}
 	observed.phase = phase_of(service, can_be_triggered);
+	if (observed.phase == FSD_PHASE_ENDED && fsd_unit_awaits_restart(service) &&
+	    fsd_says_at(service, "Result", "success"))
+		observed.phase = FSD_PHASE_STARTING; /* its own Restart= expects that exit */
 	observed.is_timed = is_timed(service);
+	observed.is_brief =
+		fsd_says_at(service, "Type", "oneshot") || fsd_says_at(service, "Type", "");
+	observed.restarts_itself = !is_down(service);
+	observed.is_overdue = observed.phase == FSD_PHASE_ENDED &&
+			      fsd_says_at(service, "Result", "timeout") &&
+			      fsd_number_at(service, "ConditionTimestampMonotonic") >
+				      fsd_number_at(service, "ActiveExitTimestampMonotonic");
 	name_cause(service, observed.cause);
 	return observed;
 }

@@ -13,7 +13,7 @@
 	"ActiveState,SubState,Result,Job,Type,MainPID,ControlGroup,NRestarts,InvocationID,"        \
 	"ExecMainCode,ExecMainStatus,ActiveExitTimestampMonotonic,ExecMainExitTimestampMonotonic," \
 	"RemainAfterExit,ConditionResult,DropInPaths,StateChangeTimestampMonotonic,"               \
-	"ConditionTimestampMonotonic,"                                                             \
+	"ConditionTimestampMonotonic,Restart,RestartPreventExitStatus,"                            \
 	"BindsTo,Requires,Requisite,PartOf,TimeoutStartUSec,TimeoutStopUSec"
 
 /* Does `name` end with a `suffix` such as ".target"? */
@@ -29,7 +29,11 @@ const char **fsd_unit_names(const json_t *unit, const char *property);
 /* As fsd_unit_names(), but sorted, and for several properties with blanks or commas between. */
 const char **fsd_unit_related(const json_t *unit, const char *properties);
 
-/* The state of a workload by its units' properties. `units` has the service first, and then its triggers. */
+/* Is systemd about to restart the service, by its Restart=? */
+bool fsd_unit_awaits_restart(const json_t *service);
+
+/* The state of a workload by its units' properties. `units` has the service first, and then its triggers. Its "NRestarts"
+ * should count only the restarts that followed an unreported failure. */
 struct fsd_instance_state fsd_unit_judge(const json_t *units);
 
 /* systemd stops a service with a unit that it depends on, and that looks like an operator's stop. Ask right after such a stop.

@@ -107,6 +107,28 @@ def compose_project_fails_over(site, engine, command):
     site.waits_for_its_supervisor_after_a_reboot()
 
 
+def test_sidecar_restarts_alone(site):
+    sidecar = """  sidecar:
+    image: localhost/app:1
+    network_mode: none
+    restart: always
+    stop_signal: SIGKILL
+    volumes: ["/srv/beats:/srv/beats"]
+    command: [/bin/dash, -c, "until [ -e /srv/beats/no-mail ]; do sleep 0.1; done; exit 1"]
+"""
+    site.sh("mkdir -p /srv/shop; cat >/srv/shop/compose.yaml", COMPOSE + sidecar)
+    site.supervise("compose = /srv/shop\nengine = docker", None)
+    site.wait_instance(1)
+    site.sh("touch /srv/beats/no-mail")
+    wait("it has failed three times", lambda: site.report()["failures"] >= 3)
+    assert "sidecar" in site.machine.run(f"dqlitefs app start {MOUNT}").err
+    site.sh(f"rm /srv/beats/no-mail; dqlitefs app start {MOUNT}")
+    assert len(site.sh("docker ps -q").split()) == 2 and len(site.instances()) == 1
+    site.sh("cd /srv/shop; docker-compose stop sidecar")
+    wait("that is reported", lambda: "an operator has stopped" in site.machine.run(f"dqlitefs status {MOUNT}").out)
+    assert site.report()["state"] == "running"
+
+
 def test_compose_project_fails_over_with_docker(site):
     compose_project_fails_over(site, "docker", "docker-compose")
 

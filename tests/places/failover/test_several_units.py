@@ -52,7 +52,7 @@ def await_report(app, **expected):
     wait(f"{app.machine} reports {expected}", agrees)
 
 
-def test_units_start_in_order_stop_in_reverse_and_fail_as_one(machines, app):
+def test_units_start_in_order_stop_in_reverse_and_fail_alone(machines, app):
     m1, m2 = machines
     names = install(
         machines,
@@ -75,7 +75,8 @@ def test_units_start_in_order_stop_in_reverse_and_fail_as_one(machines, app):
     before = other.pid()
     m2.sh(f"systemctl kill --signal=KILL {web}")
     await_report(other, state="running", failures=1, last_failure=f"{web} failed")
-    assert other.pid() != before
+    wait("it runs again", lambda: active(m2, web))
+    assert other.pid() == before
 
     other.must("--undo")
     app.must("--undo")
@@ -187,7 +188,8 @@ def test_target_brings_its_parts_but_no_shared_unit(machines, app):
     m1.sh(f"dqlitefs drill {app.quoted}; systemctl start {target} {web} {own}")
     assert active(m1, target, web, own, shared) == [shared]
     m2.sh(f"systemctl stop {target}")
-    await_report(other, state="failed", failures=0)
+    wait("it is reported", lambda: "part-down" in [c["name"] for c in other.status()["conditions"]])
+    await_report(other, state="running", failures=0)
     m2.sh(f"dqlitefs app start {app.quoted}")
     assert active(m2, target, web, own) == [target, web, own]
     m2.sh(f"systemctl kill --signal=KILL {own}")
