@@ -7,6 +7,7 @@
 #include "client/members.h"
 #include "conditions/inquiry.h"
 #include "node/child.h"
+#include "node/paths.h"
 #include "scope.h"
 #include "setup/base/interrupt.h"
 #include "setup/data/places.h"
@@ -22,9 +23,10 @@ struct sync {
 	struct fsd_server *servers, *source;
 	json_t *list;			/* the source's answer to "list" */
 	json_t *changes;		/* by node ID: the files to write there, if any */
+	json_t *removals, *reverts;	/* by node ID: the paths of the changes that need consent */
 	const char **missed;		/* the names of the servers that have failed */
-	const struct fsd_server *newer; /* one that would lose an edit, or NULL */
-	bool has_skipped;
+	const struct fsd_server *newer; /* one with `reverts`, or NULL */
+	bool has_skipped, has_spared;
 };
 
 /* Sends the request, and consumes it. Returns the answer, or NULL after printing the server's errors. */
@@ -60,11 +62,21 @@ static json_t *ask(const struct sync *s, struct fsd_server *server, json_t *requ
 	return NULL;
 }
 
+/* The server's answer to "list". It also looks for the source's links and their ends, once those are known. */
 static json_t *reach_and_list(const struct sync *s, struct fsd_server *server)
 {
-	return server->ssh.is_open || fsd_server_reach(server, s->job->mountpoint)
-		       ? ask(s, server, json_pack("{s:b}", "list", 1))
-		       : NULL;
+	json_auto_t *to_find = json_array();
+	const char *link;
+	json_t *end;
+
+	if (!server->ssh.is_open && !fsd_server_reach(server, s->job->mountpoint))
+		return NULL;
+	json_object_foreach(fsd_at(s->list, "links"), link, end)
+	{
+		json_array_append_new(to_find, json_string(link));
+		json_array_append(to_find, end);
+	}
+	return ask(s, server, json_pack("{s:b, s:O}", "list", 1, "find", to_find));
 }
 
 /* ---- the plan ----------------------------------------------------------------------------------- */
@@ -152,6 +164,26 @@ static const char *decide(const struct sync *s, const char *path, struct copy fr
 	return json_is_null(to.file) ? "add" : is_same ? "adjust" : "replace";
 }
 
+/* Would the source's link `path` lead nowhere on the machine of `to`, even with the `changes`? Returns why, or NULL. `is_written`
+ * tells whether the link would replace that copy. */
+static const char *find_dead_end(const struct sync *s, const char *path, struct copy to,
+				 bool is_written, json_t *changes)
+{
+	const char *end = json_string_value(json_object_get(fsd_at(s->list, "links"), path));
+	const json_t *absent = fsd_at(to.list, "absent");
+	const char *changed;
+	json_t *file;
+
+	if (!end || !fsd_array_has(absent, end) || (!is_written && !fsd_array_has(absent, path)))
+		return NULL;
+	json_object_foreach(changes, changed, file)
+	{
+		if (!json_is_null(file) && fsd_path_within(changed, end))
+			return NULL;
+	}
+	return fsd_setup_text("the link leads nowhere there: first install or create %s", end);
+}
+
 static void show(const char *verb, const char *path, const char *why)
 {
 	char *line = why ? fsd_setup_text("%s (%s)", path, why) : fsd_setup_text("%s", path);
@@ -161,24 +193,35 @@ static void show(const char *verb, const char *path, const char *why)
 	fsd_setup_say("  %-8s%s", verb, fsd_shown(line, shown));
 }
 
-/* Warns of the `paths` that were edited on `server` after its last sync, and later than on the source. False after an error message. */
+/* Orders the copies of a file by their machines' answers to "times": the greater may be the newer. An edit and a sync count alike.
+ * A file from before its machine joined is the least. Of two such files, the application has used that of the earlier member. */
+static json_int_t recency(const json_t *times, const char *path)
+{
+	const json_int_t changed_us = json_integer_value(json_object_get(times, path));
+	const json_int_t joined_us = json_integer_value(fsd_at(times, "joined"));
+
+	return changed_us > joined_us ? changed_us : -joined_us;
+}
+
+/* Notes the `paths` that may be newer on `server` than on the source, and warns of them. False after an error message. */
 static bool find_newer(struct sync *s, struct fsd_server *server, json_t *paths)
 {
 	json_auto_t *ours = ask(s, s->source, json_pack("{s:O}", "times", paths));
 	json_auto_t *theirs = ours ? ask(s, server, json_pack("{s:O}", "times", paths)) : NULL;
+	json_auto_t *newer = json_array();
 	char shown[FSD_SHOWN_SIZE];
 
+	if (!theirs)
+		return false;
 	FSD_EACH_TEXT(path, paths) {
-		const json_int_t edited_us = json_integer_value(json_object_get(theirs, path));
-
-		if (edited_us > json_integer_value(fsd_at(theirs, "synced")) &&
-		    edited_us > json_integer_value(json_object_get(ours, path))) {
-			fsd_complain("warning: %s has a newer %s", server->name,
-				     fsd_shown(path, shown));
-			s->newer = server;
-		}
+		if (recency(theirs, path) <= recency(ours, path))
+			continue;
+		fsd_complain("warning: %s has a newer %s", server->name, fsd_shown(path, shown));
+		json_array_append_new(newer, json_string(path));
+		json_object_set(s->reverts, server->node, newer);
+		s->newer = server;
 	}
-	return theirs;
+	return true;
 }
 
 /* Lists the folders of `server` that get another owner or mode with the `changes`. No copy keeps the previous ones, so the list
@@ -211,44 +254,78 @@ static bool show_folders(const struct sync *s, struct fsd_server *server, json_t
 	return found;
 }
 
+/* One server's comparison with the source. */
+struct comparison {
+	struct fsd_server *server;
+	json_t *list, *found;	    /* its answers to "list" and "read" */
+	json_t *changes;	    /* the files to write there */
+	json_t *replaced, *removed; /* paths among those */
+	unsigned lines;
+};
+
+/* Lists the source's `file` if the server needs it, and notes the change. */
+static void compare_file(struct sync *s, struct comparison *c, const char *path, json_t *file)
+{
+	const struct copy to = {json_object_get(c->found, path), c->list};
+	const char *verb, *why = NULL;
+
+	/* Only the source decides which of its files leave it. */
+	if (!to.file || (fsd_at(file, "content") && !fsd_array_has(fsd_at(s->list, "paths"), path)))
+		return;
+	verb = decide(s, path, (struct copy){file, s->list}, to, &why);
+	if (!why && (why = find_dead_end(s, path, to, verb, c->changes)))
+		verb = "skip";
+	if (!verb)
+		return;
+	if (!c->lines++)
+		fsd_setup_say("From %s to %s:", s->source->name, c->server->name);
+	show(verb, path, why);
+	s->has_skipped |= !strcmp(verb, "skip");
+	if (why)
+		return;
+	json_object_set(c->changes, path, file);
+	if (!strcmp(verb, "replace") || !strcmp(verb, "remove"))
+		json_array_append_new(json_is_null(file) ? c->removed : c->replaced,
+				      json_string(path));
+	if (fsd_at(file, "link") && !(fsd_at(s->list, "links") && fsd_at(c->list, "absent")))
+		fsd_complain(
+			"warning: dqlitefs 0.8.0 does not tell where that link leads: check it on %s",
+			c->server->name);
+}
+
 /* Lists what differs on `server`, and notes its changes. False after an error message. */
 static bool compare(struct sync *s, struct fsd_server *server)
 {
 	json_auto_t *list = reach_and_list(s, server), *changes = json_object();
 	json_auto_t *paths = json_copy(fsd_at(s->list, "paths")), *wanted = NULL, *found = NULL;
-	json_auto_t *lost = json_array();
-	unsigned lines = 0;
+	json_auto_t *replaced = json_array(), *removed = json_array();
+	struct comparison c = {.server = server,
+			       .list = list,
+			       .changes = changes,
+			       .replaced = replaced,
+			       .removed = removed};
 	const char *path;
 	json_t *file;
 
 	json_array_extend(paths, fsd_at(list, "paths"));
 	wanted = list ? ask(s, s->source, json_pack("{s:O?}", "read", paths)) : NULL;
-	found = wanted ? ask(s, server, json_pack("{s:O?}", "read", paths)) : NULL;
+	c.found = found = wanted ? ask(s, server, json_pack("{s:O?}", "read", paths)) : NULL;
 	json_object_foreach(wanted, path, file)
 	{
-		const struct copy to = {json_object_get(found, path), list};
-		const char *verb, *why = NULL;
-
-		/* Only the source decides which of its files leave it. */
-		if (!to.file ||
-		    (fsd_at(file, "content") && !fsd_array_has(fsd_at(s->list, "paths"), path)))
-			continue;
-		verb = decide(s, path, (struct copy){file, s->list}, to, &why);
-		if (!verb)
-			continue;
-		if (!lines++)
-			fsd_setup_say("From %s to %s:", s->source->name, server->name);
-		show(verb, path, why);
-		s->has_skipped |= !strcmp(verb, "skip");
-		if (!why)
-			json_object_set(changes, path, file);
-		if (!strcmp(verb, "replace") || !strcmp(verb, "remove"))
-			json_array_append_new(lost, json_string(path));
+		if (!fsd_at(file, "link"))
+			compare_file(s, &c, path, file);
+	}
+	json_object_foreach(wanted, path, file) /* a link may lead to one of those files */
+	{
+		if (fsd_at(file, "link"))
+			compare_file(s, &c, path, file);
 	}
 	if (json_object_size(changes) && !show_folders(s, server, changes))
 		return false;
-	if (json_array_size(lost) && !find_newer(s, server, lost))
+	if (json_array_size(replaced) && !find_newer(s, server, replaced))
 		return false;
+	if (json_array_size(removed))
+		json_object_set(s->removals, server->node, removed);
 	if (json_object_size(changes))
 		json_object_set(s->changes, server->node, changes);
 	return found;
@@ -260,6 +337,8 @@ static bool plan(struct sync *s)
 	char shown[FSD_SHOWN_SIZE];
 
 	s->changes = json_object();
+	s->removals = json_object();
+	s->reverts = json_object();
 	s->list = reach_and_list(s, s->source);
 	if (!s->list || fsd_at(s->list, "incomplete"))
 		return fsd_setup_fail("cannot list the files of %s, so nothing was copied: %s",
@@ -278,10 +357,54 @@ static bool plan(struct sync *s)
 
 /* ---- the copy ----------------------------------------------------------------------------------- */
 
+/* Takes the `paths`, which are by node ID, out of the changes, and says so. */
+static void spare(struct sync *s, const json_t *paths)
+{
+	char shown[FSD_SHOWN_SIZE];
+
+	for (const struct fsd_server *server = s->servers; server; server = server->next) {
+		json_t *files = json_object_get(s->changes, server->node);
+
+		FSD_EACH_TEXT(path, json_object_get(paths, server->node)) {
+			fsd_complain("%s keeps its %s", server->name, fsd_shown(path, shown));
+			json_object_del(files, path);
+		}
+		if (!json_object_size(files))
+			json_object_del(s->changes, server->node);
+	}
+	s->has_spared = true;
+}
+
+static const char *command_from(const struct sync *s, const struct fsd_server *source)
+{
+	return fsd_setup_text("%s --from %s", fsd_job_command(s->job, "app sync"),
+			      fsd_setup_word(source->address));
+}
+
+/* Asks before a file is destroyed. --from has said whose copy is right, but not that another program's file may go. */
+static void ask_for_consent(struct sync *s)
+{
+	if (s->newer && !s->options->from &&
+	    !fsd_setup_is_agreed("Discard those newer files? [y/N]")) {
+		spare(s, s->reverts);
+		fsd_setup_fail("keep the newer files with '%s', or discard them with '--from %s'",
+			       command_from(s, s->newer), fsd_setup_word(s->source->address));
+	}
+	if (json_object_size(s->removals) && !(s->options->from && s->options->is_forced) &&
+	    !fsd_setup_is_agreed("Remove the files that are marked 'remove'? [y/N]")) {
+		spare(s, s->removals);
+		fsd_setup_fail(
+			"nothing was removed: exempt a file that must stay with '%s --leave FILE'; to remove the others, "
+			"answer the question at a terminal, or run '%s --force'",
+			fsd_job_command(s->job, "setup"), command_from(s, s->source));
+	}
+}
+
 static void copy_files(struct sync *s)
 {
 	char shown[FSD_SHOWN_SIZE];
 
+	ask_for_consent(s);
 	for (struct fsd_server *server = s->servers; server; server = server->next) {
 		json_t *files = json_object_get(s->changes, server->node);
 		json_auto_t *done =
@@ -306,18 +429,21 @@ static bool is_complete(const struct sync *s)
 		fsd_setup_fail(
 			"the skipped files may still differ: edit them on each machine, or exempt them with '%s --leave FILE'",
 			fsd_job_command(s->job, "setup"));
+	/* An added --from would discard newer files unasked. */
 	if (s->missed)
-		fsd_setup_fail(
-			"%s may lack the files: remove the cause above, and run '%s --from %s'",
-			fsd_setup_join(s->missed, ", "), fsd_job_command(s->job, "app sync"),
-			fsd_setup_word(s->source->address));
-	return !s->has_skipped && !s->missed;
+		fsd_setup_fail("%s may lack the files: remove the cause above, and run '%s'",
+			       fsd_setup_join(s->missed, ", "),
+			       s->options->from ? command_from(s, s->source)
+						: fsd_job_command(s->job, "app sync"));
+	return !s->has_skipped && !s->has_spared && !s->missed;
 }
 
 static void release(struct sync *s)
 {
 	json_decref(s->list);
 	json_decref(s->changes);
+	json_decref(s->removals);
+	json_decref(s->reverts);
 	fsd_strv_clear(&s->missed);
 }
 
@@ -366,12 +492,6 @@ static bool synchronize(struct sync *s)
 		    "This machine is a standby. Replace the others' files with its own? [y/N]"))
 		return fsd_setup_fail(
 			"this machine does not lead, so nothing was copied: name the machine that has the right files with --from");
-	if (s->newer && !s->options->from &&
-	    !fsd_setup_is_agreed("Discard those newer files? [y/N]"))
-		return fsd_setup_fail(
-			"nothing was copied: keep the newer files with '%s --from %s', or discard them with '--from %s'",
-			fsd_job_command(s->job, "app sync"), fsd_setup_word(s->newer->address),
-			fsd_setup_word(s->source->address));
 	copy_files(s);
 	if (json_object_get(s->changes, leader))
 		fsd_setup_say("To use the new files, reload or restart the application on %s.",

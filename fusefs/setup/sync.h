@@ -2,12 +2,13 @@
  *
  * The command runs `app sync --stdio` on each server, through ssh or as its own child, once for each of these JSON requests:
  *
- *   {"list": true}             {"paths": [PATH], "unfollowed": [PATH], "names": [the machine's], "incomplete": WHY or nothing}
+ *   {"list": true,             {"paths": [PATH], "unfollowed": [PATH], "names": [the machine's], "incomplete": WHY or nothing,
+ *    "find": [PATH]}            "links": {PATH: where it ends}, "absent": [those to find that lead nowhere]}
  *   {"read": [PATH]}           {PATH: FILE}, without the paths that are exempt there; sync_file.h describes a FILE
- *   {"times": [PATH]}          {PATH: its last change, "synced": when the machine joined or last got files}, in Unix microseconds
+ *   {"times": [PATH]}          {PATH: its last change, "joined": when the machine joined}, in Unix microseconds
  *   {"write": {PATH: FILE}}    {"kept": the folder with the previous files, or nothing}
  *
- * [main thread]
+ * Release 0.8.0 answers without "links", "absent" and "joined". [main thread]
  */
 #ifndef FUSEFS_SETUP_SYNC_H
 #define FUSEFS_SETUP_SYNC_H
@@ -17,8 +18,8 @@
 struct fsd_sync_options {
 	const char *from; /* a member, as client/members.h takes it; NULL: this machine */
 	bool is_dry_run;
-	bool is_forced; /* also copies the files that name their machine */
-	bool is_stdio;	/* only answers the request on standard input */
+	bool is_forced; /* also copies the files that name their machine; with `from`, removes files unasked */
+	bool is_stdio; /* only answers the request on standard input */
 };
 
 /* Runs the command. Returns false after an error message if a server may still differ. */

@@ -2,6 +2,7 @@
 #include <fcntl.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <time.h>
 #include "client/client.h"
@@ -31,10 +32,40 @@ static json_t *unfollowed(const struct fsd_job *job, const char *const *files,
 	return paths;
 }
 
-static json_t *list_files(struct fsd_job *job)
+/* A new object with the end of each link among the `traced` paths, if a standby needs that end too. */
+static json_t *ends_of_links(const struct fsd_workload *w, const char *const *traced)
+{
+	json_t *links = json_object();
+	char real[PATH_MAX];
+
+	FSD_EACH_STRING(path, traced) {
+		json_auto_t *name = fsd_bytes_json(path);
+
+		if (realpath(path, real) && strcmp(path, real) != 0 &&
+		    fsd_configuration_needs_end(w, real))
+			json_object_set_new(links, json_string_value(name), fsd_bytes_json(real));
+	}
+	return links;
+}
+
+/* The `names` that lead nowhere on this machine, as a new array. */
+static json_t *absent_among(const json_t *names)
+{
+	json_t *absent = json_array();
+
+	FSD_EACH(name, names) {
+		AUTO_FREE char *path = fsd_bytes_of(name);
+
+		if (!path || access(path, F_OK))
+			json_array_append(absent, name);
+	}
+	return absent;
+}
+
+static json_t *list_files(struct fsd_job *job, const json_t *to_find)
 {
 	struct fsd_workload *w = &job->application;
-	json_auto_t *packages = json_array(), *paths = json_array();
+	json_auto_t *packages = json_array(), *paths = json_array(), *links = NULL;
 	struct fsd_mentions mentions = {.packages = packages};
 	AUTO_STRV const char **files = NULL, **traced = NULL;
 	AUTO_STRV const char **names = fsd_digests_own_names(job->plan.of[FSD_PLAN_ADDRESS]);
@@ -52,12 +83,14 @@ static json_t *list_files(struct fsd_job *job)
 	w->mentions = NULL;
 	fsd_strv_clear(&mentions.paths);
 	fsd_strv_clear(&mentions.absent);
-	fsd_workload_close(w);
 	FSD_EACH_STRING(path, files)
 		fsd_sync_file_trace(path, &traced);
+	links = ends_of_links(w, traced);
+	fsd_workload_close(w);
 	FSD_EACH_STRING(path, traced)
 		json_array_append_new(paths, fsd_bytes_json(path));
-	return json_pack("{s:O, s:o, s:o, s:o*}", "paths", paths, "unfollowed",
+	return json_pack("{s:O, s:O, s:o, s:o, s:o, s:o*}", "paths", paths, "links", links,
+			 "absent", absent_among(to_find), "unfollowed",
 			 unfollowed(job, files, traced), "names", fsd_strv_json(names),
 			 "incomplete", incomplete ? fsd_bytes_json(incomplete) : NULL);
 }
@@ -86,12 +119,6 @@ static json_t *read_files(const struct fsd_job *job, const json_t *names)
 	return files;
 }
 
-/* An empty file, which is written after each complete copy to this machine. */
-static const char *stamp_path(const struct fsd_job *job)
-{
-	return fsd_setup_text("%s/" FSD_STATE_DIR "/synced", fsd_job_data(job));
-}
-
 /* The time of an entry's last change, or 0 if it is absent. */
 static json_int_t changed_us(const char *path)
 {
@@ -102,12 +129,21 @@ static json_int_t changed_us(const char *path)
 	return (json_int_t)st.st_mtim.tv_sec * 1000000 + st.st_mtim.tv_nsec / 1000;
 }
 
+/* When this machine joined. Setup wrote the secret then, but a rotation renews that, and not every file system keeps a birth time. */
+static json_int_t joined_us(const struct fsd_job *job)
+{
+	const char *state = fsd_setup_text("%s/" FSD_STATE_DIR, fsd_job_data(job));
+	const json_int_t secret_us = changed_us(fsd_job_file(job, "secret"));
+	struct statx st;
+
+	if (statx(AT_FDCWD, state, 0, STATX_BTIME, &st) || !(st.stx_mask & STATX_BTIME))
+		return secret_us;
+	return MIN(secret_us, st.stx_btime.tv_sec * 1000000 + st.stx_btime.tv_nsec / 1000);
+}
+
 static json_t *read_times(const struct fsd_job *job, const json_t *names)
 {
-	/* Setup writes the secret when the machine joins. */
-	const char *stamp =
-		fsd_setup_exists(stamp_path(job)) ? stamp_path(job) : fsd_job_file(job, "secret");
-	json_t *times = json_pack("{s:I}", "synced", changed_us(stamp));
+	json_t *times = json_pack("{s:I}", "joined", joined_us(job));
 
 	FSD_EACH_TEXT(name, names) {
 		const char *path = allowed_path(job, name);
@@ -171,8 +207,6 @@ static json_t *write_files(const struct fsd_job *job, json_t *files)
 
 		are_written &= path && fsd_sync_file_write("/", path, file);
 	}
-	if (are_written) /* without it, the next sync may only ask needlessly */
-		fsd_setup_file_write(stamp_path(job), "");
 	if (!are_written && kept)
 		fsd_complain("the previous files are in %s", kept);
 	return are_written ? json_pack("{s:s*}", "kept", kept) : NULL;
@@ -184,7 +218,7 @@ bool fsd_sync_answer(struct fsd_job *job)
 	json_auto_t *answer = NULL;
 
 	if (fsd_at(request, "list"))
-		answer = list_files(job);
+		answer = list_files(job, fsd_at(request, "find"));
 	else if (fsd_at(request, "read"))
 		answer = read_files(job, fsd_at(request, "read"));
 	else if (fsd_at(request, "times"))

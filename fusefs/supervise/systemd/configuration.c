@@ -26,7 +26,7 @@
 #define UNREAD \
 	"*~ .*.sw? #*# *.bak *.orig *.old *.save *.dpkg-* *.ucf-* *.before-setup* *-available .git .*.lock"
 /* Goes into the key. Change it with the choice of files or digests, so that machines with different rules are not compared. */
-#define RULES_OF_RELEASE "0.8.0"
+#define RULES_OF_RELEASE "0.9.0"
 
 /* ---- what the packages have --------------------------------------------------------------------- */
 
@@ -143,6 +143,12 @@ bool fsd_configuration_allows(const char *mountpoint, const char *path)
 	return may_count(mountpoint, exempt, path);
 }
 
+bool fsd_configuration_needs_end(const struct fsd_workload *w, const char *end)
+{
+	return fsd_proof_covers(w, end) &&
+	       !fsd_proof_is_within_any(end, FSD_STRV("/var/log", "/var/cache", "/var/tmp"));
+}
+
 static bool is_unread(const char *name)
 {
 	FSD_EACH_PART(pattern, UNREAD, " ")
@@ -210,7 +216,8 @@ const char **fsd_configuration_files(const struct fsd_workload *w)
 /* ---- their digests ------------------------------------------------------------------------------ */
 
 /* The digests of the configuration file `path`, as a new string; NULL if there is none. Adds the file's numbers to
- * `numbers`. A link counts as the file that it leads to, unless that is outside of /etc or exempt. */
+ * `numbers`. A link counts as the file that it leads to. Of a folder, an exempt file or one outside of /etc, only the
+ * existence counts. */
 static json_t *digests_of(const struct search *s, const struct fsd_digester *d, const char *path,
 			  json_t *numbers)
 {
@@ -218,8 +225,11 @@ static json_t *digests_of(const struct search *s, const struct fsd_digester *d, 
 	char real[PATH_MAX];
 	ssize_t len;
 
-	if (!realpath(path, real) || !counts(s, real) || !fsd_proof_stamp(real))
+	if (!realpath(path, real))
 		return NULL;
+	if (!counts(s, real) || !fsd_proof_stamp(real))
+		return fsd_configuration_needs_end(s->w, real) ? fsd_digests_of(d, path, "", 0)
+							       : NULL;
 	len = fsd_digests_read_file(real, &text);
 	if (len < 0)
 		return NULL;

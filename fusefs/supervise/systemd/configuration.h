@@ -21,6 +21,9 @@ const char **fsd_configuration_files(const struct fsd_workload *w);
 /* Is the resolved `path` under /etc, and neither the machine's own, nor left by the record, nor replicated? */
 bool fsd_configuration_allows(const char *mountpoint, const char *path);
 
+/* Must a standby have `end`, the resolved path of a link? Not if a start may create it, or if it is replicated. */
+bool fsd_configuration_needs_end(const struct fsd_workload *w, const char *end);
+
 /* After a proof that has passed and filled the workload's `mentions`: a new object {"key": TEXT, "files": {PATH: DIGESTS}}, in the
  * order of the paths. "key" differs with the secret, and between releases that choose other files.
  * NULL: there is no setup, whose record and secret this needs. Adds the files' numbers to `numbers`: listeners.h. */

@@ -9,6 +9,7 @@ import pytest
 from proofs import renew_proofs
 from small_app import App, killed_at, machines_for_setup, refused, stop_all, wait, was_killed
 from sshd import allow_ssh
+from terminal import Terminal
 from typist import typed
 
 AS_APP = "setpriv --reuid=app --regid=app --clear-groups"
@@ -40,6 +41,14 @@ class Site:
         result = self.sync(options)
         assert result.code == code and "swordfish" not in result.out + result.err, result
         return {name: word for word, name in re.findall(rf"^  (\w+) +{self.folder}/(\S+)", result.out, re.M)}
+
+    def answer(self, question, line, code):
+        """Runs the command at a terminal, and waits for its exit with `code`."""
+        terminal = Terminal(self.first, f"dqlitefs app sync {self.app.directory}")
+        terminal.answer(question, line)
+        wait("it has ended", lambda: terminal.shows("exit "))
+        terminal.hang_up()
+        assert f"exit {code}" in terminal.shown, terminal.shown
 
     def tree(self, machine):
         return machine.sh(f"find {self.folder} -printf '%p %u %g %m %l\n' -type f -exec md5sum {{}} ';' | sort")
@@ -149,7 +158,7 @@ def test_edits_arrive_and_end_the_alarm(site):
     expected |= dict.fromkeys(["émp\\\\ty", "sites-available/new", "sites-enabled/new", "keys/key"], "add")
     before = site.tree(site.second)
     assert site.listed("--dry-run") == expected and site.tree(site.second) == before
-    assert site.listed("--from m1") == expected and site.is_equal()
+    assert site.listed("--from m1 --force") == expected and site.is_equal()
     kept = site.second.sh(f"cd /var/backups/dqlitefs/*; stat -c %a .; cd .{site.folder}; cat main gone")
     assert kept.split() == ["700", "old", "old"]
     wait("the alarm has ended", lambda: not site.alarms())
@@ -178,15 +187,63 @@ def test_another_machine_is_the_source(site):
 def test_newer_edit_is_replaced_only_on_request(site):
     site.edit("echo old >main", site.first)
     assert site.listed() == {"main": "add"}
-    site.edit("echo restored >main; touch -d yesterday main", site.first)
+    site.edit("echo later >main", site.first)
     assert site.listed() == {"main": "replace"}
-    site.edit("echo edited | tee main >added", site.second)
-    site.edit("touch .", site.first)
-    before = site.tree(site.second)
-    for name in ("main", "added"):
-        refused(site.sync(), f"(m2) has a newer {site.folder}/{name}")
-    assert site.tree(site.second) == before
-    assert site.listed("--from m1") == {"main": "replace", "added": "remove"} and site.is_equal()
+    site.edit("echo edited >main", site.second)
+    site.edit("touch other", site.first)
+    refused(site.sync(), f"(m2) has a newer {site.folder}/main")
+    assert site.second.sh(f"cat {site.folder}/main {site.folder}/other") == "edited"
+    assert site.listed("--from m1") == {"main": "replace"} and site.is_equal()
+
+
+def test_leader_that_has_missed_a_sync_reverts_nothing_unasked(site):
+    before = site.first.sh("date +%s.%N")
+    site.edit("echo new >key", site.first)
+    assert site.listed() == {"key": "add"}
+    for changed in ("2020-01-01", f"@{before}"):  # before and after it has joined
+        site.edit(f"echo old >key; touch -d {changed} key", site.first)
+        refused(site.sync(), f"(m2) keeps its {site.folder}/key")
+        assert site.second.sh(f"cat {site.folder}/key") == "new"
+    site.answer("Discard those newer files?", "y", 0)
+    assert site.is_equal() and site.second.sh(f"cat {site.folder}/key") == "old"
+
+
+def test_later_member_does_not_count_its_generated_key_as_newer(site):
+    site.edit("echo used >key; touch -d 2020-01-01 key", site.first)
+    site.edit("echo generated >key; touch -d 2021-01-01 key", *site.machines[1:])
+    refused(site.sync("--from m2 --dry-run"), f"(m1) has a newer {site.folder}/key", 0)
+    assert site.listed() == {"key": "replace"}
+
+
+def test_file_of_another_site_is_removed_only_on_request(site):
+    site.edit("echo shop >shop; touch -d 2020-01-01 shop", site.second)
+    site.edit("touch main", site.first)
+    for options in ("", "--from m1", "--force"):
+        refused(site.sync(options), f"(m2) keeps its {site.folder}/shop")
+    site.answer("Remove the files", "", 1)
+    assert site.second.sh(f"ls {site.folder}").split() == ["main", "shop"]
+    site.answer("Remove the files", "y", 0)
+    assert site.is_equal()
+
+
+def test_link_that_leads_nowhere_on_a_standby_is_no_success(site):
+    module, others = f"/srv/{site.app.name}.module", site.machines[1:]
+    site.edit(f"touch {module} /var/log/made; ln -s {module} module; ln -s module via", site.first)
+    site.edit("ln -s /var/log/made log; ln -s nothing dead; mkdir z; touch z/file; ln -s z folder", site.first)
+    skipped = dict.fromkeys(["module", "via"], "skip")
+    assert site.listed(code=1) == skipped | dict.fromkeys(["log", "dead", "z/file", "folder"], "add")
+    assert "module" not in site.tree(site.second)
+    site.edit(f"ln -s {module} module; ln -s module via", *others)
+    assert site.listed(code=1) == skipped and f"first install or create {module}" in site.sync().out
+
+    def names_the_links():
+        renew_proofs(site.first, site.app.directory)
+        return any(f"({site.folder}/module, {site.folder}/via)" in alarm["message"] for alarm in site.alarms())
+
+    wait("the alarm", names_the_links)
+    site.edit(f"touch {module}", *others)
+    assert not site.listed()
+    wait("the alarm has ended", lambda: renew_proofs(site.first, site.app.directory) or not site.alarms())
 
 
 def test_standby_gets_a_file_without_which_it_cannot_start(site):
