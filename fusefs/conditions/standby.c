@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "conditions/predicates.h"
+#include "conditions/uses.h"
 #include "node/outdated.h"
 
 static const json_t *proof_of(const struct fsd_inquiry *q, const json_t *member)
@@ -50,12 +51,25 @@ static bool differ(const json_t *a, const json_t *b, const char *key)
 	       !fsd_says_at(a, key, fsd_text_at(b, key));
 }
 
+/* A package's script that writes the replicated files fails on a standby, and so does every later run of apt there. */
+#define THROUGH_EXEC ", through 'dqlitefs app exec {dir} -- COMMAND'"
+
 static const char *const version_remedies[] = {
-	[FSD_VERSION_OF_PACKAGES] = "install the same versions of these packages on both",
+	[FSD_VERSION_OF_PACKAGES] =
+		"install the same versions of these packages on both" THROUGH_EXEC,
 	[FSD_VERSION_OF_IMAGES] =
 		"copy the image with 'save' and 'load' of Docker or Podman, and replace the containers of the old image",
 	[FSD_VERSION_OF_PROGRAM] = "install the same program on both",
 };
+
+/* With an equal program, the difference is in the packages that own the directories. */
+static const char *version_remedy(const json_t *its, const json_t *leader, const char *key)
+{
+	const enum fsd_version_kind kind = fsd_version_kind(fsd_text_at(leader, key));
+	const bool is_equal = kind == FSD_VERSION_OF_PROGRAM && !differ(its, leader, "version");
+
+	return version_remedies[is_equal ? FSD_VERSION_OF_PACKAGES : kind];
+}
 
 /* A package that is not the application's own only lowers the rank. Once it bans the member, the proof fails instead. */
 static void add_behind(struct fsd_inquiry *q, const json_t *member)
@@ -66,8 +80,20 @@ static void add_behind(struct fsd_inquiry *q, const json_t *member)
 			  fsd_text_at(member, "address"),
 			  fsd_text_at(proof_of(q, member), "behind"));
 
-	fsd_found_remedy(q, entry, "upgrade that package there", NULL);
+	fsd_found_remedy(q, entry, "upgrade that package there" THROUGH_EXEC, NULL);
 	json_object_set_new(entry, "blocks_failover", json_false());
+}
+
+static void add_unfinished(struct fsd_inquiry *q, const json_t *member, const json_t *package)
+{
+	fsd_found_remedy(
+		q,
+		fsd_found(q, member, "the package %s is %s on %s", fsd_text_at(package, "name"),
+			  fsd_text_at(package, "state"), fsd_text_at(member, "address")),
+		fsd_says_at(package, "state", "half-installed")
+			? "install it again there" THROUGH_EXEC
+			: "run 'dqlitefs app exec {dir} -- dpkg --configure --pending' there, because only the leader can write",
+		NULL);
 }
 
 void fsd_find_standby_differs(struct fsd_inquiry *q)
@@ -78,15 +104,18 @@ void fsd_find_standby_differs(struct fsd_inquiry *q)
 		const json_t *its = proof_of(q, member);
 		const char *address = fsd_text_at(member, "address");
 		const char *key = fsd_versions_key(its, leader);
+		const json_t *unfinished = fsd_uses_at(q->status, member, "unfinished");
 
-		if (fsd_versions_differ(its, leader))
+		if (unfinished && its && its != leader)
+			add_unfinished(q, member, unfinished);
+		else if (fsd_versions_differ(its, leader))
 			fsd_found_remedy(
 				q,
 				fsd_found(q, member,
 					  "%s has another version of %s (%s) than the leader (%s)",
 					  address, fsd_text_at(its, "name"), fsd_text_at(its, key),
 					  fsd_text_at(leader, key)),
-				version_remedies[fsd_version_kind(fsd_text_at(leader, key))], NULL);
+				version_remedy(its, leader, key), NULL);
 		else if (differ(its, leader, "id_map"))
 			fsd_found_remedy(
 				q,

@@ -574,7 +574,8 @@ const struct fsd_condition fsd_conditions[] = {
 	 .effect = FSD_DISABLES_NODE,
 	 .summary = "a standby lacks something that the application needs",
 	 .remedy =
-		 "add what is missing there, and 'dqlitefs run' notices that by itself; its log has the details",
+		 "add what is missing there, and 'dqlitefs run' notices that by itself; its log has the details; "
+		 "install packages through 'dqlitefs app exec'",
 	 .command = "journalctl -n 20 -u dqlitefs-run@{instance}"},
 	{.name = "leader-unfit",
 	 .find = fsd_find_leader_unfit,
@@ -592,7 +593,8 @@ const struct fsd_condition fsd_conditions[] = {
 	 .effect = FSD_BLOCKS_FAILOVER,
 	 .summary =
 		 "a standby has another version of the application than the leader, or other settings",
-	 .remedy = "install the same version of the application on both, with the same settings"},
+	 .remedy =
+		 "install the same version of the application on both, with the same settings; install packages through 'dqlitefs app exec'"},
 	{.name = "standby-port-taken",
 	 .find = fsd_find_standby_port_taken,
 	 .scope = FSD_OF_CLUSTER,

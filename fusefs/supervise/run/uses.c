@@ -5,6 +5,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <xxhash.h>
 #include "client/facts.h"
@@ -17,6 +18,7 @@
 #include "supervise/base/step.h"
 #include "supervise/listeners.h"
 #include "supervise/systemd/configuration.h"
+#include "supervise/systemd/unit_proof.h"
 
 #define PATIENCE_MS 2000
 #define BOOT_ID_BYTES 64
@@ -24,6 +26,7 @@
 #define PORTS_BYTES 800
 #define ABSENT_BYTES 380
 #define DIGESTS_BYTES 1700
+#define SINGLE_FILES 250 /* have digests of their own */
 #define UNMATCHED_BYTES 600
 #define FURTHER_FILES "further files in /etc"
 #define PRIVILEGED_PORTS 1024
@@ -33,6 +36,7 @@ _Static_assert(TAKEN_MAX * 120 + PORTS_BYTES + ABSENT_BYTES + DIGESTS_BYTES + UN
 			       160 <=
 		       FSD_FACT_BYTES,
 	       "all parts fit into one topic");
+_Static_assert((SINGLE_FILES + 2) * FSD_USES_DIGEST_LEN < DIGESTS_BYTES, "each file has a digest");
 
 static bool exceeds(const json_t *value, size_t bytes)
 {
@@ -164,28 +168,38 @@ static bool is_unmatched(const json_t *status, const json_t *key, const char *di
 	return false;
 }
 
-/* Replaces the files for whose digests there is no room with one entry. That takes the last digest of each, which forgives most. */
+/* Makes the digests fit into DIGESTS_BYTES. The files after the first SINGLE_FILES become one entry, which has a hash of their first
+ * digests and one of their last. That border must not depend on the digests, whose number differs between machines. A single file
+ * without room for two digests keeps the last. */
 static void fold_further_files(json_t *files)
 {
-	size_t len = FSD_USES_DIGEST_LEN;
-	uint64_t further = 0;
+	size_t spare = DIGESTS_BYTES / FSD_USES_DIGEST_LEN - 2 -
+		       MIN(json_object_size(files), SINGLE_FILES);
+	uint64_t of_first = 0, of_last = 0;
+	size_t count = 0;
 	const char *path;
 	json_t *digests;
 	void *next;
 
 	json_object_foreach_safe(files, next, path, digests)
 	{
-		len += json_string_length(digests);
-		if (len <= DIGESTS_BYTES)
-			continue;
-		further = XXH64(json_string_value(digests) + json_string_length(digests) -
-					FSD_USES_DIGEST_LEN,
-				FSD_USES_DIGEST_LEN, further);
-		json_object_del(files, path);
+		const char *first = json_string_value(digests);
+		const char *last = first + strlen(first) - FSD_USES_DIGEST_LEN;
+
+		if (++count > SINGLE_FILES) {
+			of_first = XXH64(first, FSD_USES_DIGEST_LEN, of_first);
+			of_last = XXH64(last, FSD_USES_DIGEST_LEN, of_last);
+			json_object_del(files, path);
+		} else if (first != last && spare) {
+			spare--;
+		} else if (first != last) {
+			json_object_set_new(files, path, json_string(last));
+		}
 	}
-	if (len > DIGESTS_BYTES)
+	if (count > SINGLE_FILES)
 		json_object_set_new(files, FURTHER_FILES,
-				    json_sprintf("%06x", (unsigned)(further & 0xffffff)));
+				    json_sprintf("%06x%06x", (unsigned)(of_first & 0xffffff),
+						 (unsigned)(of_last & 0xffffff)));
 }
 
 static void compare_files(struct fsd_workload *w, const json_t *status, json_t *numbers,
@@ -264,6 +278,7 @@ bool fsd_uses_observe(const struct fsd_observation *o)
 	json_auto_t *numbers = json_object();
 	json_auto_t *status = NULL;
 	struct fsd_query query;
+	bool has_reloaded = false;
 
 	fsd_query_prepare(&query, o->mountpoint, PATIENCE_MS);
 	if (!o->options->on_leader || !fsd_query_is_mounted(&query))
@@ -272,7 +287,13 @@ bool fsd_uses_observe(const struct fsd_observation *o)
 						 "partial", 1));
 	json_object_set_new(uses, "network", network_json());
 	json_object_set_new(uses, "run", json_integer(getppid()));
-	if (o->is_proved) {
+	if (w && !o->runs && fsd_at(status, "members") &&
+	    !fsd_is_same_node(fsd_at(status, "leader"), status)) {
+		has_reloaded = fsd_unit_reload_if_changed(w);
+		/* It has the room of "ports". */
+		json_object_set(uses, "unfinished", fsd_unit_unfinished_package(w));
+	}
+	if (w && o->is_proved) {
 		add_absent(w->mentions, uses);
 		compare_files(w, status, numbers, uses);
 	}
@@ -288,5 +309,6 @@ bool fsd_uses_observe(const struct fsd_observation *o)
 		report(o, &query, uses);
 	}
 	fsd_query_close(&query);
-	return fsd_at(uses, "taken") || (!o->runs && json_object_size(fsd_at(uses, "absent")));
+	return has_reloaded || fsd_at(uses, "unfinished") || fsd_at(uses, "taken") ||
+	       (!o->runs && json_object_size(fsd_at(uses, "absent")));
 }

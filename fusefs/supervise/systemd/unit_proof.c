@@ -1,4 +1,6 @@
 /* Could systemd start the service? It checks what a package's removal or a forgotten step leaves out. See proof.h. */
+#include "supervise/systemd/unit_proof.h"
+
 #include <grp.h>
 #include <pwd.h>
 #include <stdio.h>
@@ -117,12 +119,13 @@ static int need_parts(struct fsd_workload *w, const json_t *unit)
 	const bool is_absent = !strcmp(state, "not-found");
 
 	if (strcmp(state, "loaded") != 0)
-		return fsd_step_fail(w, -ENOENT, "the unit %s is %s: %s", fsd_text_at(unit, "Id"),
-				     is_absent ? "missing" : state,
-				     is_absent ? "install it"
-				     : !strcmp(state, "masked")
-					     ? "install its package again, or unmask it"
-					     : "see 'systemctl status'");
+		return fsd_step_fail(
+			w, -ENOENT, "the unit %s is %s: %s", fsd_text_at(unit, "Id"),
+			is_absent ? "missing" : state,
+			is_absent ? "install it"
+			: !strcmp(state, "masked")
+				? "install its package again through 'dqlitefs app exec', or unmask it"
+				: "see 'systemctl status'");
 	if (fsd_proof_need_path(w, "unit file", file_of(unit)) || need_environment(w, unit))
 		return -ENOENT;
 	if (!fsd_says_at(unit, "DynamicUser", "yes") &&
@@ -258,4 +261,24 @@ int fsd_unit_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 				     : describe(w, unit, f);
 	}
 	return rv;
+}
+
+bool fsd_unit_reload_if_changed(struct fsd_workload *w)
+{
+	AUTO_STRV const char **names = NULL;
+	json_auto_t *units = NULL;
+	bool has_changed = false;
+
+	if (!w->is_found || w->kind->is_container)
+		return false;
+	FSD_EACH_MEMBER(member, w)
+		fsd_strv_extend(&names, member->units);
+	if (fsd_unit_show(w, "FragmentPath,SourcePath,NeedDaemonReload", names, &units))
+		return false;
+	FSD_EACH(unit, units) {
+		if (file_of(unit)[0] && access(file_of(unit), F_OK))
+			return false;
+		has_changed |= fsd_says_at(unit, "NeedDaemonReload", "yes");
+	}
+	return has_changed && !fsd_step_run(w, FSD_CALL("systemctl", "daemon-reload"));
 }

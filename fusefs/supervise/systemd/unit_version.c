@@ -9,6 +9,7 @@
 #include "scope.h"
 #include "supervise/base/release.h"
 #include "supervise/base/step.h"
+#include "supervise/systemd/unit_proof.h"
 
 #define PLUGINS_BYTES 160 /* a fingerprint has little room */
 #define OWNERS_MAX 3	  /* a directory that more packages share is the system's */
@@ -29,6 +30,22 @@ int fsd_unit_find_package(struct fsd_workload *w, const char *path, char **name)
 		if (line[strcspn(line, " :")] == ':') /* unlike a line about a diversion */
 			*name = strndup(line, strcspn(line, ":"));
 	return rv == -EIO || rv == -ENOENT ? 0 : rv;
+}
+
+/* Notes the package in the `answers` if dpkg's `state` says that one of its scripts has failed, or has yet to run. */
+static void note_state(struct fsd_workload *w, const char *package, const char *state)
+{
+	if (fsd_strv_contains(FSD_STRV("half-installed", "unpacked", "half-configured"), state))
+		json_object_set_new(w->answers, "unfinished",
+				    json_pack("{s:s, s:s}", "name", package, "state", state));
+}
+
+json_t *fsd_unit_unfinished_package(const struct fsd_workload *w)
+{
+	FSD_EACH_MEMBER(member, w)
+		if (json_object_get(member->answers, "unfinished"))
+			return json_object_get(member->answers, "unfinished");
+	return NULL;
 }
 
 /* "program XXXX" with a hash of the file, as a new string. NULL: it cannot be read. */
@@ -66,6 +83,7 @@ static int add_plugins(struct fsd_workload *w, const char *package, json_t **ver
 		if (!strcmp(fsd_strv_get(its, 0), "config-files") ||
 		    !strcmp(fsd_strv_get(its, 1), package) || !fsd_strv_contains(its, package))
 			continue;
+		note_state(w, fsd_strv_get(its, 1), fsd_strv_get(its, 0));
 		if (json_string_length(*version) > PLUGINS_BYTES)
 			break;
 		before = *version;
@@ -98,8 +116,11 @@ static int find_version(struct fsd_workload *w, const char *file, const char *pr
 		return -EIO;
 	state = fsd_strv_split(text, " ");
 	if (!strcmp(fsd_strv_get(state, 0), "config-files"))
-		return fsd_step_fail(w, -ENOENT, "the package %s was removed: install it again",
-				     package);
+		return fsd_step_fail(
+			w, -ENOENT,
+			"the package %s was removed: install it again through 'dqlitefs app exec'",
+			package);
+	note_state(w, package, fsd_strv_get(state, 0));
 	*out = json_sprintf("%s %s", package, fsd_strv_get(state, 1));
 	return is_packaged ? add_plugins(w, package, out) : 0;
 }
@@ -143,9 +164,14 @@ static int find_owners(struct fsd_workload *w, json_t **out)
 
 		rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
 	}
-	for (char *rest = text, *line; !rv && (line = strsep(&rest, "\n"));)
-		if (strcmp(strsep(&line, " "), "config-files") != 0 && line)
-			fsd_strv_add_sorted(&versions, line);
+	for (char *rest = text, *line; !rv && (line = strsep(&rest, "\n"));) {
+		const char *state = strsep(&line, " ");
+
+		if (!line || !strcmp(state, "config-files"))
+			continue;
+		fsd_strv_add_sorted(&versions, line);
+		note_state(w, strsep(&line, " "), state);
+	}
 	*out = fsd_strv_json(versions);
 	return rv;
 }

@@ -6,6 +6,7 @@ import pytest
 from conditions import provokes
 from proofs import ask, renew_proofs, uses
 from small_app import App, joined, machines_for_setup, stop_all, wait
+from small_packages import provide_packages
 
 LISTENER = """import socket, sys, time
 held = []
@@ -147,6 +148,47 @@ def test_configuration_differs(cluster):
     assert "differs from the leader's" not in joined.out + joined.err
     cluster.expect()
     assert len({facts["options"]["digest"] for facts in cluster.leader.status()["facts"].values()}) == 1
+
+
+def test_many_equal_files_may_name_the_members(cluster):
+    folder = f"/etc/{cluster.name}"
+    cluster.everywhere(f"""mkdir {folder}; cd {folder}; for n in $(seq 1000 1300); do echo $n >n$n; done
+        echo 10.0.0.1 >first; echo 10.0.0.1 10.0.0.2 10.0.0.3 >peers""")
+    cluster.set_up()
+    cluster.suffers(f"touch {folder}/z", "configuration-differs", "further files", f"rm {folder}/z")
+    cluster.everywhere(f"cd {folder}; for name in peers n10*; do cat /etc/hostname >$name; done")
+    cluster.suffers(f"touch {folder}/z", "configuration-differs", "further files", f"rm {folder}/z")
+
+
+def test_standby_loads_a_copied_unit(cluster):
+    cluster.set_up()
+    cluster.everywhere(f"echo Environment=PORT=9090 >>/etc/systemd/system/{cluster.name}.service.d/test.conf")
+
+    def loaded(machine):
+        return machine.sh(f"systemctl show -P Environment {cluster.name}")
+
+    wait("the standby has loaded it", lambda: cluster.renew() or loaded(cluster.second) == "PORT=9090")
+    assert not loaded(cluster.first), "the leader's reload is the operator's"
+    cluster.expect()
+
+
+def test_package_whose_script_has_failed_on_a_standby_gets_a_remedy_that_works(cluster):
+    name, install = cluster.name, f"dpkg -i /srv/{cluster.name}_1.deb"
+    provide_packages(cluster.leader, cluster.machines)
+    cluster.set_up()
+    script = f"#!/bin/sh\ndate >{cluster.directory}/configured\n"
+    cluster.second.sh(f"cd /srv; install /dev/stdin {name}/DEBIAN/postinst", script)
+    cluster.second.sh(f"cd /srv; sed -i 's/Version: 2/Version: 1/' {name}/DEBIAN/control")
+    cluster.second.sh(f"cd /srv; dpkg-deb --build {name} {name}_1.deb; ! {install}")
+    cluster.expect("standby-differs", f"the package {name} is half-configured")
+    (remedy,) = [c["remedy"] for c in cluster.leader.status()["conditions"] if c["name"] == "standby-differs"]
+    cluster.second.sh(remedy.split("'")[1])
+    assert cluster.second.sh(f"dpkg-query -W -f '${{db:Status-Status}}' {name}") == "installed"
+    cluster.expect()
+    cluster.first.sh(f"dqlitefs transfer {cluster.directory} --to 10.0.0.1")
+    cluster.second.run(install.replace("_1", "_2"))
+    cluster.expect("standby-differs", "another version")
+    assert f"dqlitefs app exec {cluster.directory} --" in cluster.first.run(f"dqlitefs status {cluster.directory}").out
 
 
 def test_key_that_a_package_has_generated_differs(cluster):
