@@ -32,9 +32,12 @@ int fsd_address_locate(const struct fsd_floating *a, enum fsd_holder *out);
 
 #define FSD_ADDRESS_LINGER_MS 3000 /* less than remains of an address's lifetime */
 
-/* Holds and announces 1 to FSD_ADDRESSES_MAX placed addresses until SIGTERM, SIGINT, SIGQUIT or SIGHUP, which stay blocked afterwards. Open TCP
- * connections then get up to FSD_ADDRESS_LINGER_MS. Removes the addresses before it returns, also after a failure. Needs CAP_NET_ADMIN and CAP_NET_RAW. */
-int fsd_address_hold(const struct fsd_floating *addresses, size_t count);
+/* Places, holds and announces 1 to FSD_ADDRESSES_MAX parsed addresses until SIGTERM, SIGINT, SIGQUIT or SIGHUP, which stay blocked
+ * afterwards. Open TCP connections then get up to FSD_ADDRESS_LINGER_MS. `device` is as for fsd_address_place().
+ *
+ * It fails only if it can hold none of them, or if one is the machine's own. Removes the addresses before it returns, also after a
+ * failure. Needs CAP_NET_ADMIN and CAP_NET_RAW. */
+int fsd_address_hold(const struct fsd_floating *addresses, size_t count, const char *device);
 
 /* Waits until programs can bind all `count` parsed addresses. -ETIMEDOUT after five seconds. */
 int fsd_address_wait(const struct fsd_floating *addresses, size_t count);

@@ -18,7 +18,7 @@
 
 struct announced {
 	const struct fsd_floating *address;
-	int fd;
+	int fd;	   /* -1: the address is not announced */
 	int error; /* of the last message, so that each is logged once */
 	unsigned group;
 	unsigned owed;	  /* announcements still to be sent */
@@ -56,16 +56,8 @@ int fsd_announcer_open(const struct fsd_floating *addresses, size_t count, int s
 	*an = (struct fsd_announcer){.stop_fd = stop_fd, .new_turns = REPEATS};
 	for (const struct fsd_floating *a = addresses; a < addresses + count; a++) {
 		const unsigned group = of_family[is_v4(a)]++ / GROUP_SIZE;
-		const int fd = fsd_neighbour_open(a);
 
-		if (fd < 0) {
-			fsd_complain("cannot announce %s, which needs root or CAP_NET_RAW: %s",
-				     a->text, strerror(-fd));
-			fsd_announcer_close(an);
-			return fd;
-		}
-		an->all[an->count++] =
-			(struct announced){.address = a, .fd = fd, .group = group, .owed = REPEATS};
+		an->all[an->count++] = (struct announced){.address = a, .fd = -1, .group = group};
 		if (group == an->groups)
 			an->groups++;
 	}
@@ -76,8 +68,34 @@ int fsd_announcer_open(const struct fsd_floating *addresses, size_t count, int s
 void fsd_announcer_close(struct fsd_announcer *announcer)
 {
 	for (size_t i = 0; i < announcer->count; i++)
-		close(announcer->all[i].fd);
+		fsd_announcer_end(announcer, i);
 	free(announcer);
+}
+
+int fsd_announcer_begin(struct fsd_announcer *announcer, size_t index)
+{
+	struct announced *a = &announcer->all[index];
+	const int fd = fsd_neighbour_open(a->address);
+
+	assert(a->fd < 0);
+	if (fd < 0) {
+		fsd_complain("cannot announce %s, which needs root or CAP_NET_RAW: %s",
+			     a->address->text, strerror(-fd));
+		return fd;
+	}
+	*a = (struct announced){.address = a->address,
+				.fd = fd,
+				.group = a->group,
+				.owed = REPEATS};
+	return 0;
+}
+
+void fsd_announcer_end(struct fsd_announcer *announcer, size_t index)
+{
+	struct announced *a = &announcer->all[index];
+
+	if (a->fd >= 0)
+		close(TAKE_FD(a->fd));
 }
 
 /* Listens until `until_ms`, and marks each address that another machine shows to have. Returns false if the holder has to
@@ -137,7 +155,7 @@ static void announce_unless_claimed(struct announced *a)
 
 static bool has_turn(const struct fsd_announcer *an, const struct announced *a)
 {
-	return an->round % an->groups == a->group &&
+	return a->fd >= 0 && an->round % an->groups == a->group &&
 	       (a->owed || a->is_claimed || an->groups > 1 || an->round % 2 == 0);
 }
 

@@ -20,13 +20,17 @@
 
 struct fsd_announcer;
 
-/* Borrows 1 to FSD_ADDRESSES_MAX placed addresses, and `stop_fd`, which ends every wait while it is readable. Sends nothing
- * yet. Returns 0, or -errno after an error message. */
+/* Borrows 1 to FSD_ADDRESSES_MAX parsed addresses, and `stop_fd`, which ends every wait while it is readable. None of them is
+ * announced yet. Returns 0, or -errno after an error message. */
 int fsd_announcer_open(const struct fsd_floating *addresses, size_t count, int stop_fd,
 		       struct fsd_announcer **out);
 void fsd_announcer_close(struct fsd_announcer *announcer);
 
-/* Waits until the next round is due, and makes it. The first is due at once. The machine must have the addresses. A failure is logged,
+/* Begins to announce the address with this index, which must be placed. Returns 0, or -errno after an error message. */
+int fsd_announcer_begin(struct fsd_announcer *announcer, size_t index);
+void fsd_announcer_end(struct fsd_announcer *announcer, size_t index);
+
+/* Waits until the next round is due, and makes it. The first is due at once. The machine must have the begun addresses. A failure is logged,
  * and tried again in a later round. Returns false if `stop_fd` is readable. */
 bool fsd_announcer_make_round(struct fsd_announcer *announcer);
 

@@ -1,14 +1,18 @@
 /* The holder of floating addresses: it adds them, renews and announces them until a signal comes, and removes them.
  *
+ * Each address stands alone. One that cannot be added or renewed is left out, and tried again when the survey finds it usable.
+ *
  * After a fault, the application is stopped at the same moment as the holder. Its last answers can leave only while the machine has the
  * address, and a client that gets neither an answer nor a reset waits for its own timeout. So the holder lingers, without announcements.
  */
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/signalfd.h>
 #include "address/address.h"
 #include "address/announcer.h"
 #include "address/iproute.h"
+#include "address/survey.h"
 #include "client/cli.h"
 #include "node/log.h"
 #include "raftlog.h"
@@ -20,65 +24,100 @@
 #define WAIT_LOOK_US 5000
 
 struct holder {
-	const struct fsd_floating *addresses;
-	size_t count;
-	size_t added; /* how many of them were added, from the first on */
+	struct fsd_survey survey; /* has the addresses as they were given */
+	const char *device;	  /* for all of them, or NULL */
+	struct fsd_floating placed[FSD_ADDRESSES_MAX];
+	bool is_held[FSD_ADDRESSES_MAX];
+	size_t count, held;
+	struct fsd_announcer *announcer;
 };
 
-static int add(struct holder *h)
+/* Adds a placed address, and begins to announce it. Returns 0, or -errno after an error message. */
+static int take(struct holder *h, size_t index)
 {
-	for (; h->added < h->count; h->added++) {
-		const struct fsd_floating *a = &h->addresses[h->added];
-		const int rv = fsd_iproute_renew(a);
+	const struct fsd_floating *a = &h->placed[index];
+	int rv = fsd_announcer_begin(h->announcer, index);
 
-		if (rv)
-			return rv;
-		fsd_log('I', "dqlitefs: holding %s on %s", a->text, a->device);
+	if (!rv)
+		rv = fsd_iproute_renew(a);
+	if (rv) {
+		fsd_announcer_end(h->announcer, index);
+		return rv;
 	}
+	h->is_held[index] = true;
+	h->held++;
+	fsd_log('I', "dqlitefs: holding %s on %s", a->text, a->device);
 	return 0;
 }
 
-/* Adds the addresses, and keeps renewing and announcing them. Returns 0 when a signal to stop has come. */
-static int keep(struct holder *h, struct fsd_announcer *announcer)
+static int release(struct holder *h, size_t index)
+{
+	const int rv = fsd_iproute_remove(&h->placed[index]);
+
+	fsd_announcer_end(h->announcer, index);
+	h->is_held[index] = false;
+	h->held--;
+	if (!rv)
+		fsd_log('I', "dqlitefs: released %s", h->placed[index].text);
+	return rv;
+}
+
+/* Adds the addresses that the machine can hold. Returns 0 if there is one. Adds none if one of them is the machine's own. */
+static int take_first(struct holder *h)
+{
+	int results[FSD_ADDRESSES_MAX] = {0}, rv = 0;
+
+	for (size_t i = 0; i < h->count; i++) {
+		results[i] = fsd_address_place(&h->placed[i], h->device);
+		if (results[i] == -EEXIST)
+			return -EEXIST;
+	}
+	for (size_t i = 0; i < h->count; i++)
+		rv = results[i] ? results[i] : take(h, i);
+	return h->held ? 0 : rv;
+}
+
+static void take_missing(struct holder *h)
+{
+	if (h->held == h->count || !fsd_survey_update(&h->survey))
+		return;
+	for (size_t i = 0; i < h->count; i++)
+		if (!h->is_held[i] && h->survey.is_usable[i] &&
+		    !fsd_address_place(&h->placed[i], h->device))
+			take(h, i);
+}
+
+/* Keeps renewing and announcing the addresses. Returns 0 when a signal to stop has come, or -EADDRNOTAVAIL when none is left. */
+static int keep(struct holder *h)
 {
 	uint64_t renewed_ms = rlog_clock_ms();
-	int rv = add(h);
 
-	while (!rv && fsd_announcer_make_round(announcer)) {
+	while (h->held && fsd_announcer_make_round(h->announcer)) {
 		if (rlog_clock_ms() - renewed_ms < RENEW_MS)
 			continue;
 		renewed_ms = rlog_clock_ms();
-		for (size_t i = 0; !rv && i < h->count; i++)
-			rv = fsd_iproute_renew(&h->addresses[i]);
+		for (size_t i = 0; i < h->count; i++)
+			if (h->is_held[i] && fsd_iproute_renew(&h->placed[i]))
+				release(h, i);
+		take_missing(h);
 	}
-	return rv;
+	return h->held ? 0 : -EADDRNOTAVAIL;
 }
 
 static void linger(const struct holder *h)
 {
 	const uint64_t until_ms = rlog_clock_ms() + FSD_ADDRESS_LINGER_MS;
 
-	for (const struct fsd_floating *a = h->addresses; a < h->addresses + h->count; a++) {
-		if (!fsd_iproute_has_connections(a))
+	for (size_t i = 0; i < h->count; i++) {
+		const struct fsd_floating *a = &h->placed[i];
+
+		if (!h->is_held[i] || !fsd_iproute_has_connections(a))
 			continue;
 		fsd_log('I', "dqlitefs: waiting for the connections to %s to end", a->text);
 		do
 			usleep(LINGER_LOOK_US);
 		while (rlog_clock_ms() < until_ms && fsd_iproute_has_connections(a));
 	}
-}
-
-/* Removes the added addresses. Returns `rv`, or else the first failure. */
-static int release(const struct holder *h, int rv)
-{
-	for (size_t i = 0; i < h->added; i++) {
-		const int removed = fsd_iproute_remove(&h->addresses[i]);
-
-		if (!removed)
-			fsd_log('I', "dqlitefs: released %s", h->addresses[i].text);
-		rv = rv ? rv : removed;
-	}
-	return rv;
 }
 
 /* Returns a descriptor that is readable once a signal to stop has come, or -errno after an error message. */
@@ -101,20 +140,31 @@ static int watch_signals(void)
 	return fd;
 }
 
-int fsd_address_hold(const struct fsd_floating *addresses, size_t count)
+int fsd_address_hold(const struct fsd_floating *addresses, size_t count, const char *device)
 {
 	AUTO_CLOSE const int stop_fd = watch_signals();
-	struct holder h = {.addresses = addresses, .count = count};
-	struct fsd_announcer *announcer = NULL;
-	int rv = stop_fd < 0 ? stop_fd : fsd_announcer_open(addresses, count, stop_fd, &announcer);
+	struct holder h = {.survey.count = count, .device = device, .count = count};
+	int rv;
 
+	for (size_t i = 0; i < count; i++) {
+		h.placed[i] = h.survey.addresses[i] = addresses[i];
+		(void)snprintf(h.survey.addresses[i].device, IF_NAMESIZE, "%s",
+			       device ? device : "");
+	}
+	rv = stop_fd < 0 ? stop_fd : fsd_announcer_open(h.placed, count, stop_fd, &h.announcer);
 	if (rv)
 		return rv;
-	rv = keep(&h, announcer);
+	rv = take_first(&h);
 	if (!rv)
-		linger(&h);
-	rv = release(&h, rv);
-	fsd_announcer_close(announcer);
+		rv = keep(&h);
+	linger(&h);
+	for (size_t i = 0; i < count; i++) {
+		const int released = h.is_held[i] ? release(&h, i) : 0;
+
+		rv = rv ? rv : released;
+	}
+	fsd_announcer_close(h.announcer);
+	fsd_survey_close(&h.survey);
 	return rv;
 }
 

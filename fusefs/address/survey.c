@@ -19,6 +19,8 @@ struct interfaces {
 	char floating[IF_NAMESIZE], own[IF_NAMESIZE], subnet[IF_NAMESIZE];
 };
 
+enum verdict { USABLE, UNUSABLE, NO_INTERFACE, OWN_ADDRESS };
+
 static size_t size_of(const struct fsd_floating *a)
 {
 	return a->ip.any.sa_family == AF_INET ? sizeof(struct in_addr) : sizeof(struct in6_addr);
@@ -114,14 +116,13 @@ static bool has_ipv6_disabled(const char *device)
 	return fd >= 0 && read(fd, &value, 1) == 1 && value != '0';
 }
 
-static void check_device(struct fsd_survey *s, const struct fsd_floating *a,
-			 const struct ifaddrs *all)
+static enum verdict check_device(struct fsd_survey *s, const struct fsd_floating *a,
+				 const struct ifaddrs *all)
 {
 	uint8_t mac[ETH_ALEN];
 	const int rv = fsd_neighbour_own_mac(a, mac);
 	const unsigned flags = flags_of(a->device, all);
 
-	s->lacks_network |= rv == -ENODEV;
 	if (rv)
 		NOTE(s, "there is no Ethernet interface %s", a->device);
 	else if (!(flags & IFF_UP))
@@ -130,10 +131,13 @@ static void check_device(struct fsd_survey *s, const struct fsd_floating *a,
 		NOTE(s, "%s has no carrier", a->device);
 	else if (a->ip.any.sa_family == AF_INET6 && has_ipv6_disabled(a->device))
 		NOTE(s, "IPv6 is disabled on %s", a->device);
+	else
+		return USABLE;
+	return rv == -ENODEV ? NO_INTERFACE : UNUSABLE;
 }
 
 /* Surveys one address. The route to one that the machine has is local, so only the loss of its subnet then shows a move. */
-static void check_address(struct fsd_survey *s, size_t index, const struct ifaddrs *all)
+static enum verdict check_address(struct fsd_survey *s, size_t index, const struct ifaddrs *all)
 {
 	struct fsd_floating a = s->addresses[index];
 	const struct interfaces on = find_interfaces(&a, all);
@@ -146,28 +150,36 @@ static void check_address(struct fsd_survey *s, size_t index, const struct ifadd
 		memcpy(a.device, on.floating, IF_NAMESIZE);
 	if (on.own[0]) {
 		NOTE(s, "%s is the machine's own address, on %s", a.text, on.own);
-	} else if (a.device[0] || find_route(&a)) {
-		check_device(s, &a, all);
-	} else {
-		s->lacks_network = true;
-		NOTE(s, "%s lies in none of the machine's networks", a.text);
-		memcpy(a.device, on.subnet, IF_NAMESIZE);
-		if (a.device[0]) /* its state may explain that */
-			check_device(s, &a, all);
+		return OWN_ADDRESS;
 	}
+	if (a.device[0] || find_route(&a))
+		return check_device(s, &a, all);
+	NOTE(s, "%s lies in none of the machine's networks", a.text);
+	memcpy(a.device, on.subnet, IF_NAMESIZE);
+	if (a.device[0]) /* its state may explain that */
+		check_device(s, &a, all);
+	return NO_INTERFACE;
 }
 
 static bool look(struct fsd_survey *s)
 {
+	bool can_start = fsd_iproute_is_installed();
 	struct ifaddrs *all;
 
 	if (getifaddrs(&all))
 		return false;
 	s->held = 0;
-	s->lacks_network = false;
-	NOTE(s, "%s", fsd_iproute_is_installed() ? "" : "iproute2 is not installed");
-	for (size_t i = s->count; i--;) /* the first address's problem remains */
-		check_address(s, i, all);
+	s->lacks_network = s->count;
+	NOTE(s, "%s", can_start ? "" : "iproute2 is not installed");
+	for (size_t i = s->count; i--;) { /* the first address's problem remains */
+		const enum verdict verdict = check_address(s, i, all);
+
+		s->is_usable[i] = verdict == USABLE;
+		s->lacks_network &= verdict == NO_INTERFACE;
+		can_start &= verdict != OWN_ADDRESS;
+	}
+	if (!can_start)
+		memset(s->is_usable, 0, sizeof(s->is_usable));
 	freeifaddrs(all);
 	return true;
 }

@@ -20,8 +20,9 @@ struct fsd_survey {
 
 	/* As of the last fsd_survey_update(): */
 	size_t held;			       /* how many of them the machine has */
-	char problem[FSD_SURVEY_PROBLEM_SIZE]; /* a clause, or "" */
-	bool lacks_network; /* a holder that started now would find no interface */
+	bool is_usable[FSD_ADDRESSES_MAX];     /* a holder could serve clients at that address */
+	char problem[FSD_SURVEY_PROBLEM_SIZE]; /* of the first unusable one, as a clause; or "" */
+	bool lacks_network; /* a holder that started now would find no interface for any of them */
 
 	/* Private. */
 	bool was_in_subnet[FSD_ADDRESSES_MAX];

@@ -224,14 +224,14 @@ int fsd_cmd_address(int argc, char **argv)
 		return FSD_EXIT_USAGE;
 	if (g.action == WAIT)
 		return fsd_address_wait(g.addresses, g.count) ? FSD_EXIT_FAILED : 0;
+	if (g.action == HOLD)
+		return fsd_address_hold(g.addresses, g.count, g.device) ? FSD_EXIT_FAILED : 0;
 	for (struct fsd_floating *a = g.addresses; !rv && a < g.addresses + g.count; a++) {
 		rv = fsd_address_place(a, g.device);
 		if (!rv && g.action == CHECK_UNUSED)
 			rv = fsd_address_check(a->text, a->device, true);
-		if (!rv && g.action != HOLD)
+		if (!rv)
 			printf("%s can be held on %s\n", a->text, a->device);
 	}
-	if (!rv && g.action == HOLD)
-		rv = fsd_address_hold(g.addresses, g.count);
 	return rv ? FSD_EXIT_FAILED : 0;
 }

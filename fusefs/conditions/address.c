@@ -49,16 +49,21 @@ static json_t *model_of(const json_t *status)
 }
 
 /* Returns `out` with " 10.0.0.100, fd00::100", or with "". */
-static const char *list_of(const json_t *report, char out[LIST_SIZE])
+static const char *text_of(const json_t *addresses, char out[LIST_SIZE])
 {
 	char *end = stpcpy(out, "");
 
-	FSD_EACH(address, fsd_at(report, "addresses"))
+	FSD_EACH(address, addresses)
 		if (json_is_string(address) &&
 		    json_string_length(address) + sizeof(", ") <= (size_t)(out + LIST_SIZE - end))
 			end = stpcpy(stpcpy(end, end > out ? ", " : " "),
 				     json_string_value(address));
 	return out;
+}
+
+static const char *list_of(const json_t *report, char out[LIST_SIZE])
+{
+	return text_of(fsd_at(report, "addresses"), out);
 }
 
 void fsd_find_address_missing(struct fsd_inquiry *q)
@@ -67,6 +72,7 @@ void fsd_find_address_missing(struct fsd_inquiry *q)
 		     *model = model_of(s);
 	const char *problem =
 		report ? fsd_text_at(report, "problem") : "nothing runs that holds it";
+	const json_t *unusable = fsd_at(report, "unusable");
 	char list[LIST_SIZE];
 	json_t *entry;
 
@@ -75,7 +81,10 @@ void fsd_find_address_missing(struct fsd_inquiry *q)
 	    (!problem[0] && !json_is_false(fsd_at(report, "held"))))
 		return;
 	entry = fsd_found(q, leader, "no machine has the floating address%s: on the leader %s, %s",
-			  list_of(report_of(s, model), list), fsd_text_at(leader, "address"),
+			  fsd_flag_at(report, "held_any") && json_array_size(unusable)
+				  ? text_of(unusable, list)
+				  : list_of(report_of(s, model), list),
+			  fsd_text_at(leader, "address"),
 			  problem[0] ? problem : "its holder has not added it");
 	if (fsd_flag_at(report, "stopped"))
 		fsd_found_remedy(q, entry, "start that unit",

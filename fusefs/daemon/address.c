@@ -81,10 +81,22 @@ static void add_address(json_t *list, const char *address)
 		json_array_insert_new(list, at, json_string(address));
 }
 
+static void merge_list(json_t *topic, const json_t *report, const char *key)
+{
+	FSD_EACH(address, json_object_get(report, key))
+		add_address(json_object_get(topic, key), json_string_value(address));
+}
+
+/* Takes a holder's report, or a topic. Those of release 0.8.0 and older have only "held". */
+static bool holds_any(const json_t *report)
+{
+	return fsd_flag_at(report, "held_any") || fsd_flag_at(report, "held");
+}
+
 static json_t *new_topic(bool is_stopped)
 {
-	return json_pack("{s:[], s:o, s:s?, s:b}", "addresses", "held",
-			 is_stopped ? json_false() : json_null(), "problem",
+	return json_pack("{s:[], s:[], s:o, s:b, s:s?, s:b}", "addresses", "unusable", "held",
+			 is_stopped ? json_false() : json_null(), "held_any", 0, "problem",
 			 is_stopped ? "its unit dqlitefs-address@ does not run" : NULL, "stopped",
 			 (int)is_stopped);
 }
@@ -97,16 +109,16 @@ static json_t *merge_reports(void)
 	LOCK_SCOPE(lock);
 
 	for (const struct holder *h = holders; h < holders + HOLDERS_MAX; h++) {
-		const json_t *addresses = json_object_get(h->report, "addresses");
 		json_t *held = json_object_get(h->report, "held");
 
 		if (h->until_ms <= now_ms)
 			continue;
 		if (!topic)
 			topic = new_topic(false);
-		for (size_t i = 0; i < json_array_size(addresses); i++)
-			add_address(json_object_get(topic, "addresses"),
-				    json_string_value(json_array_get(addresses, i)));
+		merge_list(topic, h->report, "addresses");
+		merge_list(topic, h->report, "unusable");
+		if (holds_any(h->report))
+			json_object_set_new(topic, "held_any", json_true());
 		if (json_is_boolean(held) && !json_is_false(json_object_get(topic, "held")))
 			json_object_set(topic, "held", held);
 		if (has_problem(h->report))

@@ -2,7 +2,9 @@
  *
  *   "addresses"  the floating addresses of all holders on this machine, as texts
  *   "held"       the machine has them all; null: only a `run` of release 0.5.0 is here, which may or may not be a holder
- *   "problem"    why the machine cannot hold them, as a clause; or null
+ *   "unusable"   those of them that the machine cannot hold at this moment; it holds the others all the same
+ *   "held_any"   the machine has at least one of them
+ *   "problem"    why the machine cannot hold them all, as a clause; or null
  *   "stopped"    the problem is that dqlitefs-address@.service does not run
  *
  * A leader with a problem hands over to a node without one. So a leader reports a problem only once it has lasted a few seconds.
@@ -17,7 +19,7 @@
 void fsd_address_facts_start(struct fsd *fs);
 void fsd_address_facts_stop(void);
 
-/* Takes the request "role" (runs.h) of a holder's `run`. Its "address" is an object with the first three keys above. */
+/* Takes the request "role" (runs.h) of a holder's `run`. Its "address" is an object with the keys above, except "stopped". */
 void fsd_address_facts_told(const json_t *request);
 
 #endif

@@ -25,13 +25,16 @@ static bool has_config_changed(struct fsd_run_address *h)
 static json_t *report_of(const struct fsd_survey *s)
 {
 	const char *problem = s->count ? s->problem : "its configuration is missing or invalid";
-	json_t *addresses = json_array();
+	json_t *addresses = json_array(), *unusable = json_array();
 
-	for (size_t i = 0; i < s->count; i++)
+	for (size_t i = 0; i < s->count; i++) {
 		json_array_append_new(addresses, json_string(s->addresses[i].text));
-	return json_pack("{s:o, s:b, s:o?}", "addresses", addresses, "held",
-			 s->count && s->held == s->count, "problem",
-			 problem[0] ? fsd_bytes_json(problem) : NULL);
+		if (!s->is_usable[i])
+			json_array_append_new(unusable, json_string(s->addresses[i].text));
+	}
+	return json_pack("{s:o, s:o, s:b, s:b, s:o?}", "addresses", addresses, "unusable", unusable,
+			 "held", s->count && s->held == s->count, "held_any", s->held > 0,
+			 "problem", problem[0] ? fsd_bytes_json(problem) : NULL);
 }
 
 static void log_change(const json_t *before, const json_t *now)

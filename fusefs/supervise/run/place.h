@@ -52,8 +52,9 @@ struct fsd_run_node {
 	uint64_t alarm_from_ms; /* no new one before */
 };
 
-/* Returns the node's place. Maintenance and an unmount are like a node that is down. So is, for the holder of a
- * floating address, a leader without that address's network. */
+/* Returns the node's place. Maintenance and an unmount are like a node that is down. So is, for the holder of
+ * floating addresses, a leader that has the network of none of them. During maintenance, the daemon calls that node the
+ * holder's leader where the addresses stay (daemon/address.h). */
 enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activity activity);
 
 /* Returns a descriptor that becomes readable when the node's rest or its daemon ends; it stays the node's. -1: the node does not

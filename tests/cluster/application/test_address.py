@@ -206,6 +206,19 @@ def test_addresses_outlast_their_lifetime_only_with_a_holder(segment, hold):
     assert kept.poll() is None and segment.addresses(0) >= set(FLOATING)
 
 
+def test_address_that_cannot_be_renewed_leaves_the_other_and_returns(segment, hold):
+    def disable_ipv6(value):
+        assert segment.run(1, "sh", "-c", f"echo {value} >/proc/sys/net/ipv6/conf/eth0/disable_ipv6").code == 0
+
+    holder = hold(1)
+    disable_ipv6(1)
+    assert V6.encode() in next(line for line in holder.stderr if b"released" in line)
+    disable_ipv6(0)
+    segment.ip("-n", segment.names[1], "address", "add", f"{segment.hosts6[1]}/64", "dev", "eth0", "nodad")
+    assert V6.encode() in next(line for line in holder.stderr if b"holding" in line)
+    assert segment.addresses(1) >= set(FLOATING)
+
+
 def test_ordinary_forms_of_the_file_hold_the_same_addresses(segment, hold, tmp_path):
     text = f"\ufeff# moves\r\nAddress = {V4}/24, {V4}\r\naddress=[FD00:213:0::0100]  ; the same\r\ndevice = eth0\r\n"
     (tmp_path / "a.conf").write_text(text)

@@ -98,3 +98,25 @@ def test_leader_lacks_the_address_without_a_holder_unless_an_older_run_may_be_on
     until("the conditions end", is_quiet)
     machines.start_holder(leader)
     machines.wait_well()
+
+
+def test_next_leader_holds_one_family_without_the_other_and_adds_that_when_it_returns(machines):
+    (v4, v6), first = ADDRESSES, machines.wait_well()
+
+    def change_prefixes(verb):
+        for i, node in enumerate(machines.nodes, 1):
+            machines.ip(node, f"address {verb} fd00:214::{i}/64 dev eth1 nodad")
+
+    def says_what_is_missing():
+        (found,) = (entry for entry in leader.status()["conditions"] if entry["name"] == "address-missing")
+        return f"floating address {v6}: on the leader" in found["message"]
+
+    change_prefixes("delete")
+    first.kill9()
+    leader = machines.cluster.wait_leader(other_than=first)
+    until("it has only the IPv4 address", lambda: machines.holders_of(v4) == [leader] and not machines.holders_of(v6))
+    until("the condition names the other one", says_what_is_missing)
+    first.start()
+    until("the others know", lambda: machines.facts(leader).get("unusable") == [v6])
+    change_prefixes("add")
+    machines.wait_well()

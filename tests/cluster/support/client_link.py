@@ -51,6 +51,11 @@ class Machines:
         """What the first node knows about the address of `node`."""
         return self.nodes[0].status()["facts"].get(node.status()["node"], {}).get("address", {})
 
+    def holders_of(self, address):
+        """The nodes whose machines have the address, by the kernel."""
+        shown = [self.segment.ask(i, "address", "show", "to", address) for i in range(len(self.nodes))]
+        return [node for node, links in zip(self.nodes, shown) if any(link.get("ifname") for link in links)]
+
     def wait_problem(self, node, words):
         until(f"{node} reports '{words}'", lambda: words in (self.facts(node).get("problem") or ""))
 
@@ -60,8 +65,8 @@ class Machines:
         def check():
             leader = self.cluster.wait_follows()
             for node in self.nodes:
-                expected = {"addresses": ADDRESSES, "held": node is leader, "problem": None, "stopped": False}
-                assert self.facts(node) == expected
+                expected = {"addresses": ADDRESSES, "unusable": [], "problem": None, "stopped": False}
+                assert self.facts(node) == expected | {"held": node is leader, "held_any": node is leader}
             return leader
 
         return until("the leader has the addresses, and the others could", check)
