@@ -5,6 +5,7 @@ fusefs_sources = files(
   'address/check.c',
   'address/hold.c',
   'address/iproute.c',
+  'address/login.c',
   'address/neighbour.c',
   'address/survey.c',
   'backup/access.c',

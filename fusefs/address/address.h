@@ -25,6 +25,13 @@ int fsd_address_check(const char *text, const char *device, bool must_be_unused)
 /* Is this numeric address one that a holder has put on this machine? False if that cannot be told. Prints nothing. */
 bool fsd_address_is_floating(const char *text);
 
+/* Does this process belong to an ssh login at a floating address that the machine has? `host` then gets it. Prints nothing. */
+bool fsd_address_has_login(char host[INET6_ADDRSTRLEN]);
+
+/* For a command that may take the floating addresses from this machine. If its operator is logged in at one, it warns them, and
+ * makes the process ignore the loss of that connection. */
+void fsd_address_outlast_login(void);
+
 enum fsd_holder { FSD_HELD_NOWHERE, FSD_HELD_HERE, FSD_HELD_ELSEWHERE };
 
 /* Finds out who has a placed address. Unless this machine has it, that asks the segment for up to a second, and needs CAP_NET_RAW. */

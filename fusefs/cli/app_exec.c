@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include "address/address.h"
 #include "client/bindings.h"
 #include "client/facts.h"
 #include "client/maintenance.h"
@@ -431,6 +432,15 @@ static bool has_directories(const struct exec *e)
 	return !rv;
 }
 
+/* Would maintenance end the operator's login? A daemon of release 0.8.0 or older releases the floating address then. */
+static bool would_cut_off_operator(const struct exec *e)
+{
+	const json_t *address = fsd_member_facts(e->first, e->first, "address");
+	char host[INET6_ADDRSTRLEN];
+
+	return address && !fsd_at(address, "held_any") && fsd_address_has_login(host);
+}
+
 /* May the command run here? Notes the version before it, and changes nothing but the fact "exec". False after an error
  * message. */
 static bool may_begin(struct exec *e)
@@ -453,6 +463,9 @@ static bool may_begin(struct exec *e)
 			"this node is drained, so it cannot lead: first run 'dqlitefs drain --undo'";
 	else if (!fsd_at(known, "outdated"))
 		obstacle = "the daemon is older than this program: restart it first";
+	else if (would_cut_off_operator(e))
+		obstacle =
+			"you are logged in at the floating address, which this older daemon releases for maintenance: log in at the machine's own address";
 	if (obstacle)
 		fsd_complain("%s", obstacle);
 	if (obstacle || !has_directories(e) || !prove(e, &e->before))

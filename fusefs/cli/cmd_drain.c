@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 #include <string.h>
+#include "address/address.h"
 #include "cli/command.h"
 #include "client/arrival.h"
 #include "client/client.h"
@@ -264,6 +265,8 @@ int fsd_cmd_drain(int argc, char **argv)
 		o.undoes |= c == FSD_OPT_UNDO;
 		o.is_forced |= c == FSD_OPT_FORCE;
 	}
+	if (!o.undoes)
+		fsd_address_outlast_login();
 	if (optind == argc)
 		return drain_machine(&o);
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");

@@ -1,6 +1,7 @@
 /* dqlitefs transfer MOUNTPOINT [--to NODE] [--keep SECONDS]: hand leadership to another node. */
 #include <stdio.h>
 #include <stdlib.h>
+#include "address/address.h"
 #include "cli/command.h"
 #include "client/cli.h"
 #include "client/client.h"
@@ -36,6 +37,7 @@ int fsd_cmd_transfer(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	if (to && !(member = fsd_members_ask(mount.source, to, &status)))
 		return FSD_EXIT_FAILED;
+	fsd_address_outlast_login();
 	answer = fsd_client_move(mount.source,
 				 json_pack("{s:s, s:i, s:O*}", "command", "transfer", "keep_ms",
 					   (int)keep_ms, "to", member));

@@ -17,6 +17,7 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+#include "address/address.h"
 #include "cli/command.h"
 #include "client/bindings.h"
 #include "client/cli.h"
@@ -335,6 +336,7 @@ static int unmount(const char *path, const struct fsd_mountinfo *mount, bool for
 		fsd_complain("cannot watch the daemon of %s: %s", path, strerror(pid < 0 ? -pid : errno));
 		return FSD_EXIT_FAILED;
 	}
+	fsd_address_outlast_login();
 	return take_away(path, mount) ? wait_for_end(pid, fd, mount->source) : FSD_EXIT_FAILED;
 }
 

@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include "daemon/daemon.h"
 #include "daemon/facts.h"
 #include "guarded.h"
 #include "node/instance.h"
@@ -18,6 +19,7 @@
 #define STEADY_MS 5000
 #define SILENT_MS 6000	/* longer than a holder lingers */
 #define RESTART_MS 3000 /* longer than systemd needs to restart a failed holder */
+#define ALONE_MS 2000	/* without a leader, beyond the time of an election */
 
 /* Its slot is free from `until_ms` on. */
 struct holder {
@@ -126,6 +128,31 @@ static json_t *merge_reports(void)
 					    json_deep_copy(json_object_get(h->report, "problem")));
 	}
 	return topic;
+}
+
+bool fsd_address_stays(const struct fsd *fs, const struct rlog_status *status, bool leads,
+		       bool is_active)
+{
+	static _Atomic uint64_t alone_until_ms; /* 0: this node has a leader */
+	bool has_leader = leads, is_elsewhere = false;
+
+	if (!leads && !is_active)
+		return false;
+	for (const struct rlog_member *m = status->members;
+	     m < status->members + status->member_count; m++) {
+		json_auto_t *facts = m->is_self ? NULL : fsd_facts_of(m);
+
+		has_leader |= !m->is_self && m->connected && m->id == status->view.leader_id;
+		is_elsewhere |= holds_any(json_object_get(facts, "address"));
+	}
+	if (has_leader)
+		alone_until_ms = 0;
+	else if (!alone_until_ms)
+		alone_until_ms =
+			rlog_clock_ms() + 2ULL * fs->daemon->election_timeout_ms + ALONE_MS;
+	if (is_elsewhere)
+		return leads && is_active;
+	return has_leader || rlog_clock_ms() < alone_until_ms;
 }
 
 static bool exists(const char *before, const char *instance, const char *after)

@@ -22,4 +22,12 @@ void fsd_address_facts_stop(void);
 /* Takes the request "role" (runs.h) of a holder's `run`. Its "address" is an object with the keys above, except "stopped". */
 void fsd_address_facts_told(const json_t *request);
 
+/* Should this node's holder run during maintenance? `is_active`: it runs now.
+ *
+ * The addresses stay where they are, whichever node leads, because an operator may be logged in at one. The leader takes them only
+ * if no other member has any. A follower lets them go when another member has them too, or when it has had no leader for some
+ * seconds: it would miss the end of the maintenance. */
+bool fsd_address_stays(const struct fsd *fs, const struct rlog_status *status, bool leads,
+		       bool is_active);
+
 #endif

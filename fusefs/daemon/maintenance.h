@@ -1,4 +1,4 @@
-/* Maintenance: no `dqlitefs run` on any node runs its command.
+/* Maintenance: no `dqlitefs run` on any node runs its command, except for the holder of the floating address (address.h).
  *
  * It has two independent reasons, an operator's `app stop` and a restore. Each is a setting, so the Raft log orders it before
  * whatever the restore writes, and it survives failovers and restarts. `run` learns of it with its role: runs.h.

@@ -426,7 +426,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 		(health.state != WREP_SERVING ? FSD_IS_CATCHING_UP : 0) |
 		(has_leader ? 0 : FSD_HAS_NO_LEADER) | (runs.has_run ? FSD_HAS_RUN : 0) |
 		(runs.runs_unawaited_command ? FSD_HAS_RUN | FSD_RUNS_UNAWAITED : 0) |
-		(runs.runs_command ? FSD_RUNS_COMMAND : 0) |
+		(runs.runs_application ? FSD_RUNS_COMMAND : 0) |
 		(fsd_application_runs_here() ? FSD_HAS_RUN | FSD_RUNS_COMMAND : 0) |
 		(fs->cluster_locks ? FSD_HAS_CLUSTER_LOCKS : 0) |
 		(reached <= fsd_majority_of(voters) ? FSD_REACHES_FEW : 0);

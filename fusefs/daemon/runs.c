@@ -101,6 +101,7 @@ struct fsd_runs_state fsd_runs_state(void)
 			continue;
 		state.has_run = true;
 		state.runs_command |= r->may_run;
+		state.runs_application |= r->may_run && !r->is_last;
 		state.runs_moving_command |= r->moves && r->may_run;
 	}
 	return state;
@@ -197,20 +198,20 @@ static void note(const json_t *request, const struct fsd_caller *caller, bool ma
 }
 
 /* Returns the orders to stop for this `run`, and notes under the same lock whether its command may start. `is_in_place`: it
- * may, unless there is an order. */
+ * may, unless there is an order. Maintenance is no order here for the holder of the floating address. */
 static struct orders admit(struct fsd *fs, const json_t *request, const struct fsd_caller *caller,
 			   uint64_t led_term, bool is_in_place)
 {
 	const bool is_run = fsd_number_at(request, "run");
 	const bool may_delay = is_run && fsd_application_admits(fs, caller->user.uid);
+	const bool is_last = fsd_flag_at(request, "last");
 	LOCK_SCOPE(lock);
-	struct orders o = {.maintenance = fsd_maintenance_reason(fs),
+	struct orders o = {.maintenance = is_last ? NULL : fsd_maintenance_reason(fs),
 			   .is_leaving = rlog_clock_ms() < fs->daemon->leaves_until_ms,
 			   .is_crash = rlog_clock_ms() < armed_until_ms,
 			   .is_moving = moves(request) && is_moving(led_term)};
 
-	if ((o.maintenance || o.is_leaving) && fsd_flag_at(request, "last") &&
-	    fsd_flag_at(request, "active") && runs_earlier_command())
+	if (o.is_leaving && is_last && fsd_flag_at(request, "active") && runs_earlier_command())
 		o = (struct orders){0};
 	if (may_delay)
 		note(request, caller,
@@ -236,6 +237,8 @@ static json_t *await_waking(struct fsd *fs, const struct fsd_caller *caller)
 
 json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_caller *caller)
 {
+	const char *holders_maintenance =
+		fsd_flag_at(request, "last") ? fsd_maintenance_reason(fs) : NULL;
 	struct rlog_status status;
 	struct wrep_health health;
 	struct orders o;
@@ -252,8 +255,12 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	leads = status.view.role == RLOG_LEADER && wrep_leads(fs->wrep) &&
 		!rlog_is_silent(wrep_log(fs->wrep)) && !fs->daemon->identity.is_tiebreaker;
 	led_term = leads ? status.view.term : 0;
+	if (holders_maintenance)
+		leads = fsd_address_stays(fs, &status, leads, fsd_flag_at(request, "active"));
 	o = admit(fs, request, caller, led_term,
 		  leads || (serves && !fsd_flag_at(request, "on_leader")));
+	if (holders_maintenance && !leads)
+		o.maintenance = holders_maintenance;
 	if (o.is_leaving || (o.maintenance && !fsd_flag_at(request, "of_node")))
 		serves = leads = o.is_moving = false;
 	return json_pack(

@@ -17,7 +17,8 @@
  *
  *   "run"        the ID of that `run`
  *   "on_leader"  its command runs on the leader only
- *   "last"       its command holds the floating address, and so stops after all others
+ *   "last"       its command holds the floating address, and so stops after all others. During maintenance, "leads" tells it
+ *                whether the address stays here (address.h), and only otherwise does it get that order.
  *   "address"    with "last": see address.h
  *   "active"     its command may be running
  *   "stuck"      but `run` has given up stopping it, so a move need not wait
@@ -48,7 +49,8 @@ struct fsd_runs_state {
 	bool has_run;
 	bool runs_unawaited_command; /* of another user, a moment ago */
 	bool runs_command;	     /* or it has the permission to start one */
-	bool runs_moving_command;    /* the same for a command that moves with leadership */
+	bool runs_application; /* the same, but the holder of the floating address does not count */
+	bool runs_moving_command; /* the same for a command that moves with leadership */
 };
 
 /* What this node's `run`s may be doing now. A caller that has given an order misses no permission that preceded the order. */

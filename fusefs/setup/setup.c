@@ -7,6 +7,7 @@
 #include <strings.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include "address/address.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "node/paths.h"
@@ -51,6 +52,7 @@ static void prepare_process(const struct fsd_job *job)
 {
 	if (chdir("/") || job->request->is_dry_run) /* the working directory may be the mount */
 		return;
+	fsd_address_outlast_login();
 	signal(SIGHUP, SIG_IGN);
 	if (!job->request->undoes) {
 		fsd_interrupt_catch();

@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <string.h>
 #include <unistd.h>
+#include "address/address.h"
 #include "cli/command.h"
 #include "cli/drill/drill.h"
 #include "client/conditions.h"
@@ -196,6 +197,7 @@ int fsd_cmd_drill(int argc, char **argv)
 		return FSD_EXIT_USAGE;
 	if ((d.is_scheduled ? fsd_query_open_or_wait : fsd_query_open)(&d.query, mountpoint))
 		return FSD_EXIT_FAILED;
+	fsd_address_outlast_login();
 	code = d.is_tour ? fsd_drill_in_worker(fsd_drill_tour, &d) : drill_once(&d);
 	fsd_query_close(&d.query);
 	fsd_drill_aim(&d, NULL);

@@ -2,6 +2,8 @@
  *
  * The tour runs in a child with its own session. Whatever ends the command, SIGKILL and a closed ssh connection included, only
  * cancels the tour, which then takes the application home. The child blocks the signals, so they interrupt no request.
+ *
+ * The tour itself ends a login at the floating address, so the command ignores that hang-up: fsd_address_outlast_login().
  */
 #include <errno.h>
 #include <signal.h>

@@ -6,7 +6,7 @@ import pytest
 
 from client_link import ADDRESSES, Machines
 from conditions import provokes, seen_everywhere
-from harness import Workspace, until
+from harness import PROGRAM, Workspace, run, until
 from users import ask
 
 
@@ -119,4 +119,24 @@ def test_next_leader_holds_one_family_without_the_other_and_adds_that_when_it_re
     first.start()
     until("the others know", lambda: machines.facts(leader).get("unusable") == [v6])
     change_prefixes("add")
+    machines.wait_well()
+
+
+def test_maintenance_leaves_the_addresses_in_place_until_their_machine_is_cut_off(machines):
+    def holders():
+        return {node for address in ADDRESSES for node in machines.holders_of(address)}
+
+    def child_of_run():
+        return run(["pgrep", "-P", str(machines.holders[keeper].pid)]).out
+
+    keeper, (leader, _) = machines.wait_well(), machines.cluster.followers()
+    child = child_of_run()
+    assert run([PROGRAM, "app", "stop", keeper.mnt]).code == 0
+    assert run([PROGRAM, "app", "exec", leader.mnt, "--", "sleep", "1"]).code == 0
+    assert leader.status()["role"] == "leader" and holders() == {keeper} and child_of_run() == child != ""
+
+    machines.ip(keeper, "link set eth0 down")
+    until("only the leader has them", lambda: holders() == {leader})
+    machines.ip(keeper, "link set eth0 up")
+    assert run([PROGRAM, "app", "start", leader.mnt]).code == 0
     machines.wait_well()

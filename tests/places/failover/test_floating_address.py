@@ -68,7 +68,7 @@ def test_stopped_unit_moves_the_application_and_is_noticed_when_it_runs_nowhere(
 
 def test_maintenance_and_a_removed_address_are_no_faults(apps):
     apps[0].machine.sh(f"dqlitefs app stop {apps[0].quoted}")
-    wait("it is released", lambda: not any(facts["address"]["held"] for facts in apps[0].status()["facts"].values()))
+    assert sum(facts["address"]["held"] for facts in apps[0].status()["facts"].values()) == 1
     assert not conditions(apps[0])
     apps[0].machine.sh(f"dqlitefs app start {apps[0].quoted}")
     change(apps, "--address ''")
