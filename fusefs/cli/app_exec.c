@@ -403,6 +403,8 @@ static int run(struct exec *e, char *const *command)
 	sigset_t signals, previous;
 	int rv;
 
+	/* At the end of apt, needrestart would restart this node, which has to lead until the command has ended. */
+	setenv("NEEDRESTART_SUSPEND", "1", 0);
 	sigemptyset(&signals);
 	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
 		sigaddset(&signals, numbers[i]);

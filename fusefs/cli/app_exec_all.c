@@ -168,13 +168,14 @@ static bool await_turn(const struct round *r, struct fsd_server *server)
 	return false;
 }
 
-/* As fsd_setup_word(), which is for paths, but also for an empty word and for a script of any length. */
+/* As fsd_setup_word(), which is for paths, but also for an empty word and for a script of any length. A backslash and an
+ * exclamation mark stand outside the quotes, inside which fish and tcsh would interpret them. */
 static const char *quoted(const char *word)
 {
 	char *text = fsd_setup_memory(4 * strlen(word) + 1), *at = text;
 
 	for (; *word; word++)
-		at = stpcpy(at, *word == '\'' ? "'\\''" : (char[]){*word, '\0'});
+		at += sprintf(at, strchr("'\\!", *word) ? "'\\%c'" : "%c", *word);
 	return fsd_setup_text("'%s'", text);
 }
 
