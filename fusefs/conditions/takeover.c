@@ -14,9 +14,37 @@ static bool covers(const json_t *facts, const json_t *name)
 	return false;
 }
 
-/* Returns what a member's setup lacks by its own facts (daemon/facts.h), or NULL. Either argument may be NULL. */
-static const char *why_incomplete(const json_t *facts, const json_t *of_leader)
+static const json_t *facts_of(const json_t *status, const json_t *member)
 {
+	return json_object_get(fsd_at(status, "facts"), fsd_text_at(member, "node"));
+}
+
+/* How many floating addresses the machine with these facts can hold. A problem that names no unusable one concerns all. */
+static size_t count_usable(const json_t *facts)
+{
+	const size_t all = json_array_size(fsd_at(facts, "address.addresses"));
+	const size_t unusable = json_array_size(fsd_at(facts, "address.unusable"));
+
+	if (!fsd_string_at(facts, "address.problem"))
+		return all;
+	return unusable && unusable < all && !fsd_flag_at(facts, "address.stopped") ? all - unusable
+										    : 0;
+}
+
+/* Can the machine hold a floating address, and no other member more of them? */
+static bool holds_most(const json_t *status, const json_t *facts)
+{
+	FSD_EACH(member, fsd_at(status, "members"))
+		if (count_usable(facts_of(status, member)) > count_usable(facts))
+			return false;
+	return count_usable(facts);
+}
+
+/* Returns what a member's setup lacks by its own `facts` (daemon/facts.h), which may be NULL; or NULL. */
+static const char *why_incomplete(const json_t *status, const json_t *facts)
+{
+	const json_t *of_leader = facts_of(status, fsd_at(status, "leader"));
+
 	/* Release 0.5.0 has no facts, and runs only one unit or container. */
 	FSD_EACH(name, fsd_at(of_leader, "application.members"))
 		if ((!facts || fsd_at(facts, "application")) && !covers(facts, name))
@@ -24,12 +52,7 @@ static const char *why_incomplete(const json_t *facts, const json_t *of_leader)
 	if (facts && !fsd_at(facts, "address") &&
 	    json_is_boolean(fsd_at(of_leader, "address.held")))
 		return "it is not set up for the floating address: see 'dqlitefs status'";
-	return fsd_string_at(facts, "address.problem");
-}
-
-static const json_t *facts_of(const json_t *status, const json_t *member)
-{
-	return json_object_get(fsd_at(status, "facts"), fsd_text_at(member, "node"));
+	return holds_most(status, facts) ? NULL : fsd_string_at(facts, "address.problem");
 }
 
 const char *fsd_takeover_lack(const json_t *status, const json_t *member)
@@ -37,8 +60,7 @@ const char *fsd_takeover_lack(const json_t *status, const json_t *member)
 	const json_t *facts = facts_of(status, member);
 	const char *missing = fsd_string_at(facts, "application.missing");
 
-	return missing ? missing
-		       : why_incomplete(facts, facts_of(status, fsd_at(status, "leader")));
+	return missing ? missing : why_incomplete(status, facts);
 }
 
 /* Does the member have a condition that makes it doubtful? */
@@ -76,8 +98,7 @@ struct fsd_candidate fsd_takeover_candidate(const json_t *status, const json_t *
 				      .is_behind = fsd_string_at(facts, "application.behind"),
 				      .is_doubtful = is_doubtful(status, member),
 				      .is_unfit = fsd_string_at(facts, "application.missing"),
-				      .is_incomplete =
-					      why_incomplete(facts, facts_of(status, leader)),
+				      .is_incomplete = why_incomplete(status, facts),
 				      .has_address = json_is_boolean(fsd_at(facts, "address.held")),
 				      .report = fsd_application_report_of(
 					      fsd_entry_about(fsd_at(status, "application"),

@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "conditions/inquiry.h"
+#include "conditions/takeover.h"
 #include "notify/message.h"
 #include "placement/leader.h"
 
@@ -82,6 +83,32 @@ static void failing_part_gives_each_fit_machine_one_turn(void **state)
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
 }
 
+/* Is the first of two members incomplete, if they cannot hold so many of two floating addresses? */
+static bool is_incomplete(size_t unusable_first, size_t unusable_second)
+{
+	json_auto_t *status =
+		json_pack("{s:[{s:s}, {s:s}], s:{}}", "members", "node", "1", "node", "2", "facts");
+
+	for (size_t i = 0; i < 2; i++) {
+		const size_t count = i ? unusable_second : unusable_first;
+
+		json_object_set_new(fsd_at(status, "facts"), i ? "2" : "1",
+				    json_pack("{s:{s:[s, s], s:[s*, s*], s:s?}}", "address",
+					      "addresses", "a", "b", "unusable", count ? "a" : NULL,
+					      count > 1 ? "b" : NULL, "problem",
+					      count ? "no network" : NULL));
+	}
+	return fsd_takeover_candidate(status, json_array_get(fsd_at(status, "members"), 0))
+		.is_incomplete;
+}
+
+static void address_that_all_machines_lack_keeps_none_from_its_turn(void **state)
+{
+	assert_false(is_incomplete(1, 1));
+	assert_true(is_incomplete(1, 0));
+	assert_true(is_incomplete(2, 2));
+}
+
 static void notification_names_the_ban_of_a_machine(void **state)
 {
 	json_auto_t *status =
@@ -148,6 +175,7 @@ int main(void)
 		cmocka_unit_test(doubtful_leader_hands_on_only_if_no_server_chose_it),
 		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
 		cmocka_unit_test(failing_part_gives_each_fit_machine_one_turn),
+		cmocka_unit_test(address_that_all_machines_lack_keeps_none_from_its_turn),
 		cmocka_unit_test(notification_names_the_ban_of_a_machine),
 		cmocka_unit_test(standby_that_cannot_lead_promises_no_turn),
 		cmocka_unit_test(standby_promises_no_turn_after_an_operators_stop),
