@@ -23,10 +23,14 @@ struct summary {
 	char why[FSD_SHOWN_SIZE];
 };
 
+/* An address that the leader cannot hold does not count, if it has another. */
 static bool lacks_address(const json_t *status, const json_t *node)
 {
+	const json_t *facts = fsd_member_facts(status, node, "address");
+
 	return fsd_is_same_node(fsd_at(status, "leader"), node) &&
-	       json_is_false(fsd_at(fsd_member_facts(status, node, "address"), "held"));
+	       json_is_false(fsd_at(facts, "held")) &&
+	       !(fsd_flag_at(facts, "held_any") && json_array_size(fsd_at(facts, "unusable")));
 }
 
 /* Sums up the members' reports in `s`. `first` is the status at the start of the wait. */
@@ -42,7 +46,7 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 		const uint64_t before =
 			fsd_number_at(fsd_entry_about(fsd_at(first, "application"), r), "failures");
 		const bool runs = fsd_says_at(r, "state", "running");
-		const json_t *part = elsewhere ? NULL : fsd_member_down_part(status, r);
+		const json_t *part = fsd_member_down_part(status, r);
 		const bool is_banned =
 			fsd_application_report_of(r).hindrance >= FSD_HINDRANCE_UNBOUND;
 

@@ -31,11 +31,26 @@ static size_t count_usable(const json_t *facts)
 										    : 0;
 }
 
-/* Can the machine hold a floating address, and no other member more of them? */
+/* Could the address move to the member? Not if it is drained or banned, or has given up. */
+static bool is_rival(const json_t *status, const json_t *member)
+{
+	const struct fsd_candidate c = {.is_leader =
+						fsd_is_same_node(member, fsd_at(status, "leader")),
+					.is_voter = fsd_says_at(member, "role", "voter"),
+					.is_connected = true,
+					.report = fsd_application_report_of(
+						fsd_entry_about(fsd_at(status, "application"),
+								member))};
+
+	return fsd_rank_of(&c) < FSD_RANK_GAVE_UP || fsd_rank_of(&c) == FSD_RANK_NO_RUN;
+}
+
+/* Can the machine hold a floating address, and no rival more of them? */
 static bool holds_most(const json_t *status, const json_t *facts)
 {
 	FSD_EACH(member, fsd_at(status, "members"))
-		if (count_usable(facts_of(status, member)) > count_usable(facts))
+		if (count_usable(facts_of(status, member)) > count_usable(facts) &&
+		    is_rival(status, member))
 			return false;
 	return count_usable(facts);
 }

@@ -175,13 +175,19 @@ static bool is_configured(const struct fsd *fs)
 
 /* Private to the task. */
 static struct {
-	json_t *problem; /* the published one, or NULL */
+	json_t *published; /* "problem" and "unusable", or NULL */
 	uint64_t changed_ms;
-	bool is_bad; /* there has been a problem since `changed_ms` */
+	size_t badness; /* since `changed_ms` */
 } last;
 
-/* Debounces the "problem" in `topic`: delays its beginning on a leader, and its end elsewhere. Returns whether to publish
- * the topic.
+/* 0 without a problem, and more for each unusable address. */
+static size_t badness_of(const json_t *topic)
+{
+	return has_problem(topic) ? 1 + json_array_size(json_object_get(topic, "unusable")) : 0;
+}
+
+/* Debounces "problem" and "unusable" in `topic`: delays a change for the worse on a leader, and one for the better elsewhere.
+ * Returns whether to publish the topic.
  *
  * A unit that restarts has no problem. Meanwhile the node has no topic, so the address does not move to it. */
 static bool steady(json_t *topic, bool leads)
@@ -189,19 +195,20 @@ static bool steady(json_t *topic, bool leads)
 	const bool is_stopped = fsd_flag_at(topic, "stopped");
 	bool has_lasted;
 
-	if (has_problem(topic) != last.is_bad)
+	if (badness_of(topic) != last.badness)
 		last.changed_ms = rlog_clock_ms();
-	last.is_bad = has_problem(topic);
+	last.badness = badness_of(topic);
 	has_lasted = rlog_clock_ms() - last.changed_ms >= STEADY_MS;
 	if (!topic || is_stopped) {
-		json_decref(TAKE_POINTER(last.problem));
+		json_decref(TAKE_POINTER(last.published));
 		return topic && has_lasted;
 	}
-	if (has_lasted || (last.is_bad ? !leads : leads)) {
-		json_decref(last.problem);
-		last.problem = json_incref(json_object_get(topic, "problem"));
-	}
-	json_object_set(topic, "problem", last.problem ? last.problem : json_null());
+	if (!last.published)
+		last.published = json_pack("{s:n, s:[]}", "problem", "unusable");
+	if (has_lasted || last.badness == badness_of(last.published) ||
+	    (last.badness > badness_of(last.published) ? !leads : leads))
+		json_object_update_existing(last.published, topic);
+	json_object_update(topic, last.published);
 	return true;
 }
 

@@ -60,17 +60,16 @@ static enum fsd_placement_reason why_stay(const struct fsd_placement *p,
 								  : FSD_STAY_CONTENT;
 }
 
-/* Is `c` worth the move of an application that serves, although a part of it fails? Each member gets one turn. Further ones come
- * at the longest rest, and only without a health check. */
+/* Is `c` worth the move of an application of which only a part fails? If the health check passes, each member that is ready gets
+ * one turn. Otherwise that part may be the one that serves, so each member gets turns, at the longest rest. */
 static bool may_try_part(const struct fsd_candidate *c, enum fsd_partial partial,
 			 uint32_t trouble_s)
 {
-	const uint32_t rest_s = partial == FSD_PARTIAL_HEALTHY
-					? trouble_s
-					: (uint32_t)(fsd_backoff_rest_ms(FSD_APP_TURNS_MAX) / 1000);
-
-	return fsd_rank_of(c) <= FSD_RANK_GAVE_UP && !c->is_doubtful &&
-	       c->report.yielded_ago_s >= rest_s;
+	if (partial == FSD_PARTIAL_HEALTHY)
+		return fsd_rank_of(c) <= FSD_RANK_GAVE_UP && !c->is_doubtful &&
+		       c->report.yielded_ago_s >= trouble_s;
+	return fsd_rank_of(c) < FSD_RANK_RESTING &&
+	       c->report.yielded_ago_s >= fsd_backoff_rest_ms(FSD_APP_TURNS_MAX) / 1000;
 }
 
 /* Does `reason` hold on this leader, and would a handover to `c` help? */

@@ -52,20 +52,19 @@ static enum fsd_failover failover_of(const struct fsd_turn *t, const struct fsd_
 void fsd_turn_report(const struct fsd_turn *t, struct fsd_backoff *b,
 		     enum fsd_application_state state, struct fsd_application_report *report)
 {
-	const bool runs = state == FSD_APP_RUNNING, is_whole = runs && !t->partial;
+	const bool is_whole = state == FSD_APP_RUNNING && !t->partial;
+	const bool has_parts =
+		state == FSD_APP_STOPPING || (t->has_processes && state != FSD_APP_FAILED);
 
 	fsd_backoff_observe(b, is_whole || state == FSD_APP_STANDBY, t->now_ms);
-	if (runs)
-		b->declines_until_ms = 0;
 	if (is_whole) /* only a healthy run proves a repair, standing by does not */
-		b->yielded_ms = 0;
+		b->declines_until_ms = b->yielded_ms = 0;
 	if (!t->hands_over || t->has_processes)
 		b->handover_ms = 0;
 	else if (!b->handover_ms)
 		b->handover_ms = t->now_ms;
 	report->state = state;
-	report->partial =
-		t->is_in_place && (runs || state == FSD_APP_STOPPING) ? t->partial : FSD_PARTIAL_NO;
+	report->partial = t->is_in_place && has_parts ? t->partial : FSD_PARTIAL_NO;
 	report->hindrance = hindrance_of(t, b, state);
 	report->failover = failover_of(t, b, report);
 	report->operator_stop = t->is_paused ? FSD_OPERATOR_STOP_YES : FSD_OPERATOR_STOP_NO;

@@ -23,9 +23,9 @@ struct sync {
 	struct fsd_server *servers, *source;
 	json_t *list;			/* the source's answer to "list" */
 	json_t *changes;		/* by node ID: the files to write there, if any */
-	json_t *removals, *reverts;	/* by node ID: the paths of the changes that need consent */
+	json_t *removals;		/* by node ID: the paths of those that remove a file */
 	const char **missed;		/* the names of the servers that have failed */
-	const struct fsd_server *newer; /* one with `reverts`, or NULL */
+	const struct fsd_server *newer; /* one whose newer file would be replaced, or NULL */
 	bool has_skipped, has_spared;
 };
 
@@ -203,12 +203,11 @@ static json_int_t recency(const json_t *times, const char *path)
 	return changed_us > joined_us ? changed_us : -joined_us;
 }
 
-/* Notes the `paths` that may be newer on `server` than on the source, and warns of them. False after an error message. */
+/* Warns of the `paths` that may be newer on `server` than on the source. False after an error message. */
 static bool find_newer(struct sync *s, struct fsd_server *server, json_t *paths)
 {
 	json_auto_t *ours = ask(s, s->source, json_pack("{s:O}", "times", paths));
 	json_auto_t *theirs = ours ? ask(s, server, json_pack("{s:O}", "times", paths)) : NULL;
-	json_auto_t *newer = json_array();
 	char shown[FSD_SHOWN_SIZE];
 
 	if (!theirs)
@@ -217,8 +216,6 @@ static bool find_newer(struct sync *s, struct fsd_server *server, json_t *paths)
 		if (recency(theirs, path) <= recency(ours, path))
 			continue;
 		fsd_complain("warning: %s has a newer %s", server->name, fsd_shown(path, shown));
-		json_array_append_new(newer, json_string(path));
-		json_object_set(s->reverts, server->node, newer);
 		s->newer = server;
 	}
 	return true;
@@ -338,7 +335,6 @@ static bool plan(struct sync *s)
 
 	s->changes = json_object();
 	s->removals = json_object();
-	s->reverts = json_object();
 	s->list = reach_and_list(s, s->source);
 	if (!s->list || fsd_at(s->list, "incomplete"))
 		return fsd_setup_fail("cannot list the files of %s, so nothing was copied: %s",
@@ -357,15 +353,15 @@ static bool plan(struct sync *s)
 
 /* ---- the copy ----------------------------------------------------------------------------------- */
 
-/* Takes the `paths`, which are by node ID, out of the changes, and says so. */
-static void spare(struct sync *s, const json_t *paths)
+/* Takes the removals out of the changes, and says so. */
+static void spare(struct sync *s)
 {
 	char shown[FSD_SHOWN_SIZE];
 
 	for (const struct fsd_server *server = s->servers; server; server = server->next) {
 		json_t *files = json_object_get(s->changes, server->node);
 
-		FSD_EACH_TEXT(path, json_object_get(paths, server->node)) {
+		FSD_EACH_TEXT(path, json_object_get(s->removals, server->node)) {
 			fsd_complain("%s keeps its %s", server->name, fsd_shown(path, shown));
 			json_object_del(files, path);
 		}
@@ -381,22 +377,21 @@ static const char *command_from(const struct sync *s, const struct fsd_server *s
 			      fsd_setup_word(source->address));
 }
 
-/* Asks before a file is destroyed. --from has said whose copy is right, but not that another program's file may go. */
-static void ask_for_consent(struct sync *s)
+/* Asks before a file is removed. --from has said whose copy is right, but not that another program's file may go. */
+static void ask_to_remove(struct sync *s)
 {
-	if (s->newer && !s->options->from &&
-	    !fsd_setup_is_agreed("Discard those newer files? [y/N]")) {
-		spare(s, s->reverts);
-		fsd_setup_fail("keep the newer files with '%s', or discard them with '--from %s'",
-			       command_from(s, s->newer), fsd_setup_word(s->source->address));
-	}
+	/* --force would also overwrite the files that are skipped for a machine's name. */
+	const char *unasked =
+		s->has_skipped ? "remove them by hand"
+			       : fsd_setup_text("run '%s --force'", command_from(s, s->source));
+
 	if (json_object_size(s->removals) && !(s->options->from && s->options->is_forced) &&
 	    !fsd_setup_is_agreed("Remove the files that are marked 'remove'? [y/N]")) {
-		spare(s, s->removals);
+		spare(s);
 		fsd_setup_fail(
 			"nothing was removed: exempt a file that must stay with '%s --leave FILE'; to remove the others, "
-			"answer the question at a terminal, or run '%s --force'",
-			fsd_job_command(s->job, "setup"), command_from(s, s->source));
+			"answer the question at a terminal, or %s",
+			fsd_job_command(s->job, "setup"), unasked);
 	}
 }
 
@@ -404,7 +399,7 @@ static void copy_files(struct sync *s)
 {
 	char shown[FSD_SHOWN_SIZE];
 
-	ask_for_consent(s);
+	ask_to_remove(s);
 	for (struct fsd_server *server = s->servers; server; server = server->next) {
 		json_t *files = json_object_get(s->changes, server->node);
 		json_auto_t *done =
@@ -443,7 +438,6 @@ static void release(struct sync *s)
 	json_decref(s->list);
 	json_decref(s->changes);
 	json_decref(s->removals);
-	json_decref(s->reverts);
 	fsd_strv_clear(&s->missed);
 }
 
@@ -492,6 +486,12 @@ static bool synchronize(struct sync *s)
 		    "This machine is a standby. Replace the others' files with its own? [y/N]"))
 		return fsd_setup_fail(
 			"this machine does not lead, so nothing was copied: name the machine that has the right files with --from");
+	/* An older file that reached a third machine would count as the newest from then on. */
+	if (s->newer && !s->options->from &&
+	    !fsd_setup_is_agreed("Discard those newer files? [y/N]"))
+		return fsd_setup_fail(
+			"nothing was copied: keep the newer files with '%s', or discard them with '--from %s'",
+			command_from(s, s->newer), fsd_setup_word(s->source->address));
 	copy_files(s);
 	if (json_object_get(s->changes, leader))
 		fsd_setup_say("To use the new files, reload or restart the application on %s.",

@@ -196,6 +196,7 @@ static void add_sight(struct fsd_instance_state *all, const struct fsd_instance_
 					.instance = one->instance,
 					.is_brief = one->is_brief,
 					.restarts_itself = one->restarts_itself,
+					.was_restarted = one->was_restarted,
 					.is_overdue = one->is_overdue};
 	snprintf(part->name, sizeof(part->name), "%.*s", NAME_MAX, id);
 	all->is_overdue |= one->is_overdue;

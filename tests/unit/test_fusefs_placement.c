@@ -64,7 +64,7 @@ static void lapsed_lease_returns_the_application_but_an_ended_one_does_not(void 
 	assert_int_equal(fsd_placement_step(&p, &v, NOW + 100).to, 0);
 }
 
-static void failing_part_gives_each_fit_machine_one_turn(void **state)
+static void failing_part_gives_each_machine_one_turn(void **state)
 {
 	struct fsd_placement_view v = healthy();
 	struct fsd_placement p = {0};
@@ -75,19 +75,22 @@ static void failing_part_gives_each_fit_machine_one_turn(void **state)
 	v.others[0].report.yielded_ago_s = 299;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, THIRD);
 	v.others[1].is_unfit = true;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, THIRD);
+	v.others[1].report.yielded_ago_s = 1;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
 	v.others[0].report.yielded_ago_s = 300;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
 	v.self.report.partial = FSD_PARTIAL_HEALTHY;
 	v.others[0].report.yielded_ago_s = 86400;
+	v.others[1].report.yielded_ago_s = UINT32_MAX;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
 }
 
-/* Is the first of two members incomplete, if they cannot hold so many of two floating addresses? */
-static bool is_incomplete(size_t unusable_first, size_t unusable_second)
+/* Is the first of two members incomplete, if they cannot hold so many of two floating addresses? `role` is the second's. */
+static bool is_incomplete(size_t unusable_first, size_t unusable_second, const char *role)
 {
-	json_auto_t *status =
-		json_pack("{s:[{s:s}, {s:s}], s:{}}", "members", "node", "1", "node", "2", "facts");
+	json_auto_t *status = json_pack("{s:[{s:s}, {s:s, s:s}], s:{}}", "members", "node", "1",
+					"node", "2", "role", role, "facts");
 
 	for (size_t i = 0; i < 2; i++) {
 		const size_t count = i ? unusable_second : unusable_first;
@@ -104,9 +107,10 @@ static bool is_incomplete(size_t unusable_first, size_t unusable_second)
 
 static void address_that_all_machines_lack_keeps_none_from_its_turn(void **state)
 {
-	assert_false(is_incomplete(1, 1));
-	assert_true(is_incomplete(1, 0));
-	assert_true(is_incomplete(2, 2));
+	assert_false(is_incomplete(1, 1, "voter"));
+	assert_true(is_incomplete(1, 0, "voter"));
+	assert_false(is_incomplete(1, 0, "standby"));
+	assert_true(is_incomplete(2, 2, "voter"));
 }
 
 static void notification_names_the_ban_of_a_machine(void **state)
@@ -174,7 +178,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(doubtful_leader_hands_on_only_if_no_server_chose_it),
 		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
-		cmocka_unit_test(failing_part_gives_each_fit_machine_one_turn),
+		cmocka_unit_test(failing_part_gives_each_machine_one_turn),
 		cmocka_unit_test(address_that_all_machines_lack_keeps_none_from_its_turn),
 		cmocka_unit_test(notification_names_the_ban_of_a_machine),
 		cmocka_unit_test(standby_that_cannot_lead_promises_no_turn),

@@ -30,6 +30,7 @@ struct fsd_part_state {
 	uint64_t instance;
 	bool is_brief;	      /* a job, a timer or a target: it serves nobody by being up */
 	bool restarts_itself; /* its manager does that, or has done it */
+	bool was_restarted;   /* by its manager, since the last order to start */
 	bool is_overdue;
 };
 
@@ -39,8 +40,7 @@ struct fsd_instance_state {
 	bool is_gone; /* nothing of it runs, or is about to */
 	bool is_held;
 	bool is_timed; /* the manager is starting or stopping it, and has a timeout for that */
-	bool is_brief, restarts_itself; /* as of a part */
-	bool was_restarted;		/* by its manager, since the last order to start */
+	bool is_brief, restarts_itself, was_restarted; /* as of a part */
 	bool is_overdue;		/* it has ENDED because its start timed out */
 	uint64_t instance;		/* differs after each start */
 	char cause[FSD_APP_CAUSE_SIZE]; /* of FSD_PHASE_ENDED */

@@ -2,7 +2,8 @@
  *
  * The workload's `memory` has "containers", those of the last look, and four maps from a container's ID to its start time:
  * "before" for those that were down when the workload was started, "stopped" for those that an operator has stopped,
- * "restarted" for those whose restart by the engine a look has reported, and "running" for those that ran last. */
+ * "restarted" for those whose restart by the engine a look has reported, and "running" for those that ran last.
+ * "services" has the services of Compose that our start has run, as keys. */
 #include "supervise/containers/engine.h"
 
 #include <fcntl.h>
@@ -240,6 +241,28 @@ static const json_t *last_to_change(const json_t *containers)
 	return last;
 }
 
+/* Is it of a service that our start has not run, such as a tool that an operator has started? */
+static bool is_extra(const struct fsd_workload *w, const json_t *c)
+{
+	const json_t *services = json_object_get(w->memory, "services");
+
+	return json_object_size(services) &&
+	       !json_object_get(services, fsd_engine_label(c, "service"));
+}
+
+/* Notes the "services" at the first look after our start. */
+static void note_services(struct fsd_workload *w, const json_t *containers)
+{
+	if (!w->kind->is_project || !json_object_get(w->memory, "before") ||
+	    json_object_get(w->memory, "services"))
+		return;
+	json_object_set_new(w->memory, "services", json_object());
+	FSD_EACH(c, containers)
+		if (!is_new(c) && !is_noted(w, "before", c))
+			json_object_set_new(json_object_get(w->memory, "services"),
+					    fsd_engine_label(c, "service"), json_true());
+}
+
 /* The container's phase. Unless it `is_last`, it may be down without harm: not started, or a finished job such as a migration. */
 static enum fsd_phase phase_of(struct fsd_workload *w, const json_t *c, bool is_last)
 {
@@ -253,7 +276,8 @@ static enum fsd_phase phase_of(struct fsd_workload *w, const json_t *c, bool is_
 	}
 	if (!fsd_engine_is_down(c))
 		return FSD_PHASE_UP;
-	if (!json_object_get(w->memory, "before") || is_new(c) || is_noted(w, "before", c))
+	if (!json_object_get(w->memory, "before") || is_new(c) || is_noted(w, "before", c) ||
+	    is_extra(w, c))
 		return is_last ? FSD_PHASE_STOPPED : FSD_PHASE_UP;
 	if (!number(c, "State.ExitCode") && !fsd_policy_was_always(w, c))
 		return is_last && was_stopped(w, c) ? FSD_PHASE_STOPPED : FSD_PHASE_UP;
@@ -324,6 +348,7 @@ int fsd_engine_look(struct fsd_workload *w, fsd_engine_lister *list, struct fsd_
 	if (rv)
 		return rv;
 	json_object_set(w->memory, "containers", containers);
+	note_services(w, containers);
 	*out = (struct fsd_instance_state){.phase = count ? FSD_PHASE_UP : FSD_PHASE_STOPPED,
 					   .is_gone = true,
 					   .is_held = true,
@@ -353,6 +378,7 @@ void fsd_engine_begin(struct fsd_workload *w)
 	json_object_set_new(w->memory, "before", json_object());
 	json_object_set_new(w->memory, "stopped", json_object());
 	json_object_set_new(w->memory, "restarted", json_object());
+	json_object_del(w->memory, "services");
 	note_running(w, containers);
 	for (size_t i = 0; i < json_array_size(containers); i++)
 		if (fsd_engine_is_down(json_array_get(containers, i)))

@@ -49,13 +49,14 @@ struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *
 				       .has_passed = !options->argv};
 }
 
-void fsd_run_health_excuse(struct fsd_run_health *h)
+void fsd_run_health_excuse(struct fsd_run_health *h, bool may_extend)
 {
 	if (h->counts_from_ms)
 		return;
 	h->began_ms = rlog_clock_ms();
 	h->counts_from_ms = h->began_ms + h->options->start_period_ms;
 	h->last_ms = MAX(h->last_ms, h->began_ms);
+	h->is_fixed = !may_extend;
 	h->misses = 0;
 }
 
@@ -65,7 +66,7 @@ void fsd_run_health_observe(struct fsd_run_health *h, uint64_t activity)
 	const uint64_t until_ms = MIN(now_ms + h->options->start_period_ms,
 				      h->began_ms + h->options->start_period_max_ms);
 
-	if (!h->has_passed && activity != h->activity && now_ms < until_ms) {
+	if (!h->has_passed && !h->is_fixed && activity != h->activity && now_ms < until_ms) {
 		h->counts_from_ms = until_ms;
 		h->misses = 0;
 	}

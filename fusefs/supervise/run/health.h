@@ -23,6 +23,7 @@ struct fsd_run_health {
 		heard_ms; /* when a check could last print its errors; the start period limits that */
 	uint64_t activity;  /* as last observed */
 	uint64_t passed_ms; /* when the last check began that has passed; or 0 */
+	bool is_fixed;	    /* writes do not extend this start period */
 	unsigned misses;    /* in a row */
 	bool has_passed; /* in this start period, or before one that has had no failure; true without a check */
 };
@@ -33,8 +34,9 @@ const char **fsd_run_health_parse(const char *command);
 /* The initial state of the health checks, for a command that has just started. */
 struct fsd_run_health fsd_run_health_begin(const struct fsd_run_health_options *options);
 
-/* Begins another start period, as for a part that has restarted, unless no check has passed since the last one began. */
-void fsd_run_health_excuse(struct fsd_run_health *h);
+/* Begins another start period, as for a part that has restarted, unless no check has passed since the last one began.
+ * `may_extend`: writes to the mount extend it. */
+void fsd_run_health_excuse(struct fsd_run_health *h, bool may_extend);
 
 /* `activity` changes while programs write to the mount. In the start period, each change begins that period again. */
 void fsd_run_health_observe(struct fsd_run_health *h, uint64_t activity);

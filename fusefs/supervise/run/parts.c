@@ -49,12 +49,13 @@ static void count_failure(struct fsd_watched_part *p, struct fsd_parts_board *bo
 
 static void publish(struct fsd_parts *all, struct fsd_parts_board *board)
 {
-	bool has_failed = false, has_stopped = false;
+	bool has_failed = false, has_starting = false, has_stopped = false;
 	uint64_t stopped_ms = 0;
 
 	EACH_PART(p, all)
 	{
 		has_failed |= p->has_failed;
+		has_starting |= p->seen.phase == FSD_PHASE_STARTING && !p->seen.is_brief;
 		if (p->seen.phase != FSD_PHASE_STOPPED)
 			continue;
 		if (!p->seen.is_brief)
@@ -65,8 +66,22 @@ static void publish(struct fsd_parts *all, struct fsd_parts_board *board)
 		has_stopped = true;
 	}
 	board->has_failed_part = has_failed;
+	board->has_starting_part = has_starting;
 	board->has_stopped_part = has_stopped;
 	board->stopped_ms = stopped_ms;
+}
+
+/* Has a part ended well after the operator's last stop of another? It can also end because of that stop. */
+static bool has_failed_since_stop(struct fsd_parts *all)
+{
+	uint64_t stopped_ms = 0, ended_ms = 0;
+
+	EACH_PART(p, all)
+	if (p->seen.phase == FSD_PHASE_ENDED)
+		ended_ms = MAX(ended_ms, p->since_ms);
+	else if (p->seen.phase >= FSD_PHASE_STOPPING)
+		stopped_ms = MAX(stopped_ms, p->since_ms);
+	return ended_ms > stopped_ms + FSD_PAUSE_AFTER_MS;
 }
 
 bool fsd_parts_observe(struct fsd_parts *all, const struct fsd_instance_state *observed,
@@ -80,13 +95,15 @@ bool fsd_parts_observe(struct fsd_parts *all, const struct fsd_instance_state *o
 		struct fsd_watched_part *p = &all->list[i];
 
 		*p = known_of(&before, observed->parts[i].name);
+		if (observed->parts[i].instance != p->seen.instance)
+			all->was_restarted = p->has_failed || observed->parts[i].was_restarted;
 		take_look(p, observed->parts[i], !before.count);
-		/* A part can end because the operator stops the others. */
-		if (p->seen.phase == FSD_PHASE_ENDED && !p->is_counted &&
-		    observed->phase <= FSD_PHASE_STARTING)
-			count_failure(p, board);
 		are_up &= p->seen.phase == FSD_PHASE_UP;
 	}
+	all->is_halted = observed->phase > FSD_PHASE_STARTING && !has_failed_since_stop(all);
+	EACH_PART(p, all)
+	if (p->seen.phase == FSD_PHASE_ENDED && !p->is_counted && !all->is_halted)
+		count_failure(p, board);
 	publish(all, board);
 	return are_up;
 }
@@ -105,7 +122,7 @@ bool fsd_parts_restart(struct fsd_parts *all, struct fsd_workload *w, bool is_or
 
 	EACH_PART(p, all)
 	{
-		if (!is_due(p, is_ordered))
+		if (all->is_halted || !is_due(p, is_ordered))
 			continue;
 		if (w->kind->start_part(w, p->seen.name))
 			fsd_log('W', "dqlitefs: %s", w->error);

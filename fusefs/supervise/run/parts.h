@@ -14,7 +14,8 @@ struct fsd_parts_board {
 	char failed[FSD_PART_NAME_SIZE]; /* the last part that has failed */
 	_Atomic bool is_overdue;	 /* its start timed out */
 	_Atomic unsigned failures;
-	_Atomic bool has_failed_part; /* one is down after its failure */
+	_Atomic bool has_failed_part;	/* one is down after its failure */
+	_Atomic bool has_starting_part; /* that is not brief */
 	char stopped[FSD_PART_NAME_SIZE];
 	_Atomic bool has_stopped_part; /* by an operator */
 	_Atomic uint64_t
@@ -32,6 +33,8 @@ struct fsd_parts {
 		bool is_unstarted; /* our last start has had no effect yet, so an earlier stop is no order */
 	} list[FSD_INSTANCE_PIDS];
 	unsigned count;
+	bool is_halted; /* nothing serves because an operator stops it, and no part has failed since */
+	bool was_restarted; /* a failure or a Restart= has made the newest instance of a part */
 };
 
 /* Counts the new failures in a look, and updates the board. Returns whether all parts are up. */

@@ -228,11 +228,12 @@ static void publish(struct proxy *p)
 	enum fsd_proxy_state state =
 		p->observed.phase == FSD_PHASE_UP ? FSD_PROXY_UP : FSD_PROXY_STARTING;
 
-	if (p->observed.phase == FSD_PHASE_STOPPED &&
+	if (p->observed.phase == FSD_PHASE_STOPPED && p->parts.is_halted &&
 	    (p->board->state == FSD_PROXY_PAUSED ||
 	     rlog_clock_ms() - p->changed_ms >= FSD_PAUSE_AFTER_MS))
 		state = FSD_PROXY_PAUSED;
 	p->board->is_partly_new = p->observed.part_count || p->observed.was_restarted;
+	p->board->was_restarted = p->parts.was_restarted || p->observed.was_restarted;
 	p->board->instance = p->observed.instance;
 	p->board->state = state;
 	kill(getppid(), SIGCHLD);
@@ -265,9 +266,7 @@ static void tend_parts(struct proxy *p, bool is_ordered)
 	const bool were_up = p->are_parts_up;
 
 	p->are_parts_up = fsd_parts_observe(&p->parts, &p->observed, &p->board->parts);
-	if ((p->observed.phase <= FSD_PHASE_STARTING &&
-	     fsd_parts_restart(&p->parts, p->w, is_ordered)) ||
-	    were_up != p->are_parts_up)
+	if (fsd_parts_restart(&p->parts, p->w, is_ordered) || were_up != p->are_parts_up)
 		p->changed_ms = rlog_clock_ms();
 }
 
@@ -437,8 +436,9 @@ bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board 
 				 const struct fsd_run_health *health)
 {
 	const uint64_t limit_ms = MAX(FSD_STALL_MS, health->options->start_period_ms);
-	const bool is_starting = board->state == FSD_PROXY_STARTING && !w->kind->is_container &&
-				 !(health->options->argv && health->has_passed);
+	const bool is_starting =
+		(board->state == FSD_PROXY_STARTING || board->parts.has_starting_part) &&
+		!w->kind->is_container && !(health->options->argv && health->has_passed);
 
 	fsd_proxy_observe(board, health->activity);
 	if (is_starting && rlog_clock_ms() < board->progress_ms + limit_ms)

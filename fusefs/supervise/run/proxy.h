@@ -26,6 +26,7 @@ struct fsd_proxy_board {
 	_Atomic bool may_run;	    /* no look has shown the workload gone */
 	_Atomic uint64_t instance;  /* as in struct fsd_instance_state */
 	_Atomic bool is_partly_new; /* no order for the whole workload has made that instance */
+	_Atomic bool was_restarted; /* nor has an order for one part */
 	struct fsd_parts_board parts;
 	bool is_overdue;		/* the last proxy exited because the start timed out */
 	bool has_complained;		/* of a sweep that failed */

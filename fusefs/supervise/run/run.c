@@ -184,13 +184,13 @@ static bool is_paused(const struct run *r)
 	return r->state == PAUSED && r->processes.command.pid;
 }
 
-/* Does a part fail? An operator who has stopped another one wants no move. */
 static enum fsd_partial partial_of(const struct run *r)
 {
-	if (!r->parts.is_failing || r->board->parts.stopped_ms)
+	if (!r->parts.is_failing)
 		return FSD_PARTIAL_NO;
-	return r->options->health.argv && !r->health.misses ? FSD_PARTIAL_HEALTHY
-							    : FSD_PARTIAL_UNCHECKED;
+	return r->options->health.argv && r->health.has_passed && !r->health.misses
+		       ? FSD_PARTIAL_HEALTHY
+		       : FSD_PARTIAL_UNCHECKED;
 }
 
 /* The part that is down while the rest runs, as a new object for the fact; or NULL. */
@@ -622,7 +622,7 @@ static void follow_restart(struct run *r)
 	    (instance != r->instance && !(r->instance && r->board->is_partly_new)))
 		reset_health(r);
 	else if (instance != r->instance)
-		fsd_run_health_excuse(&r->health);
+		fsd_run_health_excuse(&r->health, !r->board->was_restarted);
 	r->instance = instance;
 }
 

@@ -15,11 +15,13 @@
  */
 #include "supervise/systemd/unit.h"
 
+#include <glob.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <string.h>
 #include "node/escape.h"
 #include "node/json.h"
+#include "node/text.h"
 #include "node/values.h"
 #include "scope.h"
 #include "supervise/base/proof.h"
@@ -487,6 +489,27 @@ static int hold(struct fsd_workload *w)
 	return rv ? rv : reload(w);
 }
 
+/* Removes each drop-in that awaits the workload's permit: a unit may have ceased to be wanted since the hold. */
+static int release_strays(struct fsd_workload *w)
+{
+	char condition[PATH_MAX];
+	glob_t found;
+	int rv = 0;
+
+	snprintf(condition, sizeof(condition), "=" FSD_PERMITS "/%.255s\n", w->id);
+	if (w->is_dry_run || glob(UNITS "/*.d/" FSD_UNIT_DROP_IN, 0, NULL, &found))
+		return 0;
+	for (size_t i = 0; i < found.gl_pathc && !rv; i++) {
+		AUTO_FREE char *text = NULL;
+
+		if (!fsd_text_read_file(found.gl_pathv[i], TEXT_SIZE, &text) &&
+		    strstr(text, condition))
+			rv = fsd_step_remove(w, found.gl_pathv[i]);
+	}
+	globfree(&found);
+	return rv;
+}
+
 static int release(struct fsd_workload *w)
 {
 	char path[PATH_MAX];
@@ -494,6 +517,8 @@ static int release(struct fsd_workload *w)
 
 	for (size_t i = 0; i <= count_held(w) && !rv; i++)
 		rv = fsd_step_remove(w, drop_in(w, i, path));
+	if (!rv)
+		rv = release_strays(w);
 	if (!rv && quadlet_drop_in(w, path))
 		rv = fsd_step_remove(w, path);
 	return rv ? rv : reload(w);

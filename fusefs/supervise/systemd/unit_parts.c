@@ -6,7 +6,7 @@
 #include "supervise/systemd/unit.h"
 
 #define PROPERTIES \
-	"Id,LoadState,Documentation,Wants,Requires,BindsTo,Upholds,PartOf,WantedBy,RequiredBy,User"
+	"Id,LoadState,Documentation,Wants,Requires,BindsTo,Upholds,PartOf,WantedBy,RequiredBy,TriggeredBy,User"
 
 static bool is_of_the_system(const json_t *unit)
 {
@@ -68,6 +68,7 @@ int fsd_unit_find_wanted(struct fsd_workload *w)
 	fsd_strv_clear(&w->wanted);
 	FSD_EACH(unit, found) {
 		const bool has_its_user = w->user && w->user != FSD_UNKNOWN_USER &&
+					  fsd_says_at(unit, "TriggeredBy", "") &&
 					  fsd_says_at(unit, "User", fsd_text_at(service, "User"));
 
 		/* A machine may need any other unit, such as an engine or an NFS helper. */

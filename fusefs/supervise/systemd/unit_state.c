@@ -84,15 +84,20 @@ static int exit_code(const json_t *service)
  * matters.
  *
  * systemd may know no main process of a forking service. Its crash then looks like a stop, and in doubt it is restarted.
- * Each start tests the unit's conditions first. One that follows the stop, as in a restart, has failed. */
+ * Each start tests the unit's conditions first. So their time tells of a start after the stop, as in a restart. */
 static bool was_stopped(const json_t *service)
 {
 	const uint64_t left = fsd_number_at(service, "ActiveExitTimestampMonotonic");
 	const uint64_t ended = fsd_number_at(service, "ExecMainExitTimestampMonotonic");
 	const bool leaves_by_itself = strstr(fsd_text_at(service, "Type"), "notify") ||
 				      fsd_says_at(service, "Type", "dbus");
+	const bool has_failed_start =
+		fsd_number_at(service, "ConditionTimestampMonotonic") > left &&
+		(fsd_says_at(service, "ConditionResult", "no") ||
+		 (!fsd_says_at(service, "Result", "success") &&
+		  exit_code(service) != EXIT_SIGNAL + SIGTERM));
 
-	if (!left || fsd_number_at(service, "ConditionTimestampMonotonic") > left ||
+	if (!left || has_failed_start ||
 	    (ended && ended <= left && !fsd_says_at(service, "Type", "oneshot")) ||
 	    (!ended && fsd_says_at(service, "Type", "forking") &&
 	     fsd_says_at(service, "RemainAfterExit", "no")))

@@ -191,9 +191,10 @@ def test_newer_edit_is_replaced_only_on_request(site):
     assert site.listed() == {"main": "replace"}
     site.edit("echo edited >main", site.second)
     site.edit("touch other", site.first)
+    before = site.tree(site.second)
     refused(site.sync(), f"(m2) has a newer {site.folder}/main")
-    assert site.second.sh(f"cat {site.folder}/main {site.folder}/other") == "edited"
-    assert site.listed("--from m1") == {"main": "replace"} and site.is_equal()
+    assert site.tree(site.second) == before
+    assert site.listed("--from m1") == {"main": "replace", "other": "add"} and site.is_equal()
 
 
 def test_leader_that_has_missed_a_sync_reverts_nothing_unasked(site):
@@ -202,7 +203,7 @@ def test_leader_that_has_missed_a_sync_reverts_nothing_unasked(site):
     assert site.listed() == {"key": "add"}
     for changed in ("2020-01-01", f"@{before}"):  # before and after it has joined
         site.edit(f"echo old >key; touch -d {changed} key", site.first)
-        refused(site.sync(), f"(m2) keeps its {site.folder}/key")
+        refused(site.sync(), f"(m2) has a newer {site.folder}/key")
         assert site.second.sh(f"cat {site.folder}/key") == "new"
     site.answer("Discard those newer files?", "y", 0)
     assert site.is_equal() and site.second.sh(f"cat {site.folder}/key") == "old"

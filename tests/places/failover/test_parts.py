@@ -128,6 +128,15 @@ def test_stopped_unit_excuses_only_the_failed_checks_that_it_causes(site):
     wait("it has failed", lambda: site.report()["last_failure"] == "its health check failed")
 
 
+def test_crash_beside_a_stopped_unit_is_no_stop(site):
+    supervise(site, web=WEB, worker=IDLE)
+    site.sh("systemctl stop worker")
+    await_part(site, "an operator has stopped worker.service")
+    site.make_exit(1)
+    assert site.wait_instance(2)["failures"] == 1
+    assert site.machine.run("systemctl is-active worker").out.strip() == "inactive"
+
+
 def test_failing_worker_gives_a_standby_its_turn(site):
     supervise(site, f"failover-after = 3\n{HEALTH}", web=WEB, worker=WORKER)
     standby(site)
@@ -163,6 +172,7 @@ def test_wanted_units_run_only_beside_the_application(site):
     site.wait_state("standby")
     site.sh("systemctl start web")  # as a boot does
     assert site.machine.run(states).out.split() == ["inactive", "inactive", "active"]
+    install(site, web=WEB)  # the fixture checks that no drop-in is left
 
 
 def test_watchdog_kills_an_instance_that_is_slow_to_stop(site):

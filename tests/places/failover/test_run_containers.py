@@ -124,9 +124,14 @@ def test_sidecar_restarts_alone(site):
     assert "sidecar" in site.machine.run(f"dqlitefs app start {MOUNT}").err
     site.sh(f"rm /srv/beats/no-mail; dqlitefs app start {MOUNT}")
     assert len(site.sh("docker ps -q").split()) == 2 and len(site.instances()) == 1
+    failures = site.report()["failures"]
+    labels = "-l com.docker.compose.project=shop -l com.docker.compose.service=tool -l com.docker.compose.oneoff=False"
+    labels += " -l com.docker.compose.project.working_dir=/srv/shop"
+    labels += " -l com.docker.compose.project.config_files=/srv/shop/compose.yaml"
+    assert site.machine.run(f"docker run --network none {labels} localhost/app:1 /bin/dash -c 'exit 7'").code == 7
     site.sh("cd /srv/shop; docker-compose stop sidecar")
     wait("that is reported", lambda: "an operator has stopped" in site.machine.run(f"dqlitefs status {MOUNT}").out)
-    assert site.report()["state"] == "running"
+    assert (site.report()["state"], site.report()["failures"]) == ("running", failures)
 
 
 def test_compose_project_fails_over_with_docker(site):
