@@ -18,6 +18,9 @@ FINDINGS = {
     "no-watchdog": DOWN,
     "turns-forgotten": DOWN,
     "doubts-not-shared": "a healthy application moves",
+    "addresses-not-compared": "an address is on no machine",
+    "part-fails-the-whole": DOWN,
+    "ready-by-run-alone": "a failover that was ready has failed",
 }
 
 

@@ -568,8 +568,8 @@ static void print_readiness(const json_t *status)
 
 	FSD_EACH(member, fsd_at(status, "members"))
 		if (!fsd_is_same_node(member, fsd_at(status, "leader")) &&
-		    !fsd_flag_at(member, "tiebreaker") &&
-		    fsd_takeover_disability(status, member, FSD_TAKEOVER_FAILOVER))
+		    !fsd_flag_at(member, "tiebreaker") && fsd_says_at(member, "role", "voter") &&
+		    fsd_takeover_obstacle(status, member, FSD_TAKEOVER_FAILOVER).why)
 			printf("%s%s", count++ ? " or " : "failover possible, but not to ",
 			       FSD_MEMBER_SHOWN(status, member));
 	puts(count ? "" : "failover ready");

@@ -159,7 +159,13 @@ void fsd_find_no_standby(struct fsd_inquiry *q)
 
 	FSD_EACH(member, fsd_at(q->status, "members")) {
 		runs += is_voting_server(q->status, member) && has_run(q->status, member);
-		standbys += !fsd_takeover_obstacle(q->status, member, FSD_TAKEOVER_FAILOVER).why;
+		if (fsd_takeover_obstacle(q->status, member, FSD_TAKEOVER_FAILOVER).why)
+			continue;
+		standbys++;
+		/* A condition can spare its member, as with an address that all machines lack. */
+		FSD_EACH(entry, q->found)
+			if (fsd_is_same_node(entry, member))
+				json_object_set_new(entry, "disables_node", json_false());
 	}
 	if (!has_application(q->status) || (runs >= 2 && standbys))
 		return;

@@ -11,8 +11,10 @@
 static const char *const clauses[FSD_RANKS] = {
 	[FSD_RANK_READY] = "tries when the leader gives up",
 	[FSD_RANK_BEHIND] = IF_OTHERS_FAIL "it has an older package",
+	[FSD_RANK_DIFFERENT] = IF_OTHERS_FAIL "it differs from the leader",
 	[FSD_RANK_UNPROVEN] = IF_OTHERS_FAIL "its first proof has not ended",
-	[FSD_RANK_DOUBTFUL] = IF_OTHERS_FAIL "it has failed a tour, or lacks a port or a path",
+	[FSD_RANK_DOUBTFUL] = IF_OTHERS_FAIL
+	"it has failed a tour, or lacks a port or a path, or its node has a fault",
 	[FSD_RANK_GAVE_UP] = "tries again when the others have had their turn",
 	[FSD_RANK_DRAINED] = IF_OTHERS_FAIL "it is drained",
 	[FSD_RANK_UNFIT] = IF_OTHERS_FAIL "its proof has failed",

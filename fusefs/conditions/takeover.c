@@ -5,6 +5,8 @@
 #include "node/report_json.h"
 #include "node/strv.h"
 
+typedef void predicate_fn(struct fsd_inquiry *q);
+
 /* Does the machine with these facts supervise the unit or container `name`? */
 static bool covers(const json_t *facts, const json_t *name)
 {
@@ -31,33 +33,101 @@ static size_t count_usable(const json_t *facts)
 										    : 0;
 }
 
-/* Could the address move to the member? Not if it is drained or banned, or has given up. */
-static bool is_rival(const json_t *status, const json_t *member)
+/* Does one of the `predicates` find more than a remark about the member? The list ends with NULL. */
+static bool has(const json_t *status, const json_t *member, predicate_fn *const *predicates)
 {
-	const struct fsd_candidate c = {.is_leader =
-						fsd_is_same_node(member, fsd_at(status, "leader")),
-					.is_voter = fsd_says_at(member, "role", "voter"),
-					.is_connected = true,
-					.report = fsd_application_report_of(
-						fsd_entry_about(fsd_at(status, "application"),
-								member))};
+	static const struct fsd_condition any = {.name = "",
+						 .summary = "",
+						 .remedy = "",
+						 .effect = FSD_BLOCKS_FAILOVER};
+	json_auto_t *found = json_array();
+	struct fsd_inquiry q = {.status = status, .mountpoint = "/", .row = &any, .found = found};
 
-	return fsd_rank_of(&c) < FSD_RANK_GAVE_UP || fsd_rank_of(&c) == FSD_RANK_NO_RUN;
+	while (*predicates)
+		(*predicates++)(&q);
+	FSD_EACH(entry, found)
+		if (fsd_is_same_node(entry, member) && fsd_flag_at(entry, "blocks_failover"))
+			return true;
+	return false;
 }
 
-/* Can the machine hold a floating address, and no rival more of them? */
-static bool holds_most(const json_t *status, const json_t *facts)
+#define HAS(status, member, ...) has(status, member, (predicate_fn *const[]){__VA_ARGS__, NULL})
+
+/* Has the follower's node a fault of its own? In a status that is not judged, only the lasting ones count, because the report of
+ * the others outlives them. */
+static bool has_faulty_node(const json_t *status, const json_t *member)
 {
-	FSD_EACH(member, fsd_at(status, "members"))
-		if (count_usable(facts_of(status, member)) > count_usable(facts) &&
-		    is_rival(status, member))
-			return false;
-	return count_usable(facts);
+	const json_t *told = fsd_member_facts(status, member, FSD_CONDITIONS_TOPIC);
+
+	if (!fsd_at(status, "conditions"))
+		return fsd_at(told, "repair-failed") || fsd_at(told, "cannot-open") ||
+		       fsd_at(told, "mount-lost");
+	FSD_EACH(entry, fsd_at(status, "conditions"))
+		if (fsd_is_same_node(entry, member) && fsd_says_at(entry, "scope", "node") &&
+		    fsd_flag_at(entry, "disables_node"))
+			return true;
+	return false;
 }
 
-/* Returns what a member's setup lacks by its own `facts` (daemon/facts.h), which may be NULL; or NULL. */
-static const char *why_incomplete(const json_t *status, const json_t *facts)
+static const json_t *unhealthy_entry(const json_t *status, const json_t *member)
 {
+	return fsd_entry_about(fsd_at(status, "quorum.unhealthy"), member);
+}
+
+/* The member for the policy, but for `is_incomplete`, which depends on the others. Only a status with a "quorum" tells whether it
+ * would refuse leadership now. */
+static struct fsd_candidate by_itself(const json_t *status, const json_t *member)
+{
+	const json_t *facts = facts_of(status, member);
+	const bool is_leader = fsd_is_same_node(member, fsd_at(status, "leader"));
+	const bool refuses =
+		fsd_strv_contains(FSD_STRV("silent", "disk-full", "request-stuck", "catching-up"),
+				  fsd_text_at(unhealthy_entry(status, member), "code"));
+	const bool is_faulty = has_faulty_node(status, member) ||
+			       HAS(status, member, fsd_find_port_closed, fsd_find_handshake_refused,
+				   fsd_find_voter_unhealthy);
+
+	return (struct fsd_candidate){.is_leader = is_leader,
+				      .is_voter = fsd_says_at(member, "role", "voter"),
+				      .is_tiebreaker = fsd_flag_at(member, "tiebreaker"),
+				      .is_connected = fsd_member_is_present(status, member),
+				      .cannot_serve = refuses && !is_leader,
+				      .is_behind = fsd_string_at(facts, "application.behind"),
+				      .is_different = HAS(status, member, fsd_find_standby_differs,
+							  fsd_find_configuration_differs),
+				      .has_failed_visit = HAS(status, member, fsd_find_tour_failed),
+				      .is_doubtful =
+					      (is_faulty && !is_leader) ||
+					      HAS(status, member, fsd_find_standby_port_taken,
+						  fsd_find_standby_lacks_path),
+				      .has_failed = HAS(status, member, fsd_find_standby_failed),
+				      .is_unfit = fsd_string_at(facts, "application.missing"),
+				      .has_address = json_is_boolean(fsd_at(facts, "address.held")),
+				      .report = fsd_application_report_of(
+					      fsd_entry_about(fsd_at(status, "application"),
+							      member))};
+}
+
+/* Can the member hold a floating address, and has no other a claim to more of them? */
+static bool holds_most(const json_t *status, const json_t *member)
+{
+	const size_t own = count_usable(facts_of(status, member));
+
+	FSD_EACH(other, fsd_at(status, "members"))
+		if (count_usable(facts_of(status, other)) > own) {
+			const struct fsd_candidate rival = by_itself(status, other),
+						   it = by_itself(status, member);
+
+			if (fsd_rank_claims_addresses(&rival, &it))
+				return false;
+		}
+	return own;
+}
+
+/* Returns what the member's setup lacks by its facts (daemon/facts.h), or NULL. */
+static const char *why_incomplete(const json_t *status, const json_t *member)
+{
+	const json_t *facts = facts_of(status, member);
 	const json_t *of_leader = facts_of(status, fsd_at(status, "leader"));
 
 	/* Release 0.5.0 has no facts, and runs only one unit or container. */
@@ -67,116 +137,88 @@ static const char *why_incomplete(const json_t *status, const json_t *facts)
 	if (facts && !fsd_at(facts, "address") &&
 	    json_is_boolean(fsd_at(of_leader, "address.held")))
 		return "it is not set up for the floating address: see 'dqlitefs status'";
-	return holds_most(status, facts) ? NULL : fsd_string_at(facts, "address.problem");
+	return holds_most(status, member) ? NULL : fsd_string_at(facts, "address.problem");
 }
 
 const char *fsd_takeover_lack(const json_t *status, const json_t *member)
 {
-	const json_t *facts = facts_of(status, member);
-	const char *missing = fsd_string_at(facts, "application.missing");
+	const char *missing = fsd_string_at(facts_of(status, member), "application.missing");
 
-	return missing ? missing : why_incomplete(status, facts);
-}
-
-/* Does the member have a condition that makes it doubtful? */
-static bool is_doubtful(const json_t *status, const json_t *member)
-{
-	static const struct fsd_condition any = {.name = "", .summary = "", .remedy = ""};
-	json_auto_t *found = json_array();
-	struct fsd_inquiry q = {.status = status, .mountpoint = "/", .row = &any, .found = found};
-
-	fsd_find_tour_failed(&q);
-	fsd_find_standby_port_taken(&q);
-	fsd_find_standby_lacks_path(&q);
-	return fsd_entry_about(found, member);
-}
-
-/* Would the member refuse leadership now? Only a status with a "quorum" tells. */
-static bool cannot_serve(const json_t *status, const json_t *member)
-{
-	const json_t *unhealthy = fsd_entry_about(fsd_at(status, "quorum.unhealthy"), member);
-
-	return !fsd_is_same_node(member, fsd_at(status, "leader")) &&
-	       fsd_strv_contains(FSD_STRV("silent", "disk-full", "request-stuck", "catching-up"),
-				 fsd_text_at(unhealthy, "code"));
+	return missing ? missing : why_incomplete(status, member);
 }
 
 struct fsd_candidate fsd_takeover_candidate(const json_t *status, const json_t *member)
 {
-	const json_t *facts = facts_of(status, member), *leader = fsd_at(status, "leader");
+	struct fsd_candidate c = by_itself(status, member);
 
-	return (struct fsd_candidate){.is_leader = fsd_is_same_node(member, leader),
-				      .is_voter = fsd_says_at(member, "role", "voter"),
-				      .is_tiebreaker = fsd_flag_at(member, "tiebreaker"),
-				      .is_connected = fsd_member_is_present(status, member),
-				      .cannot_serve = cannot_serve(status, member),
-				      .is_behind = fsd_string_at(facts, "application.behind"),
-				      .is_doubtful = is_doubtful(status, member),
-				      .is_unfit = fsd_string_at(facts, "application.missing"),
-				      .is_incomplete = why_incomplete(status, facts),
-				      .has_address = json_is_boolean(fsd_at(facts, "address.held")),
-				      .report = fsd_application_report_of(
-					      fsd_entry_about(fsd_at(status, "application"),
-							      member))};
+	c.is_incomplete = why_incomplete(status, member);
+	return c;
 }
 
-const json_t *fsd_takeover_disability(const json_t *status, const json_t *member,
-				      enum fsd_takeover purpose)
+/* ---- the obstacle, in words ---------------------------------------------------------------------- */
+
+/* The member for the policy, without what a report says only for the moment. */
+static struct fsd_candidate settled(const json_t *status, const json_t *member,
+				    enum fsd_takeover purpose)
 {
-	FSD_EACH(entry, fsd_at(status, "conditions")) {
-		if (purpose == FSD_TAKEOVER_RETRY && fsd_says_at(entry, "name", "standby-failed"))
-			continue;
-		if (fsd_flag_at(entry, "disables_node") && fsd_is_same_node(entry, member))
+	struct fsd_candidate c = fsd_takeover_candidate(status, member);
+
+	/* The answer to "ask" is newer than the report. */
+	if (json_is_boolean(fsd_at(member, "drained")))
+		c.report.is_drained = fsd_flag_at(member, "drained");
+	/* The facts of a member that has just connected are still due, which is no reason for an alarm. */
+	c.is_incomplete &= facts_of(status, member) || purpose != FSD_TAKEOVER_FAILOVER;
+	/* In maintenance, each `run` counts its node as down. */
+	if (json_is_object(fsd_at(status, "maintenance")) &&
+	    c.report.hindrance == FSD_HINDRANCE_NODE_DOWN)
+		c.report.hindrance = FSD_HINDRANCE_NONE;
+	return c;
+}
+
+/* The first condition that explains an obstacle of the member, or NULL. */
+static const json_t *cause_of(const json_t *status, const json_t *member, enum fsd_takeover purpose)
+{
+	FSD_EACH(entry, fsd_at(status, "conditions"))
+		if (fsd_flag_at(entry, "disables_node") && fsd_is_same_node(entry, member) &&
+		    (purpose != FSD_TAKEOVER_RETRY ||
+		     !fsd_says_at(entry, "name", "standby-failed")))
 			return entry;
-	}
-	return NULL;
-}
-
-/* Returns why a drill must not move to the member, or NULL. A failover asks less: any server with a `run` is better than none. */
-static const char *why_not_now(const json_t *member, const json_t *report)
-{
-	if (fsd_flag_at(member, "drained"))
-		return "is drained ('dqlitefs drain --undo' there ends that)";
-	if (fsd_says_at(report, "state", "failed"))
-		return "rests after the application has failed there (wait, or restart its 'dqlitefs run')";
-	if (report && !fsd_says_at(report, "state", "standby") &&
-	    !fsd_says_at(report, "state", "stopped"))
-		return "has an instance already (it is still ending, or its 'dqlitefs run' lacks --on-leader)";
 	return NULL;
 }
 
 struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *member,
 					  enum fsd_takeover purpose)
 {
-	const json_t *unhealthy = fsd_entry_about(fsd_at(status, "quorum.unhealthy"), member);
-	const json_t *report = fsd_entry_about(fsd_at(status, "application"), member);
-	const json_t *facts = facts_of(status, member);
-	const char *lack = fsd_takeover_lack(status, member);
-	const bool is_planned = purpose != FSD_TAKEOVER_FAILOVER;
-	const bool lacks_run = !report || fsd_says_at(report, "state", "stopped");
-	struct fsd_obstacle o = {.may_end_soon = lacks_run && !fsd_flag_at(member, "tiebreaker")};
+	/* The other ranks have a condition, which says more. */
+	static const char *const clauses[FSD_RANKS] = {
+		[FSD_RANK_DRAINED] = "is drained ('dqlitefs drain --undo' there ends that)",
+		[FSD_RANK_RESTING] =
+			"rests after the application has failed there (wait, or restart its 'dqlitefs run')",
+		[FSD_RANK_NO_RUN] =
+			"has no 'dqlitefs run' with --health or --failover-after (start that service there)",
+		[FSD_RANK_PREVIOUS_INSTANCE] =
+			"has an instance already (it is still ending, or its 'dqlitefs run' lacks --on-leader)",
+		[FSD_RANK_NON_VOTER] = "is not a voter",
+		[FSD_RANK_TIEBREAKER] = "is a tiebreaker"};
+	const struct fsd_candidate c = settled(status, member, purpose);
+	const enum fsd_rank rank = fsd_rank_obstacle(&c, purpose);
+	const json_t *cause = cause_of(status, member, purpose);
 
-	if (fsd_is_same_node(member, fsd_at(status, "leader")))
-		o.why = "is the leader already";
-	else if (!fsd_says_at(member, "role", "voter"))
-		o.why = "is not a voter";
-	else if (is_planned && unhealthy)
-		o.why = fsd_text_at(unhealthy, "why");
-	else if (fsd_flag_at(member, "tiebreaker"))
-		o.why = "is a tiebreaker";
-	else if (is_planned && why_not_now(member, report))
-		o.why = why_not_now(member, report);
-	else if (lacks_run)
-		o.why = "has no 'dqlitefs run' with --health or --failover-after (start that service there)";
-	else if (fsd_takeover_disability(status, member, purpose))
-		o = (struct fsd_obstacle){.why = "is not ready",
-					  .condition =
-						  fsd_takeover_disability(status, member, purpose),
-					  .may_end_soon = true};
-	/* The facts of a member that has just connected are still due, which is no reason for an alarm. */
-	else if (lack && (facts || is_planned))
-		o = (struct fsd_obstacle){
-			.why = "is not set up like the leader (see 'dqlitefs status')",
-			.may_end_soon = true};
-	return o;
+	if (c.is_leader)
+		return (struct fsd_obstacle){.why = "is the leader already"};
+	if (rank == FSD_RANK_READY)
+		return (struct fsd_obstacle){0};
+	if (unhealthy_entry(status, member))
+		return (struct fsd_obstacle){
+			.why = fsd_text_at(unhealthy_entry(status, member), "why")};
+	if (clauses[rank])
+		return (struct fsd_obstacle){.why = clauses[rank],
+					     .may_end_soon = rank == FSD_RANK_NO_RUN ||
+							     rank == FSD_RANK_PREVIOUS_INSTANCE};
+	return (struct fsd_obstacle){
+		.why = cause		 ? "is not ready"
+		       : c.is_incomplete ? "is not set up like the leader (see 'dqlitefs status')"
+					 : "is not ready (see the output of 'dqlitefs run' there)",
+		.condition = cause,
+		.may_end_soon = true};
 }

@@ -1,4 +1,4 @@
-/* Reads from a status what the placement policy needs to rank a member, and why a drill or a check refuses it. [any thread] */
+/* Reads from a status what the placement policy needs to rank a member, and puts its obstacle into words. [any thread] */
 #ifndef FUSEFS_CONDITIONS_TAKEOVER_H
 #define FUSEFS_CONDITIONS_TAKEOVER_H
 
@@ -13,12 +13,6 @@ struct fsd_candidate fsd_takeover_candidate(const json_t *status, const json_t *
 /* Returns what the member's facts show to be missing there, with a remedy, borrowed from `status`; or NULL. */
 const char *fsd_takeover_lack(const json_t *status, const json_t *member);
 
-enum fsd_takeover {
-	FSD_TAKEOVER_FAILOVER, /* the leader fails */
-	FSD_TAKEOVER_DRILL, /* a planned move, which also needs a member that stands by, and is not drained */
-	FSD_TAKEOVER_RETRY, /* a planned move that is to prove a repair, so earlier failures there do not count */
-};
-
 struct fsd_obstacle {
 	const char
 		*why; /* NULL: there is none. Otherwise a clause that follows the member's name. */
@@ -26,14 +20,9 @@ struct fsd_obstacle {
 	bool may_end_soon;	 /* a report that is due within seconds may remove it */
 };
 
-/* Returns the first reason why `member` of `status` could not take over now. The result borrows from `status`, which needs
- * "leader", "facts" and "application". If it is judged, its conditions count too. Only a status with "ask" shows a drained member
- * at once. */
+/* Returns fsd_rank_obstacle() of `member` in words, borrowed from the judged `status`. Only a status with "ask" shows a drained
+ * member at once. */
 struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *member,
 					  enum fsd_takeover purpose);
-
-/* Returns the first condition of the judged `status` that disables `member`, or NULL. */
-const json_t *fsd_takeover_disability(const json_t *status, const json_t *member,
-				      enum fsd_takeover purpose);
 
 #endif

@@ -25,20 +25,16 @@ bool fsd_backoff_is_at_limit(const struct fsd_backoff *b)
 	return b->limit && b->failures >= b->limit;
 }
 
-static void give_up(struct fsd_backoff *b, unsigned failures, uint64_t now_ms)
-{
-	b->turns += failures == b->limit;
-	b->yielded_ms = now_ms;
-	b->declines_until_ms = now_ms + fsd_backoff_rest_ms(b->turns);
-}
-
 void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms)
 {
 	b->calm_since_ms = 0;
 	b->restart_ms = now_ms + delay_ms(&restart, b->failures);
 	b->failures++;
-	if (fsd_backoff_is_at_limit(b))
-		give_up(b, b->failures, now_ms);
+	if (!fsd_backoff_is_at_limit(b))
+		return;
+	b->turns += b->failures == b->limit;
+	b->yielded_ms = now_ms;
+	b->declines_until_ms = now_ms + fsd_backoff_rest_ms(b->turns);
 }
 
 void fsd_backoff_time_out(struct fsd_backoff *b, uint64_t now_ms)
@@ -60,7 +56,7 @@ void fsd_backoff_fail_part(struct fsd_backoff *b, bool is_overdue, uint64_t now_
 		b->part_failures = b->limit - 1;
 	b->part_failures++;
 	if (fsd_backoff_part_is_at_limit(b))
-		give_up(b, b->part_failures, now_ms);
+		b->yielded_ms = now_ms;
 }
 
 void fsd_backoff_stand_by(struct fsd_backoff *b)

@@ -36,7 +36,7 @@ void fsd_backoff_fail(struct fsd_backoff *b, uint64_t now_ms);
 void fsd_backoff_time_out(struct fsd_backoff *b, uint64_t now_ms);
 
 /* Counts the failure of a part while the rest runs; `is_overdue` as for fsd_backoff_time_out(). At the limit, the node yields
- * leadership. */
+ * leadership. It takes no rest, because the next machine may fail as a whole. */
 void fsd_backoff_fail_part(struct fsd_backoff *b, bool is_overdue, uint64_t now_ms);
 
 bool fsd_backoff_part_is_at_limit(const struct fsd_backoff *b);

@@ -61,15 +61,21 @@ static enum fsd_placement_reason why_stay(const struct fsd_placement *p,
 }
 
 /* Is `c` worth the move of an application of which only a part fails? If the health check passes, each member that is ready gets
- * one turn. Otherwise that part may be the one that serves, so each member gets turns, at the longest rest. */
-static bool may_try_part(const struct fsd_candidate *c, enum fsd_partial partial,
+ * one turn. Otherwise that part may be the one that serves, so turns go on, with the longest rest between two of them. */
+static bool may_try_part(const struct fsd_placement_view *v, const struct fsd_candidate *c,
 			 uint32_t trouble_s)
 {
-	if (partial == FSD_PARTIAL_HEALTHY)
-		return fsd_rank_of(c) <= FSD_RANK_GAVE_UP && !c->is_doubtful &&
-		       c->report.yielded_ago_s >= trouble_s;
-	return fsd_rank_of(c) < FSD_RANK_RESTING &&
-	       c->report.yielded_ago_s >= fsd_backoff_rest_ms(FSD_APP_TURNS_MAX) / 1000;
+	const bool is_first_turn = c->report.yielded_ago_s >= trouble_s;
+	bool have_rested = true;
+
+	if (v->self.report.partial == FSD_PARTIAL_HEALTHY)
+		return is_first_turn && fsd_rank_of(c) <= FSD_RANK_GAVE_UP &&
+		       !fsd_rank_has_doubts(c) && c->report.hindrance != FSD_HINDRANCE_UNPROVEN;
+	EACH_OTHER(o, v)
+		have_rested &=
+			!o->report.failover ||
+			o->report.yielded_ago_s >= fsd_backoff_rest_ms(FSD_APP_TURNS_MAX) / 1000;
+	return fsd_rank_of(c) < FSD_RANK_RESTING && (is_first_turn || have_rested);
 }
 
 /* Does `reason` hold on this leader, and would a handover to `c` help? */
@@ -85,7 +91,7 @@ static bool helps(const struct fsd_placement *p, const struct fsd_placement_view
 	switch (reason) {
 	case FSD_LEAVE_FAILING:
 		return own->failover == FSD_FAILOVER_YIELDS && has_turn &&
-		       (own->partial ? may_try_part(c, own->partial, trouble_s)
+		       (own->partial ? may_try_part(v, c, trouble_s)
 				     : fsd_rank_precedes(c, &v->self, trouble_s));
 	case FSD_LEAVE_NO_RUN:
 		return !own->failover &&
@@ -101,7 +107,7 @@ static bool helps(const struct fsd_placement *p, const struct fsd_placement_view
 	case FSD_LEAVE_DRAINED:
 		return p->has_followed && own->failover && fsd_rank_is_sound(c);
 	case FSD_LEAVE_DOUBTFUL: /* a server's transfer may have been an operator's choice */
-		return v->self.is_doubtful && fsd_rank_is_sound(c) &&
+		return fsd_rank_has_doubts(&v->self) && fsd_rank_is_sound(c) &&
 		       (!v->handed_by || other(v, v->handed_by).is_tiebreaker);
 	case FSD_LEAVE_TOUR_DIED:
 		return c->id == p->tour.home && fsd_rank_is_sound(c);
@@ -190,17 +196,21 @@ bool fsd_placement_lease(struct fsd_placement *p, uint64_t tour, uint64_t leader
 bool fsd_placement_suits(const struct fsd_placement_view *v, uint64_t id)
 {
 	struct fsd_candidate it = other(v, id);
-	bool fails_over = v->self.report.failover;
+	bool fails_over = v->self.report.failover, has_equal = false;
 
 	if (v->is_in_maintenance)
 		return true;
-	EACH_OTHER(c, v)
+	EACH_OTHER(c, v) {
 		fails_over |= c->report.failover;
+		has_equal |= fsd_rank_is_sound(c) && !c->is_different;
+	}
+	if (it.is_different && has_equal)
+		return false;
 	/* Raftlog has newer knowledge of these than the view. */
 	it.is_voter = it.is_connected = true;
 	it.cannot_serve = it.is_leader = false;
 	return fails_over ? fsd_rank_is_sound(&it)
-			  : !it.is_unfit && !it.is_incomplete && !it.is_doubtful;
+			  : !it.is_unfit && !it.is_incomplete && !fsd_rank_has_doubts(&it);
 }
 
 const struct fsd_candidate *fsd_placement_standby(const struct fsd_placement_view *v)

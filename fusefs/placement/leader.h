@@ -79,7 +79,8 @@ bool fsd_placement_lease(struct fsd_placement *p, uint64_t tour, uint64_t leader
 			 uint64_t now_ms);
 
 /* Is the other member `id` a good next leader? Raftlog asks that for a tiebreaker, and for a leader that is slow, sick or stopping.
- * Where any member has `run --failover-after`, it must be sound. In maintenance, every member is good. */
+ * Where any member has `run --failover-after`, it must be sound, and differ only if all sound ones do.
+ * In maintenance, every member is good. */
 bool fsd_placement_suits(const struct fsd_placement_view *v, uint64_t id);
 
 /* The best target of an operator's move that names none, borrowed from `v`. NULL: no member could start the application. */

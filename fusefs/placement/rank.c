@@ -28,11 +28,18 @@ static enum fsd_rank reported_rank(const struct fsd_candidate *c)
 								     : FSD_RANK_READY;
 }
 
+bool fsd_rank_has_doubts(const struct fsd_candidate *c)
+{
+	return c->is_doubtful || c->has_failed_visit;
+}
+
 enum fsd_rank fsd_rank_of(const struct fsd_candidate *c)
 {
 	const bool applies[FSD_RANKS] = {[FSD_RANK_BEHIND] = c->is_behind,
-					 [FSD_RANK_DOUBTFUL] = c->is_doubtful,
-					 [FSD_RANK_GAVE_UP] = c->report.yielded_ago_s != UINT32_MAX,
+					 [FSD_RANK_DIFFERENT] = c->is_different,
+					 [FSD_RANK_DOUBTFUL] = fsd_rank_has_doubts(c),
+					 [FSD_RANK_GAVE_UP] = c->has_failed ||
+							      c->report.yielded_ago_s != UINT32_MAX,
 					 [FSD_RANK_DRAINED] = c->report.is_drained,
 					 [FSD_RANK_UNFIT] = c->is_unfit,
 					 [FSD_RANK_INCOMPLETE] = c->is_incomplete,
@@ -55,13 +62,38 @@ bool fsd_rank_can_lead(const struct fsd_candidate *c)
 
 bool fsd_rank_is_sound(const struct fsd_candidate *c)
 {
-	return c->report.failover && fsd_rank_of(c) <= FSD_RANK_BEHIND;
+	return c->report.failover && fsd_rank_of(c) <= FSD_RANK_DIFFERENT;
 }
 
 bool fsd_rank_takes_planned_move(const struct fsd_candidate *c)
 {
 	return !c->is_leader && fsd_rank_can_lead(c) && c->report.state != FSD_APP_STOPPED &&
 	       !c->report.is_drained && !c->is_unfit && !c->is_incomplete;
+}
+
+bool fsd_rank_claims_addresses(const struct fsd_candidate *c, const struct fsd_candidate *other)
+{
+	struct fsd_candidate complete = *c;
+
+	complete.is_incomplete = false;
+	if (fsd_rank_of(&complete) == FSD_RANK_NO_RUN)
+		return other->report.state == FSD_APP_STOPPED;
+	return fsd_rank_of(&complete) <= FSD_RANK_DIFFERENT;
+}
+
+enum fsd_rank fsd_rank_obstacle(const struct fsd_candidate *c, enum fsd_takeover purpose)
+{
+	struct fsd_candidate rest = *c;
+
+	rest.has_failed_visit = false;
+	rest.report.yielded_ago_s = UINT32_MAX; /* it only orders the turns */
+	rest.report.is_drained &= purpose != FSD_TAKEOVER_FAILOVER;
+	rest.has_failed &= purpose != FSD_TAKEOVER_RETRY;
+	if (fsd_rank_of(&rest) > FSD_RANK_UNPROVEN)
+		return fsd_rank_of(&rest);
+	return purpose == FSD_TAKEOVER_FAILOVER || c->report.state == FSD_APP_STANDBY
+		       ? FSD_RANK_READY
+		       : FSD_RANK_PREVIOUS_INSTANCE;
 }
 
 bool fsd_rank_precedes(const struct fsd_candidate *a, const struct fsd_candidate *b,

@@ -43,7 +43,7 @@ static void doubtful_leader_hands_on_only_if_no_server_chose_it(void **state)
 	struct fsd_placement_view v = healthy();
 	struct fsd_placement p = {0};
 
-	v.self.is_doubtful = v.others[1].is_tiebreaker = true;
+	v.self.has_failed_visit = v.others[1].is_tiebreaker = true;
 	v.handed_by = SECOND;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
 	v.handed_by = THIRD;
@@ -78,7 +78,9 @@ static void failing_part_gives_each_machine_one_turn(void **state)
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, THIRD);
 	v.others[1].report.yielded_ago_s = 1;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
-	v.others[0].report.yielded_ago_s = 300;
+	v.others[0].report.yielded_ago_s = 301;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+	v.others[1].report.yielded_ago_s = 300;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
 	v.self.report.partial = FSD_PARTIAL_HEALTHY;
 	v.others[0].report.yielded_ago_s = 86400;
@@ -89,8 +91,8 @@ static void failing_part_gives_each_machine_one_turn(void **state)
 /* Is the first of two members incomplete, if they cannot hold so many of two floating addresses? `role` is the second's. */
 static bool is_incomplete(size_t unusable_first, size_t unusable_second, const char *role)
 {
-	json_auto_t *status = json_pack("{s:[{s:s}, {s:s, s:s}], s:{}}", "members", "node", "1",
-					"node", "2", "role", role, "facts");
+	json_auto_t *status = json_pack("{s:[{s:s}, {s:s, s:s, s:b}], s:{}}", "members", "node",
+					"1", "node", "2", "role", role, "connected", 1, "facts");
 
 	for (size_t i = 0; i < 2; i++) {
 		const size_t count = i ? unusable_second : unusable_first;
@@ -111,6 +113,45 @@ static void address_that_all_machines_lack_keeps_none_from_its_turn(void **state
 	assert_true(is_incomplete(1, 0, "voter"));
 	assert_false(is_incomplete(1, 0, "standby"));
 	assert_true(is_incomplete(2, 2, "voter"));
+}
+
+static void standby_that_differs_comes_after_an_equal_one(void **state)
+{
+	json_auto_t *status =
+		json_pack("{s:{s:s}, s:[{s:s}], s:{s:{s:{s:s}}, s:{s:{s:s}}}}", "leader", "node",
+			  "1", "members", "node", "2", "facts", "1", "application", "version",
+			  "new", "2", "application", "version", "old");
+	struct fsd_placement_view v = healthy();
+
+	v.others[0].is_different =
+		fsd_takeover_candidate(status, json_array_get(fsd_at(status, "members"), 0))
+			.is_different;
+	assert_int_equal(fsd_placement_standby(&v)->id, THIRD);
+	assert_false(fsd_placement_suits(&v, SECOND));
+	v.others[1].is_different = true;
+	assert_int_equal(fsd_placement_standby(&v)->id, SECOND);
+	assert_true(fsd_placement_suits(&v, SECOND));
+}
+
+/* Is a failover ready, if the only standby reports this hindrance? */
+static bool is_ready_with(const char *hindrance)
+{
+	json_auto_t *status = json_pack(
+		"{s:s, s:{s:s}, s:[{s:s, s:s, s:b}, {s:s, s:s, s:b}], s:[{s:s, s:s}, {s:s, s:s, s:s}]}",
+		"application_state", "running", "leader", "node", "1", "members", "node", "1",
+		"role", "voter", "connected", 1, "node", "2", "role", "voter", "connected", 1,
+		"application", "node", "1", "state", "running", "node", "2", "state", "standby",
+		"hindrance", hindrance);
+
+	fsd_conditions_judge(status, "/app");
+	return !fsd_conditions_find(status, "no-standby", NULL);
+}
+
+static void standby_that_the_policy_passes_over_is_not_ready(void **state)
+{
+	assert_true(is_ready_with("none"));
+	assert_false(is_ready_with("previous-instance"));
+	assert_false(is_ready_with("node-down"));
 }
 
 static void notification_names_the_ban_of_a_machine(void **state)
@@ -180,6 +221,8 @@ int main(void)
 		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
 		cmocka_unit_test(failing_part_gives_each_machine_one_turn),
 		cmocka_unit_test(address_that_all_machines_lack_keeps_none_from_its_turn),
+		cmocka_unit_test(standby_that_differs_comes_after_an_equal_one),
+		cmocka_unit_test(standby_that_the_policy_passes_over_is_not_ready),
 		cmocka_unit_test(notification_names_the_ban_of_a_machine),
 		cmocka_unit_test(standby_that_cannot_lead_promises_no_turn),
 		cmocka_unit_test(standby_promises_no_turn_after_an_operators_stop),

@@ -61,7 +61,7 @@ void fsd_drill_explain_obstacle(struct fsd_drill *d, const json_t *member,
 				  fsd_text_at(condition, "remedy"));
 }
 
-/* Aims the drill at the member of the best rank that can take over. Among equals it is the first after the leader, so that
+/* Aims the drill at the member without an obstacle whose turn comes first. Among equals it is the first after the leader, so that
  * repeated drills visit every node. */
 static enum verdict choose(struct fsd_drill *d)
 {
@@ -70,7 +70,7 @@ static enum verdict choose(struct fsd_drill *d)
 	char error[FSD_ERRMSG_SIZE];
 	const json_t *wanted = d->wanted ? fsd_members_find(d->status, d->wanted, error) : NULL;
 	json_t *best = NULL;
-	enum fsd_rank best_rank = FSD_RANKS;
+	struct fsd_candidate best_candidate = {0};
 	enum verdict verdict = NOT_READY;
 	size_t leader = 0, unfit = 0;
 
@@ -88,9 +88,9 @@ static enum verdict choose(struct fsd_drill *d)
 		if (!obstacle.why) {
 			const struct fsd_candidate c = fsd_takeover_candidate(d->status, member);
 
-			if (fsd_rank_of(&c) < best_rank) {
+			if (!best || fsd_rank_precedes(&c, &best_candidate, 0)) {
 				best = member;
-				best_rank = fsd_rank_of(&c);
+				best_candidate = c;
 			}
 			continue;
 		}

@@ -4,6 +4,7 @@
 
 #define NEWS_MS 15000	/* until an election is over, and every report is current */
 #define SETTLE_MS 60000 /* for elections, handovers and the good start */
+#define ROUND_MS 290000 /* the longest rest, less the age of a report */
 #define REST_MS 40000	/* without a change; one history in 32 outlasts FSD_CALM_MS too */
 
 static void find(struct cluster *c, const struct member *m, const char *finding)
@@ -16,7 +17,7 @@ static void find(struct cluster *c, const struct member *m, const char *finding)
 static bool is_server(const struct member *m)
 {
 	return is_reachable(m) && !m->is_tiebreaker && !m->is_non_voter && !m->is_full &&
-	       !m->lacks_run;
+	       !m->lacks_run && m->lost_addresses < ADDRESSES;
 }
 
 static bool is_banned(const struct member *m)
@@ -27,7 +28,13 @@ static bool is_banned(const struct member *m)
 static bool is_healthy(const struct member *m)
 {
 	return m->run.state == RUNNING && m->behaviour == WORKS && !m->frozen_until_ms &&
-	       !m->is_full;
+	       !m->is_full && m->lost_addresses < ADDRESSES;
+}
+
+static bool is_flawed(const struct member *m)
+{
+	return m->is_drained || m->is_doubtful || m->has_failed_visit || m->is_unfit ||
+	       is_banned(m) || m->lacks_run;
 }
 
 void check_start(struct cluster *c, const struct member *m)
@@ -40,20 +47,26 @@ void check_start(struct cluster *c, const struct member *m)
 
 void check_handover(struct cluster *c, const struct member *from, const struct member *to)
 {
-	const bool is_flawed =
-		to->is_drained || to->is_doubtful || to->is_unfit || is_banned(to) || to->lacks_run;
+	const bool is_for_part = from->part_fails && !from->is_drained && !from->has_failed_visit &&
+				 from->lost_addresses <= to->lost_addresses;
 
-	if (c->now_ms >= c->calm_ms && is_healthy(from) && is_flawed)
+	if (c->now_ms < c->calm_ms || !is_healthy(from))
+		return;
+	if (is_flawed(to) && (!from->part_fails || c->has_health_check))
 		find(c, from, "a healthy application moves to a machine that is not ready");
+	if (is_for_part && to->gave_up_part_ms && to->run.backoff.yielded_ms &&
+	    c->now_ms < to->gave_up_part_ms + ROUND_MS)
+		find(c, from, "a failing part moves the application in circles");
 }
 
 /* How long the application takes to use up its failures on this machine. */
 static uint64_t turn_ms(const struct member *m)
 {
-	if (m->behaviour == WORKS && !m->is_full)
+	if (m->behaviour == HANGS)
+		return FSD_STALL_MS + 2 * FSD_STOP_MS + 1000;
+	if (m->behaviour == WORKS && !m->is_full && !m->part_fails)
 		return 0;
-	return FAILOVER_AFTER *
-	       (m->behaviour == HANGS ? FSD_STALL_MS + FSD_STOP_MS + 1000 : 2 * CRASH_MS + 2000);
+	return FAILOVER_AFTER * (2 * CRASH_MS + 2000);
 }
 
 /* The stated time: the waits that are under way, the turn that is under way, and one turn of each machine on which it fails. A
@@ -113,16 +126,39 @@ static void check_named_bans(struct cluster *c)
 	}
 }
 
+/* At rest, no member without a flaw can hold more floating addresses than the leader. */
+static void check_addresses(struct cluster *c)
+{
+	EACH_MEMBER(m, c)
+		if (is_server(m) && !is_flawed(m) && !m->run.has_failed &&
+		    m->lost_addresses < c->leader->lost_addresses)
+			find(c, m, "an address is on no machine, although this one could hold it");
+}
+
+/* Without a health check, a failing part may be the one that serves, so its rounds never end. */
+static bool has_rounds(struct cluster *c)
+{
+	bool part_fails = false;
+
+	EACH_MEMBER(m, c)
+		part_fails |= m->part_fails;
+	return part_fails && !c->has_health_check;
+}
+
 bool check_outcome(struct cluster *c)
 {
 	const uint64_t deadline_ms = deadline_of(c),
-		       rest_ms = REST_MS + (draw(c, 32) ? 0 : FSD_CALM_MS);
+		       rest_ms = REST_MS + (draw(c, 32) || has_rounds(c) ? 0 : FSD_CALM_MS);
 	uint64_t steady_ms = c->now_ms;
 
 	trace(c, NULL, "* faults end");
 	c->calm_ms = c->now_ms + NEWS_MS;
-	EACH_MEMBER(m, c)
+	EACH_MEMBER(m, c) {
 		steady_ms = MAX(steady_ms, MIN(m->frozen_until_ms, c->now_ms + WATCHDOG_MS));
+		if (c->has_addresses) /* a pin or a tour's lease delays their move */
+			steady_ms = MAX(steady_ms, MAX(m->daemon.placement.pinned_until_ms,
+						       m->daemon.placement.tour.until_ms));
+	}
 	while (!c->finding && c->now_ms < steady_ms + rest_ms) {
 		tick(c);
 		if (runs_once(c) || !is_due(c))
@@ -133,5 +169,43 @@ bool check_outcome(struct cluster *c)
 	}
 	if (c->leader && !runs_once(c))
 		check_named_bans(c);
+	if (runs_once(c))
+		check_addresses(c);
 	return runs_once(c);
+}
+
+/* Does the leader's status count `m` as a standby that is ready? */
+static bool is_ready(struct cluster *c, const struct member *m)
+{
+	struct fsd_placement_view view;
+
+	if (c->plant == READY_BY_RUN_ALONE)
+		return m != c->leader && is_reachable(m) && !m->is_tiebreaker && !m->lacks_run;
+	view_of(c, c->leader, &view);
+	for (const struct fsd_candidate *it = view.others; it < view.others + view.other_count;
+	     it++)
+		if (it->id == m->id)
+			return fsd_rank_obstacle(it, FSD_TAKEOVER_FAILOVER) == FSD_RANK_READY;
+	return false;
+}
+
+/* No status can know that a start will fail, so only a standby on which the application works is a promise. */
+void check_readiness(struct cluster *c)
+{
+	struct member *leader = c->leader;
+	bool is_promised = false;
+
+	EACH_MEMBER(m, c)
+		is_promised |= is_ready(c, m) && m->behaviour == WORKS;
+	if (!is_promised || c->finding)
+		return;
+	trace(c, leader, "* fails while a failover is ready");
+	if (draw(c, 2))
+		switch_power(c, leader);
+	else if (c->has_addresses && draw(c, 2))
+		leader->lost_addresses = ADDRESSES;
+	else
+		leader->behaviour = EXITS;
+	if (has_majority(c) && !check_outcome(c))
+		find(c, NULL, "a failover that was ready has failed");
 }

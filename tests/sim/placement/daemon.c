@@ -60,7 +60,8 @@ static void plant_in_peer(const struct cluster *c, struct fsd_candidate *it)
 {
 	it->cannot_serve |= c->plant == DRAINED_NEVER_TRIES && it->report.is_drained;
 	it->is_incomplete |= c->plant == UNFIT_NEVER_TRIES && it->is_unfit;
-	it->is_doubtful &= c->plant != DOUBTS_NOT_SHARED;
+	if (c->plant == DOUBTS_NOT_SHARED)
+		it->is_doubtful = it->has_failed_visit = false;
 	if (c->plant == TURNS_FORGOTTEN)
 		it->report.yielded_ago_s = UINT32_MAX;
 }
@@ -73,15 +74,30 @@ static struct note own_note(const struct cluster *c, const struct member *m)
 	if (c->now_ms >= note.until_ms)
 		note = (struct note){.report.yielded_ago_s = UINT32_MAX};
 	note.report.is_drained = m->is_drained;
+	note.lost_addresses = m->lost_addresses;
 	if (m->is_drained && note.report.failover == FSD_FAILOVER_ACCEPTS)
 		note.report.failover = FSD_FAILOVER_DECLINES;
 	note.until_ms = c->now_ms + FSD_APP_VALID_MS;
 	return note;
 }
 
+/* What conditions/takeover.c makes of the addresses that each member has `lost`. Both arrays are in the order of the members. */
+static void compare_addresses(const struct cluster *c, struct fsd_candidate **all,
+			      const unsigned *lost)
+{
+	for (unsigned i = 0; i < c->count; i++) {
+		all[i]->is_incomplete |= lost[i] == ADDRESSES;
+		for (unsigned j = 0; j < c->count && c->plant != ADDRESSES_NOT_COMPARED; j++)
+			all[i]->is_incomplete |=
+				lost[j] < lost[i] && fsd_rank_claims_addresses(all[j], all[i]);
+	}
+}
+
 void view_of(struct cluster *c, const struct member *m, struct fsd_placement_view *view)
 {
 	const struct note own = own_note(c, m), none = {0};
+	struct fsd_candidate *all[MEMBERS_MAX];
+	unsigned lost[MEMBERS_MAX];
 
 	view->other_count = 0;
 	view->is_in_maintenance = c->is_in_maintenance;
@@ -99,9 +115,16 @@ void view_of(struct cluster *c, const struct member *m, struct fsd_placement_vie
 					     .is_tiebreaker = o->is_tiebreaker,
 					     .is_connected =
 						     o == m || (is_reachable(m) && is_reachable(o)),
-					     .is_doubtful = o->is_doubtful,
+					     .is_different = o->is_different && o != c->leader,
+					     .has_failed_visit = o->has_failed_visit,
+					     .is_doubtful = o->is_doubtful && o != c->leader,
+					     .has_failed = note->has_failed &&
+							   note->report.state == FSD_APP_STANDBY,
+					     .has_address = c->has_addresses && note->until_ms,
 					     .is_unfit = note->is_unfit,
 					     .report = note->report};
+		all[o->id - 1] = it;
+		lost[o->id - 1] = note->lost_addresses;
 		if (o == m)
 			continue;
 		/* Raftlog shows a drain as it shows a full disk. */
@@ -109,14 +132,17 @@ void view_of(struct cluster *c, const struct member *m, struct fsd_placement_vie
 				   !m->is_tiebreaker;
 		plant_in_peer(c, it);
 	}
+	compare_addresses(c, all, lost);
 }
 
 bool daemon_take_report(struct cluster *c, struct member *m)
 {
 	struct fsd_placement_view view;
 
-	m->daemon.own =
-		(struct note){c->now_ms + FSD_APP_VALID_MS, m->run.turn.is_unfit, m->run.report};
+	m->daemon.own = (struct note){.until_ms = c->now_ms + FSD_APP_VALID_MS,
+				      .is_unfit = m->run.turn.is_unfit,
+				      .has_failed = m->run.has_failed,
+				      .report = m->run.report};
 	if (m->run.report.failover != FSD_FAILOVER_YIELDS)
 		return false;
 	view_of(c, m, &view);
@@ -134,6 +160,8 @@ int daemon_move(struct cluster *c, struct member *from, struct member *to, bool 
 	from->daemon.moves_until_ms = c->now_ms + MOVE_LEASE_MS;
 	if (from->has_processes && c->now_ms < from->daemon.own.until_ms && !is_forced)
 		return -EINPROGRESS;
+	if (from->run.report.partial && from->run.report.failover == FSD_FAILOVER_YIELDS)
+		from->gave_up_part_ms = c->now_ms;
 	make_leader(c, to, from);
 	return 0;
 }

@@ -53,7 +53,7 @@ static bool move_to(struct cluster *c, struct member *to)
 
 /* ---- the steps of a history ---- */
 
-static void switch_power(struct cluster *c, struct member *m)
+void switch_power(struct cluster *c, struct member *m)
 {
 	toggle(c, m, &m->is_off, "* loses power", "* boots");
 	m->daemon = (struct daemon){0};
@@ -81,6 +81,32 @@ static void switch_proof(struct cluster *c, struct member *m)
 static void switch_doubt(struct cluster *c, struct member *m)
 {
 	toggle(c, m, &m->is_doubtful, "* has a taken port", "* has its port");
+}
+
+static void switch_configuration(struct cluster *c, struct member *m)
+{
+	toggle(c, m, &m->is_different, "* differs", "* is equal");
+}
+
+static void change_network(struct cluster *c, struct member *m)
+{
+	static const char *const events[] = {"* has all addresses", "* lacks an address",
+					     "* lacks all addresses"};
+
+	if (!c->has_addresses)
+		return;
+	m->lost_addresses = draw(c, ADDRESSES + 1);
+	trace(c, m, events[m->lost_addresses]);
+}
+
+/* A part begins or ceases to fail, on one machine or on all. */
+static void switch_part(struct cluster *c, struct member *m)
+{
+	const bool fails = !m->part_fails, is_everywhere = draw(c, 2);
+
+	EACH_MEMBER(o, c)
+		if (c->has_parts && o->part_fails != fails && (o == m || is_everywhere))
+			toggle(c, o, &o->part_fails, "* has a failing part", "* has a sound part");
 }
 
 static void switch_bind(struct cluster *c, struct member *m)
@@ -184,7 +210,7 @@ static void tour(struct cluster *c, struct member *m)
 		pass(c, draw(c, 10000));
 		if (draw(c, 2))
 			return;
-		m->is_doubtful = m->behaviour != WORKS;
+		m->has_failed_visit = m->behaviour != WORKS || m->part_fails;
 		move_to(c, home);
 	}
 	lease(c, id, home, 0);
@@ -232,6 +258,10 @@ void play_history(struct cluster *c)
 									   switch_disk,
 									   switch_proof,
 									   switch_doubt,
+									   switch_configuration,
+									   change_network,
+									   change_network,
+									   switch_part,
 									   switch_bind,
 									   switch_run,
 									   freeze_run,
@@ -248,6 +278,9 @@ void play_history(struct cluster *c)
 	static const unsigned pauses_ms[] = {1, 2000, 8000, 40000};
 
 	boot(c, draw(c, 2) ? 3 : 1 + draw(c, MEMBERS_MAX));
+	c->has_addresses = draw(c, 2);
+	c->has_parts = draw(c, 2);
+	c->has_health_check = draw(c, 2);
 	if (c->count >= 3 && !draw(c, 4))
 		toggle(c, &c->members[2], &c->members[2].is_tiebreaker, "* is a tiebreaker", NULL);
 	if (c->count >= 4 && !draw(c, 4))
@@ -289,7 +322,7 @@ void enter_state(struct cluster *c, uint64_t number)
 		m->is_replaced = kind == REPLACED;
 		m->is_unbound = kind == UNBOUND;
 		m->is_drained = set & DRAINED;
-		m->is_doubtful = set & DOUBTFUL;
+		m->has_failed_visit = set & DOUBTFUL;
 		m->is_unfit = set & UNFIT;
 		m->behaviour = set & BROKEN ? EXITS : WORKS;
 		for (unsigned i = 0; set & RESTING && i < FAILOVER_AFTER; i++)

@@ -21,7 +21,10 @@ static const char *const plants[PLANTS] = {[DRAINED_NEVER_TRIES] = "drained-neve
 					   [STOP_WITHOUT_LIMIT] = "stop-without-limit",
 					   [NO_WATCHDOG] = "no-watchdog",
 					   [TURNS_FORGOTTEN] = "turns-forgotten",
-					   [DOUBTS_NOT_SHARED] = "doubts-not-shared"};
+					   [DOUBTS_NOT_SHARED] = "doubts-not-shared",
+					   [ADDRESSES_NOT_COMPARED] = "addresses-not-compared",
+					   [PART_FAILS_THE_WHOLE] = "part-fails-the-whole",
+					   [READY_BY_RUN_ALONE] = "ready-by-run-alone"};
 
 struct options {
 	uint64_t first, count;
@@ -113,7 +116,10 @@ int main(int argc, char **argv)
 			enter_state(&c, number);
 		else
 			play_history(&c);
-		running += check_outcome(&c);
+		if (check_outcome(&c)) {
+			running++;
+			check_readiness(&c);
+		}
 		findings += c.finding != NULL;
 		if (c.finding)
 			printf("%s; to repeat it: %s--first %" PRIu64 " --trace\n", c.finding,

@@ -17,6 +17,7 @@
 #define FAILOVER_AFTER 3
 #define WATCHDOG_MS 45000 /* of packaging/dqlitefs-run@.service */
 #define CRASH_MS 4000
+#define ADDRESSES 2 /* of a cluster that has floating addresses */
 #define NEVER (UINT64_MAX / 2)
 
 /* What the application does on one machine. One that CRASHES looks healthy for CRASH_MS. One that HANGS also ignores its stop. */
@@ -33,12 +34,14 @@ struct run {
 	struct fsd_application_report report;
 	uint64_t due_ms;    /* when its instance becomes healthy, fails, or has stopped */
 	uint64_t proved_ms; /* when its first proof ends */
+	bool has_failed;    /* and has not run since */
 };
 
 /* A node's report, with the facts that travel beside it. */
 struct note {
 	uint64_t until_ms;
-	bool is_unfit;
+	bool is_unfit, has_failed;
+	unsigned lost_addresses;
 	struct fsd_application_report report;
 };
 
@@ -53,9 +56,13 @@ struct member {
 	uint64_t id; /* its index plus 1 */
 	bool is_tiebreaker, is_non_voter;
 	bool is_off, is_cut_off, is_full, lacks_run;
-	bool is_drained, is_doubtful, is_unfit; /* ranks */
-	bool is_replaced, is_unbound;		/* bans */
+	bool is_drained, is_different, is_doubtful, has_failed_visit, is_unfit; /* ranks */
+	bool is_replaced, is_unbound;						/* bans */
 	enum behaviour behaviour;
+	bool part_fails;	 /* while the rest works */
+	unsigned lost_addresses; /* the floating addresses that it cannot hold */
+	uint64_t
+		gave_up_part_ms; /* when a failing part last made it hand over, by the memory of its `run`; or 0 */
 	unsigned late_ticks;
 	uint64_t frozen_until_ms; /* its `run`, which the watchdog then replaces; or 0 */
 	bool has_processes;	  /* of the application */
@@ -75,6 +82,9 @@ enum plant {
 	NO_WATCHDOG,
 	TURNS_FORGOTTEN,
 	DOUBTS_NOT_SHARED,
+	ADDRESSES_NOT_COMPARED,
+	PART_FAILS_THE_WHOLE,
+	READY_BY_RUN_ALONE,
 	PLANTS
 };
 
@@ -86,6 +96,7 @@ struct cluster {
 	uint64_t handed_by, leader_since_ms;
 	uint64_t election_ms; /* when the next leader is elected; or 0 */
 	bool is_in_maintenance;
+	bool has_addresses, has_parts, has_health_check;
 	uint64_t calm_ms; /* when the last fault has ended and every report has arrived */
 	enum plant plant;
 	bool is_traced;
@@ -118,6 +129,8 @@ void run_step(struct cluster *c, struct member *m);
 /* faults.c */
 /* A random number below `bound`. */
 unsigned draw(struct cluster *c, unsigned bound);
+/* Cuts the power of a member, or boots it. */
+void switch_power(struct cluster *c, struct member *m);
 /* Plays the random history of `c->random` on a new cluster. */
 void play_history(struct cluster *c);
 /* The number of states of three members, and a new cluster in the state with one of those numbers. */
@@ -129,5 +142,7 @@ void check_start(struct cluster *c, const struct member *m);
 void check_handover(struct cluster *c, const struct member *from, const struct member *to);
 /* Runs the cluster without further faults until it is at rest. Returns whether the application runs then. */
 bool check_outcome(struct cluster *c);
+/* After check_outcome(): if a failover counts as ready, makes the leader fail, and checks the outcome again. */
+void check_readiness(struct cluster *c);
 
 #endif

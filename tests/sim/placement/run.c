@@ -8,7 +8,7 @@ void run_restart(struct cluster *c, struct member *m)
 	m->run = (struct run){.backoff.limit = FAILOVER_AFTER,
 			      .proved_ms = c->now_ms + draw(c, BRIEF_MS)};
 	m->has_processes = false;
-	m->frozen_until_ms = 0;
+	m->frozen_until_ms = m->gave_up_part_ms = 0;
 }
 
 static bool has_instance(const struct run *r)
@@ -51,6 +51,7 @@ static enum fsd_application_state shown_state(const struct cluster *c, const str
 static void report(struct cluster *c, struct member *m)
 {
 	fsd_turn_report(turn_of(c, m), &m->run.backoff, shown_state(c, m), &m->run.report);
+	m->run.has_failed &= m->run.state != RUNNING || m->run.turn.partial;
 	m->run.turn.hands_over = daemon_take_report(c, m);
 }
 
@@ -61,8 +62,14 @@ static void stop(struct cluster *c, struct member *m, enum run_state state)
 	const uint64_t limit_ms = c->plant == STOP_WITHOUT_LIMIT ? NEVER : stated_ms;
 
 	trace(c, m, state == FAILED ? "fails" : "stops");
-	if (state == FAILED)
-		fsd_backoff_fail(&m->run.backoff, c->now_ms);
+	if (state == FAILED) {
+		if (m->run.state == STARTING && m->behaviour == HANGS)
+			fsd_backoff_time_out(&m->run.backoff, c->now_ms);
+		else
+			fsd_backoff_fail(&m->run.backoff, c->now_ms);
+		m->run.has_failed = true;
+		m->run.turn.partial = FSD_PARTIAL_NO;
+	}
 	m->run.state = state;
 	m->run.due_ms = c->now_ms + (m->behaviour == HANGS ? limit_ms : draw(c, BRIEF_MS));
 	report(c, m);
@@ -76,6 +83,8 @@ static void start(struct cluster *c, struct member *m)
 	check_start(c, m);
 	m->has_processes = true;
 	m->run.state = STARTING;
+	m->run.turn.partial = FSD_PARTIAL_NO;
+	m->run.backoff.part_failures = 0;
 	m->run.due_ms = c->now_ms + (m->behaviour == HANGS ? limit_ms : draw(c, BRIEF_MS));
 }
 
@@ -99,6 +108,20 @@ static void follow_node(struct cluster *c, struct member *m)
 		start(c, m);
 }
 
+/* A part fails every CRASH_MS, and restarts alone. */
+static void watch_part(struct cluster *c, struct member *m)
+{
+	struct run *r = &m->run;
+
+	r->turn.partial = FSD_PARTIAL_NO;
+	if (!m->part_fails)
+		return;
+	r->turn.partial = c->has_health_check ? FSD_PARTIAL_HEALTHY : FSD_PARTIAL_UNCHECKED;
+	r->has_failed = true;
+	r->due_ms = c->now_ms + CRASH_MS;
+	fsd_backoff_fail_part(&r->backoff, false, c->now_ms);
+}
+
 static void watch_instance(struct cluster *c, struct member *m)
 {
 	struct run *r = &m->run;
@@ -108,9 +131,13 @@ static void watch_instance(struct cluster *c, struct member *m)
 	if (r->state == STARTING && (m->behaviour == WORKS || m->behaviour == CRASHES)) {
 		trace(c, m, "is healthy");
 		r->state = RUNNING;
+		watch_part(c, m);
 		r->due_ms = c->now_ms + CRASH_MS;
-	} else if (m->behaviour != WORKS || m->is_full) {
+	} else if (m->behaviour != WORKS || m->is_full ||
+		   (m->part_fails && c->plant == PART_FAILS_THE_WHOLE)) {
 		stop(c, m, FAILED);
+	} else {
+		watch_part(c, m);
 	}
 }
 
