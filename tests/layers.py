@@ -54,6 +54,9 @@ ROOMS = {
     "fusefs/setup": "base data units binds survey .",
 }
 
+# A subfolder that only gathers files by their subject. All rules count them as files of the folder above.
+ANNEXES = {"fusefs/daemon/app"}
+
 # What is visible outside its file begins with one of these.
 PREFIXES = {"raftlog": ("rlog_",), "walrepl": ("wrep_", "walrepl_"), "fusefs": ("fsd_",)}
 
@@ -115,7 +118,8 @@ class Tree:
 
 
 def folder(file):
-    return file.rpartition("/")[0]
+    path = file.rpartition("/")[0]
+    return folder(path) if path in ANNEXES else path
 
 
 def library(file):

@@ -10,7 +10,7 @@
 #include "backup/tree/room.h"
 #include "backup/tree/sink.h"
 #include "client/cli.h"
-#include "daemon/maintenance.h"
+#include "daemon/app/maintenance.h"
 #include "daemon/mountless.h"
 #include "node/identity.h"
 #include "requests.h"

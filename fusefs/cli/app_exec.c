@@ -3,7 +3,7 @@
  * Maintenance stops the application, and also every failover. The fact "exec" makes the nodes refuse planned moves, `app start`
  * and a second `app exec`. It lapses if this process is killed, but maintenance stays: the data may be half migrated.
  *
- * This machine's version of the application counts as outdated (daemon/outdated.h) before the command starts. Afterwards, the
+ * This machine's version of the application counts as outdated (daemon/app/outdated.h) before the command starts. Afterwards, the
  * version that it has then counts as current, and each package, image or program that the command has exchanged counts as replaced.
  * Meanwhile the file RECORD has the state before the command, so that a later process can make that comparison.
  */

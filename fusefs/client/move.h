@@ -1,4 +1,4 @@
-/* The command line's side of a planned move: daemon/move.h. */
+/* The command line's side of a planned move: daemon/app/move.h. */
 #ifndef FUSEFS_CLIENT_MOVE_H
 #define FUSEFS_CLIENT_MOVE_H
 

@@ -1,4 +1,4 @@
-/* Tells the cluster about a tour (`drill --all`), which it remembers: daemon/tours.h. Only root may call these. */
+/* Tells the cluster about a tour (`drill --all`), which it remembers: daemon/app/tours.h. Only root may call these. */
 #ifndef FUSEFS_CLIENT_TOURS_H
 #define FUSEFS_CLIENT_TOURS_H
 

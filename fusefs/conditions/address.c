@@ -1,4 +1,4 @@
-/* The predicates about the floating address, from the members' topic "address" (daemon/address.h). */
+/* The predicates about the floating address, from the members' topic "address" (daemon/app/address.h). */
 #include <string.h>
 #include "conditions/predicates.h"
 

@@ -1,4 +1,4 @@
-/* Conditions of setup's shared options. They read the topic "options": daemon/shared_options.h. */
+/* Conditions of setup's shared options. They read the topic "options": daemon/app/shared_options.h. */
 #include <stdio.h>
 #include <string.h>
 #include "conditions/predicates.h"

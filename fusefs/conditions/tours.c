@@ -1,4 +1,4 @@
-/* The predicates about tours. They read the status' "tour": daemon/tours.h. */
+/* The predicates about tours. They read the status' "tour": daemon/app/tours.h. */
 #include <string.h>
 #include "conditions/predicates.h"
 

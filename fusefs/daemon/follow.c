@@ -6,12 +6,12 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdlib.h>
-#include "daemon/application.h"
+#include "daemon/app/application.h"
+#include "daemon/app/move.h"
 #include "daemon/daemon.h"
 #include "daemon/drift.h"
 #include "daemon/handover.h"
 #include "daemon/leadership/leadership.h"
-#include "daemon/move.h"
 #include "guarded.h"
 #include "node/task.h"
 

@@ -2,8 +2,8 @@
 #include "daemon/leaving.h"
 
 #include "core/handle.h"
+#include "daemon/app/runs.h"
 #include "daemon/daemon.h"
-#include "daemon/runs.h"
 #include "mount/place.h"
 #include "node/json.h"
 #include "node/values.h"

@@ -16,9 +16,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "conditions/conditions.h"
-#include "daemon/application.h"
+#include "daemon/app/application.h"
 #include "daemon/daemon.h"
-#include "daemon/runs.h"
+#include "daemon/app/runs.h"
 #include "guarded.h"
 #include "node/log.h"
 #include "strict_reads.h"

@@ -7,7 +7,7 @@
 #define FUSEFS_QUESTIONS_H
 
 #include "daemon/daemon.h"
-#include "daemon/move.h"
+#include "daemon/app/move.h"
 #include "daemon/notes.h"
 #include "mount/mount.h"
 #include "node/origin.h"

@@ -4,9 +4,9 @@
 #include <errno.h>
 #include <time.h>
 #include "conditions/inquiry.h"
+#include "daemon/app/run_history.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
-#include "daemon/run_history.h"
 #include "monitor/verdict.h"
 #include "node/task.h"
 

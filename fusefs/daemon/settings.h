@@ -1,15 +1,15 @@
 /* What the cluster remembers: walrepl's settings, for threads that may wait.
  *
  *   top.owner, top.mode    the mount point's "UID:GID" and octal permissions: core/top.h
- *   application            an application is expected: daemon/application.h
- *   maintenance, restore   the reasons for which `run` stops its command: daemon/maintenance.h
- *   start                  changes with each `app start`: daemon/maintenance.h
- *   outdated               the application's versions that must not start: daemon/outdated.h
- *   replaced               the versions that `app exec` has replaced: daemon/outdated.h
- *   timers                 when each persistent timer last elapsed: daemon/timers.h
- *   options                which options of setup are current: daemon/shared_options.h
- *   ran                    when the application last ran on each server: daemon/run_history.h
- *   tour                   the last tour, and the failed visits: daemon/tours.h
+ *   application            an application is expected: daemon/app/application.h
+ *   maintenance, restore   the reasons for which `run` stops its command: daemon/app/maintenance.h
+ *   start                  changes with each `app start`: daemon/app/maintenance.h
+ *   outdated               the application's versions that must not start: daemon/app/outdated.h
+ *   replaced               the versions that `app exec` has replaced: daemon/app/outdated.h
+ *   timers                 when each persistent timer last elapsed: daemon/app/timers.h
+ *   options                which options of setup are current: daemon/app/shared_options.h
+ *   ran                    when the application last ran on each server: daemon/app/run_history.h
+ *   tour                   the last tour, and the failed visits: daemon/app/tours.h
  *   archiver.0 ... .7      the directories of the expected archivers: daemon/archivers.h
  */
 #ifndef FUSEFS_DAEMON_SETTINGS_H

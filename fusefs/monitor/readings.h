@@ -103,7 +103,7 @@ struct fsd_readings {
 	const char *lost_own_file;	     /* or NULL: daemon/own_files.h */
 	json_t *paths, *locks, *facts;
 	json_t *machines; /* the names of each of `raft.members`: daemon/machine_names.h */
-	json_t *tour;	  /* as the status has it: daemon/tours.h */
+	json_t *tour;	  /* as the status has it: daemon/app/tours.h */
 	pid_t hasty[FSD_HASTY_MAX]; /* processes that try to write without a pause */
 	size_t hasty_count;
 	struct {

@@ -1,4 +1,4 @@
-/* The versions of the application that must not start, as the cluster stores them (daemon/outdated.h).
+/* The versions of the application that must not start, as the cluster stores them (daemon/app/outdated.h).
  *
  * A proof (supervise/run/prover.h) spells its version twice. "version" is the spelling of release 0.6.0, and never changes. "release" names
  * images by their content, and adds the packages that own the directories. Both are *parts* with commas between, such as

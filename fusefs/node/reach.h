@@ -1,4 +1,4 @@
-/* What a daemon finds when it connects to a TCP port of the application for a drill: daemon/reach.h. */
+/* What a daemon finds when it connects to a TCP port of the application for a drill: daemon/app/reach.h. */
 #ifndef FUSEFS_NODE_REACH_H
 #define FUSEFS_NODE_REACH_H
 

@@ -8,8 +8,9 @@
 
 enum fsd_key_trait {
 	/* Each key has one of these scopes. */
-	FSD_KEY_CLUSTER = 1 << 0,  /* shared: what the cluster is */
-	FSD_KEY_COMMON = 1 << 1,   /* shared: an option that may change (daemon/shared_options.h) */
+	FSD_KEY_CLUSTER = 1 << 0, /* shared: what the cluster is */
+	FSD_KEY_COMMON =
+		1 << 1, /* shared: an option that may change (daemon/app/shared_options.h) */
 	FSD_KEY_CARRIED = 1 << 2,  /* shared: setup's own notes */
 	FSD_KEY_LOCAL = 1 << 3,	   /* a setting of this machine */
 	FSD_KEY_PENDING = 1 << 4,  /* what a run has yet to do */

@@ -1,4 +1,4 @@
-/* The last lines that a workload has printed on this machine, for the message of a failed tour: daemon/last_lines.h. */
+/* The last lines that a workload has printed on this machine, for the message of a failed tour: daemon/app/last_lines.h. */
 #ifndef FUSEFS_SUPERVISE_LAST_LINES_H
 #define FUSEFS_SUPERVISE_LAST_LINES_H
 

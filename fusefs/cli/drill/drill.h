@@ -87,7 +87,7 @@ void fsd_drill_explain_output(struct fsd_drill *d);
 /* Consumes the request, and returns the answer. Also renews a tour's lease. */
 json_t *fsd_drill_ask(struct fsd_drill *d, json_t *request);
 
-/* Sends `call`, which is consumed, to the members (daemon/peer_calls.h). `filter` is "only" or "except", and refers to `node`; both
+/* Sends `call`, which is consumed, to the members (daemon/app/peer_calls.h). `filter` is "only" or "except", and refers to `node`; both
  * may be NULL. Returns a new object with the replies by node ID. */
 json_t *fsd_drill_call(struct fsd_drill *d, json_t *call, const char *filter, const json_t *node);
 

@@ -1,4 +1,4 @@
-/* Moves the application (daemon/move.h), and watches the reports of `run` (daemon/application.h) until it has arrived. See drill.h.
+/* Moves the application (daemon/app/move.h), and watches the reports of `run` (daemon/app/application.h) until it has arrived. See drill.h.
  *
  * The floating addresses are those in this machine's file for dqlitefs-address@.service.
  */

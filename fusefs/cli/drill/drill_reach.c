@@ -1,6 +1,6 @@
 /* Is the application reached from another machine? What could be reached before a move must be reached after it. See drill.h.
  *
- * The daemons of all other members connect (daemon/reach.h), through the floating addresses if there are any. One success is
+ * The daemons of all other members connect (daemon/app/reach.h), through the floating addresses if there are any. One success is
  * enough, because a member at another site may have no route. This command then asks for the URL, or for the certificate
  * of port 443 (client/site.h). No daemon starts a program or learns the URL.
  */

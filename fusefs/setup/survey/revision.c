@@ -6,7 +6,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "client/client.h"
-#include "daemon/shared_options.h"
+#include "daemon/app/shared_options.h"
 #include "raftlog.h"
 
 #define LEADER_MS 15000

@@ -1,4 +1,4 @@
-/* Decides whose shared options count, together with the node: daemon/shared_options.h.
+/* Decides whose shared options count, together with the node: daemon/app/shared_options.h.
  *
  * Options that were typed here become the cluster's current ones once they work on this machine. They then get a revision above
  * every one that the cluster knows. Until then the record says "applying", so a failed setup shows on all machines.

@@ -1,7 +1,7 @@
 /* The schedule of --drill: a systemd timer on each server, whose service runs `drill --all --scheduled`.
  *
  * Only systemd reads the schedule. The record gets the time within which the next tour must have ended, and the node reports that
- * (daemon/shared_options.h), so that the cluster notices a tour that is overdue.
+ * (daemon/app/shared_options.h), so that the cluster notices a tour that is overdue.
  */
 #ifndef FUSEFS_SETUP_UNITS_SCHEDULE_H
 #define FUSEFS_SETUP_UNITS_SCHEDULE_H

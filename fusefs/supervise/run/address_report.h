@@ -1,4 +1,4 @@
-/* What the `run` of `dqlitefs address` reports to its node, on the leader and elsewhere: daemon/address.h. [main thread] */
+/* What the `run` of `dqlitefs address` reports to its node, on the leader and elsewhere: daemon/app/address.h. [main thread] */
 #ifndef FUSEFS_SUPERVISE_RUN_ADDRESS_REPORT_H
 #define FUSEFS_SUPERVISE_RUN_ADDRESS_REPORT_H
 

@@ -1,4 +1,4 @@
-/* What `dqlitefs run` knows about its node, from the request "role" (daemon/runs.h). [main thread]
+/* What `dqlitefs run` knows about its node, from the request "role" (daemon/app/runs.h). [main thread]
  *
  * A daemon that does not answer serves nothing. The other nodes replace a silent leader after one or two election timeouts, so
  * `run` does not wait much longer for a leader's answer.
@@ -54,7 +54,7 @@ struct fsd_run_node {
 
 /* Returns the node's place. Maintenance and an unmount are like a node that is down. So is, for the holder of
  * floating addresses, a leader that has the network of none of them. During maintenance, the daemon calls that node the
- * holder's leader where the addresses stay (daemon/address.h). */
+ * holder's leader where the addresses stay (daemon/app/address.h). */
 enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activity activity);
 
 /* Returns a descriptor that becomes readable when the node's rest or its daemon ends; it stays the node's. -1: the node does not

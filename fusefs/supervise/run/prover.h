@@ -12,7 +12,7 @@
  *   checksum, nameless_checksum   of its settings, or null; two machines agree if either one is equal
  *   part                          {"name", "has_failed"} of one that fails, or that an operator has stopped, while the rest runs
  *   has_health                    `run` has a health check
- *   ticket                        the last order for a proof that this one fulfils: daemon/fitness.h
+ *   ticket                        the last order for a proof that this one fulfils: daemon/app/fitness.h
  *   undecided, more_undecided     the names of its places that are neither replicated nor left (state.h); true if not all fit
  *   disabled                      the units of dqlitefs that run, and would not start at the next boot: {"dqlitefs-run": true}
  *

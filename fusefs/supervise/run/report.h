@@ -1,4 +1,4 @@
-/* The reports of `dqlitefs run` to its daemon: see daemon/application.h. */
+/* The reports of `dqlitefs run` to its daemon: see daemon/app/application.h. */
 #ifndef FUSEFS_SUPERVISE_RUN_REPORT_H
 #define FUSEFS_SUPERVISE_RUN_REPORT_H
 

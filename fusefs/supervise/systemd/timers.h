@@ -2,7 +2,7 @@
  *
  * systemd notes in a file's time when a timer with Persistent=true last elapsed. At its start, the timer catches up on a date that has
  * passed since. So a standby's old stamp would repeat a job, and a fresh stamp would lose a date that fell into an outage. The leader
- * therefore stores its stamps in the cluster (daemon/timers.h), as "HASH=SECONDS " for each timer, and the next leader adopts them.
+ * therefore stores its stamps in the cluster (daemon/app/timers.h), as "HASH=SECONDS " for each timer, and the next leader adopts them.
  *
  * `units` is an array of names, of which only the timers count. A failure gets a line in the log, and stops nothing. [main thread]
  */

@@ -1,4 +1,4 @@
-/* The nodes: raftlog's elections and handovers, and the task of fusefs/daemon/application.c. See model.h. */
+/* The nodes: raftlog's elections and handovers, and the task of fusefs/daemon/app/application.c. See model.h. */
 #include <errno.h>
 #include "model.h"
 
