@@ -32,6 +32,7 @@ struct fsd_part_state {
 	bool restarts_itself; /* its manager does that, or has done it */
 	bool was_restarted;   /* by its manager, since the last order to start */
 	bool is_overdue;
+	bool has_finished; /* a container has ENDED with code 0, and its restart policy expects that */
 };
 
 /* What the manager says about a workload. */

@@ -6,6 +6,8 @@
 #include <sys/param.h>
 #include "raftlog.h"
 
+#define GOOD_RUN_MS 10000 /* as for Docker's own restarts */
+
 #define EACH_PART(p, all) \
 	for (struct fsd_watched_part *p = (all)->list; (p) < (all)->list + (all)->count; (p)++)
 
@@ -45,6 +47,17 @@ static void count_failure(struct fsd_watched_part *p, struct fsd_parts_board *bo
 	snprintf(board->failed, sizeof(board->failed), "%.64s", p->seen.name);
 	board->is_overdue = p->seen.is_overdue;
 	board->failures++;
+}
+
+/* A worker may exit after its limit of jobs. That only makes a start due, unless it recurs at once. */
+static void count_end(struct fsd_watched_part *p, struct fsd_parts_board *board)
+{
+	const uint64_t now_ms = rlog_clock_ms();
+
+	if (!p->seen.has_finished || now_ms < p->strict_ms)
+		count_failure(p, board);
+	p->is_counted = true;
+	p->strict_ms = now_ms + GOOD_RUN_MS;
 }
 
 static void publish(struct fsd_parts *all, struct fsd_parts_board *board)
@@ -96,14 +109,15 @@ bool fsd_parts_observe(struct fsd_parts *all, const struct fsd_instance_state *o
 
 		*p = known_of(&before, observed->parts[i].name);
 		if (observed->parts[i].instance != p->seen.instance)
-			all->was_restarted = p->has_failed || observed->parts[i].was_restarted;
+			all->was_restarted = p->has_failed || p->seen.has_finished ||
+					     observed->parts[i].was_restarted;
 		take_look(p, observed->parts[i], !before.count);
 		are_up &= p->seen.phase == FSD_PHASE_UP;
 	}
 	all->is_halted = observed->phase > FSD_PHASE_STARTING && !has_failed_since_stop(all);
 	EACH_PART(p, all)
 	if (p->seen.phase == FSD_PHASE_ENDED && !p->is_counted && !all->is_halted)
-		count_failure(p, board);
+		count_end(p, board);
 	publish(all, board);
 	return are_up;
 }

@@ -27,9 +27,10 @@ struct fsd_parts {
 	struct fsd_watched_part {
 		struct fsd_part_state seen; /* at the last look */
 		struct fsd_backoff backoff;
-		uint64_t since_ms; /* of its phase */
-		bool is_counted;   /* its current failure */
-		bool has_failed;   /* and was not up since */
+		uint64_t since_ms;  /* of its phase */
+		uint64_t strict_ms; /* until then, even an expected exit is a failure */
+		bool is_counted;    /* its current failure */
+		bool has_failed;    /* and was not up since */
 		bool is_unstarted; /* our last start has had no effect yet, so an earlier stop is no order */
 	} list[FSD_INSTANCE_PIDS];
 	unsigned count;

@@ -18,6 +18,8 @@
 #include "raftlog.h"
 #include "scope.h"
 #include "supervise/base/step.h"
+#include "supervise/containers/engine.h"
+#include "supervise/containers/restart_policy.h"
 #include "supervise/family.h"
 #include "supervise/systemd/unit.h"
 
@@ -239,12 +241,21 @@ static void publish(struct proxy *p)
 	kill(getppid(), SIGCHLD);
 }
 
+/* Will the end of each main process wake the proxy? An engine calls a container running for a moment after that end. */
+static bool watches_all(const struct proxy *p)
+{
+	unsigned running = 0;
+
+	for (unsigned i = 0; p->w->kind->is_container && i < p->observed.part_count; i++)
+		running += !p->observed.parts[i].is_brief;
+	return p->living && p->living == p->observed.pid_count && p->living >= running;
+}
+
 static uint64_t pause_ms(const struct proxy *p)
 {
 	const uint64_t ms = LOOK_MIN_MS + (rlog_clock_ms() - p->changed_ms) / 4;
 
-	if (p->observed.phase == FSD_PHASE_UP && p->are_parts_up && p->living &&
-	    p->living == p->observed.pid_count)
+	if (p->observed.phase == FSD_PHASE_UP && p->are_parts_up && watches_all(p))
 		return LOOK_CALM_MS;
 	return ms < LOOK_MAX_MS ? ms : LOOK_MAX_MS;
 }
@@ -260,11 +271,28 @@ static int look_patiently(struct proxy *p)
 	return rv;
 }
 
+/* Has the container `name` exited with code 0, under a restart policy that the hold has replaced? */
+static bool has_finished(const struct fsd_workload *w, const char *name)
+{
+	FSD_EACH(c, fsd_engine_containers(w))
+		if (!strcmp(fsd_engine_name(c), name))
+			return fsd_engine_is_down(c) &&
+			       !json_integer_value(fsd_at(c, "State.ExitCode")) &&
+			       fsd_policy_was_always(w, c);
+	return false;
+}
+
 /* Follows the parts after a look, and restarts those that are due. */
 static void tend_parts(struct proxy *p, bool is_ordered)
 {
 	const bool were_up = p->are_parts_up;
 
+	for (unsigned i = 0; i < p->observed.part_count; i++) {
+		struct fsd_part_state *part = &p->observed.parts[i];
+
+		part->has_finished = p->w->kind->is_project && part->phase == FSD_PHASE_ENDED &&
+				     has_finished(p->w, part->name);
+	}
 	p->are_parts_up = fsd_parts_observe(&p->parts, &p->observed, &p->board->parts);
 	if (fsd_parts_restart(&p->parts, p->w, is_ordered) || were_up != p->are_parts_up)
 		p->changed_ms = rlog_clock_ms();
