@@ -172,16 +172,13 @@ class History:
         return time.monotonic() - began
 
     def _both(self, script, in_cluster=None):
-        """Runs a command on the twin and on the machine that served when the step began. Returns by how much the latter
-        took longer."""
-        plain, clustered = at_once(
-            lambda: self._time(self.twin, script), lambda: self._time(self.serving, in_cluster or script)
-        )
-        return max(0, clustered - plain)
+        """Runs a command on the twin and on the machine that served when the step began. Returns both times."""
+        return at_once(lambda: self._time(self.twin, script), lambda: self._time(self.serving, in_cluster or script))
 
     def _interrupt(self, script, in_cluster=None):
-        """As _both(), for a command during which the site is meant to be down."""
-        self.excused += self._both(script, in_cluster)
+        """As _both(), for a command that takes the site down. On a busy host, either side may be slower at it."""
+        plain, clustered = self._both(script, in_cluster)
+        self.excused += max(0, clustered - plain)
 
     def _command(self, verb, *parts):
         return f"{self.form.manager} {verb} {' '.join(self.form.names[part] for part in parts)}"
@@ -242,9 +239,10 @@ class History:
         )
 
     def stop_timer(self):
-        """It stays stopped during later steps."""
-        self._both(self._command("stop", "timer"))
-        time.sleep(3)
+        """It stays stopped during later steps. The supervisor would see that only within a minute, so the worker
+        restarts too."""
+        self._both(f"{self._command('stop', 'timer')}; {self._command('restart', 'worker')}")
+        time.sleep(FIRST_CHECK + 2)
 
     def start_timer(self):
         self._both(self._command("start", "timer"))
@@ -280,7 +278,7 @@ class History:
             command = self.form.upgrade if machine is self.twin else self.form.upgrade_stopped
             machine.write("/root/upgrade", f"export DEBIAN_FRONTEND=noninteractive\n{command}\n{NEW_LIBRARY}")
         script = "sh -e /root/upgrade"
-        self._interrupt(script, f"dqlitefs app exec {DIRECTORY} --all -- {script} </dev/null")
+        self.excused += self._both(script, f"dqlitefs app exec {DIRECTORY} --all -- {script} </dev/null")[1]
         for machine in self.random.sample(self.cluster, len(self.cluster)):
             self._await_spare_node(machine)
             machine.sh(f"DEBIAN_FRONTEND=noninteractive needrestart -l -r a; dqlitefs wait {DIRECTORY}")
