@@ -46,7 +46,8 @@ int fsd_address_locate(const struct fsd_floating *a, enum fsd_holder *out);
  * failure. Needs CAP_NET_ADMIN and CAP_NET_RAW. */
 int fsd_address_hold(const struct fsd_floating *addresses, size_t count, const char *device);
 
-/* Waits until programs can bind all `count` parsed addresses. -ETIMEDOUT after five seconds. */
-int fsd_address_wait(const struct fsd_floating *addresses, size_t count);
+/* Waits until programs can bind each of the parsed addresses that the machine can hold, and at least one. -ETIMEDOUT after five
+ * seconds. */
+int fsd_address_wait(const struct fsd_floating *addresses, size_t count, const char *device);
 
 #endif

@@ -140,17 +140,24 @@ static int watch_signals(void)
 	return fd;
 }
 
+static void begin_survey(struct fsd_survey *s, const struct fsd_floating *addresses, size_t count,
+			 const char *device)
+{
+	s->count = count;
+	for (size_t i = 0; i < count; i++) {
+		s->addresses[i] = addresses[i];
+		(void)snprintf(s->addresses[i].device, IF_NAMESIZE, "%s", device ? device : "");
+	}
+}
+
 int fsd_address_hold(const struct fsd_floating *addresses, size_t count, const char *device)
 {
 	AUTO_CLOSE const int stop_fd = watch_signals();
-	struct holder h = {.survey.count = count, .device = device, .count = count};
+	struct holder h = {.device = device, .count = count};
 	int rv;
 
-	for (size_t i = 0; i < count; i++) {
-		h.placed[i] = h.survey.addresses[i] = addresses[i];
-		(void)snprintf(h.survey.addresses[i].device, IF_NAMESIZE, "%s",
-			       device ? device : "");
-	}
+	memcpy(h.placed, addresses, count * sizeof(*addresses));
+	begin_survey(&h.survey, addresses, count, device);
 	rv = stop_fd < 0 ? stop_fd : fsd_announcer_open(h.placed, count, stop_fd, &h.announcer);
 	if (rv)
 		return rv;
@@ -175,20 +182,33 @@ static bool can_bind(const struct fsd_floating *a)
 	return fd >= 0 && !bind(fd, &a->ip.any, sizeof(a->ip));
 }
 
-int fsd_address_wait(const struct fsd_floating *addresses, size_t count)
+/* An address that is still to come, or NULL. One that the holder leaves out counts only while the machine has none. */
+static const struct fsd_floating *find_awaited(struct fsd_survey *s)
+{
+	bool has_one = false;
+
+	fsd_survey_update(s);
+	for (size_t i = 0; i < s->count; i++)
+		if (can_bind(&s->addresses[i]))
+			has_one = true;
+		else if (s->is_usable[i])
+			return &s->addresses[i];
+	return has_one ? NULL : s->addresses;
+}
+
+int fsd_address_wait(const struct fsd_floating *addresses, size_t count, const char *device)
 {
 	const uint64_t until_ms = rlog_clock_ms() + WAIT_MS;
+	struct fsd_survey survey = {0};
+	const struct fsd_floating *awaited;
 
-	for (size_t i = 0; i < count; i++)
-		while (!can_bind(&addresses[i])) {
-			if (rlog_clock_ms() >= until_ms) {
-				fsd_complain(
-					"%s has not come to this machine within %d s: start "
-					"its dqlitefs-address@ service, or read that service's log",
-					addresses[i].text, WAIT_MS / 1000);
-				return -ETIMEDOUT;
-			}
-			usleep(WAIT_LOOK_US);
-		}
-	return 0;
+	begin_survey(&survey, addresses, count, device);
+	while ((awaited = find_awaited(&survey)) && rlog_clock_ms() < until_ms)
+		usleep(WAIT_LOOK_US);
+	if (awaited)
+		fsd_complain("%s has not come to this machine within %d s: start "
+			     "its dqlitefs-address@ service, or read that service's log",
+			     awaited->text, WAIT_MS / 1000);
+	fsd_survey_close(&survey);
+	return awaited ? -ETIMEDOUT : 0;
 }

@@ -223,7 +223,7 @@ int fsd_cmd_address(int argc, char **argv)
 	if (!parse(argc, argv, &g))
 		return FSD_EXIT_USAGE;
 	if (g.action == WAIT)
-		return fsd_address_wait(g.addresses, g.count) ? FSD_EXIT_FAILED : 0;
+		return fsd_address_wait(g.addresses, g.count, g.device) ? FSD_EXIT_FAILED : 0;
 	if (g.action == HOLD)
 		return fsd_address_hold(g.addresses, g.count, g.device) ? FSD_EXIT_FAILED : 0;
 	for (struct fsd_floating *a = g.addresses; !rv && a < g.addresses + g.count; a++) {

@@ -213,6 +213,7 @@ def test_address_that_cannot_be_renewed_leaves_the_other_and_returns(segment, ho
     holder = hold(1)
     disable_ipv6(1)
     assert V6.encode() in next(line for line in holder.stderr if b"released" in line)
+    assert segment.run(1, PROGRAM, "address", "--wait", V6, V4).code == 0
     disable_ipv6(0)
     segment.ip("-n", segment.names[1], "address", "add", f"{segment.hosts6[1]}/64", "dev", "eth0", "nodad")
     assert V6.encode() in next(line for line in holder.stderr if b"holding" in line)
