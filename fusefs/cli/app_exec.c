@@ -24,11 +24,13 @@
 #include "durable.h"
 #include "node/child.h"
 #include "node/identity.h"
+#include "node/marks.h"
 #include "scope.h"
 #include "supervise/containers/replicated_volumes.h"
 #include "supervise/run/replaced.h"
 #include "supervise/run/schemas.h"
 
+#define EXECS FSD_RUNTIME_DIR "/execs"
 #define RECORD FSD_STATE_DIR "/exec.json" /* in the data directory */
 #define LOOK_US 50000
 #define CLAIM_MS 5000 /* it is renewed each second */
@@ -391,6 +393,17 @@ static int await_command(struct exec *e, struct fsd_child *child, const sigset_t
 	return rv;
 }
 
+/* At the end of apt, needrestart would restart this node, which has to lead until the command has ended. The variable does not pass
+ * sudo, so packaging/needrestart.conf looks for the mark. */
+static void suspend_needrestart(void)
+{
+	char name[16];
+
+	setenv("NEEDRESTART_SUSPEND", "1", 0);
+	snprintf(name, sizeof(name), "%d", getpid());
+	fsd_mark_set(EXECS, name);
+}
+
 /* Runs the operator's command in the foreground. Returns its exit code, as a shell gives it. */
 static int run(struct exec *e, char *const *command)
 {
@@ -403,8 +416,7 @@ static int run(struct exec *e, char *const *command)
 	sigset_t signals, previous;
 	int rv;
 
-	/* At the end of apt, needrestart would restart this node, which has to lead until the command has ended. */
-	setenv("NEEDRESTART_SUSPEND", "1", 0);
+	suspend_needrestart();
 	sigemptyset(&signals);
 	for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
 		sigaddset(&signals, numbers[i]);
@@ -413,6 +425,7 @@ static int run(struct exec *e, char *const *command)
 	signal(SIGHUP, SIG_IGN);
 	signal(SIGPIPE, SIG_IGN);
 	rv = rv ? rv : await_command(e, &child, &signals);
+	fsd_marks_clear(EXECS);
 	sigprocmask(SIG_SETMASK, &previous, NULL);
 	e->has_run = child.code >= 0 || child.signal;
 	e->was_killed = child.signal && child.signal != SIGINT;

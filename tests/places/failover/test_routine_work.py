@@ -94,14 +94,17 @@ def test_tour_finishes_without_an_operator_at_the_floating_address(apps):
     wait("the command has ended", lambda: first.machine.run("pgrep -f '^dqlitefs drill'").code)
 
 
-def test_needrestart_leaves_the_node_alone_during_an_upgrade(apps):
+@pytest.mark.parametrize("wrapper", ["", "sudo DEBIAN_FRONTEND=noninteractive"], ids=["plain", "sudo"])
+def test_needrestart_leaves_the_node_alone_during_an_upgrade(apps, wrapper):
     first = apps[0]
     provide([first.machine], "needrestart")
+    if wrapper:  # only the package has this file
+        first.machine.copy(debian.TOP / "packaging/needrestart.conf", "/etc/needrestart/conf.d")
     node = f"systemctl show -P MainPID {first.unit()}"
     upgrade = """cp /usr/sbin/dqlitefs /usr/sbin/new; mv /usr/sbin/new /usr/sbin/dqlitefs
         install -D /dev/null /run/needrestart/unpacked; /usr/lib/needrestart/apt-pinvoke -l -r a"""
     before = first.machine.sh(node)
-    first.machine.sh(f"DEBIAN_FRONTEND=noninteractive dqlitefs app exec {first.quoted} -- sh -ec '{upgrade}'")
+    first.machine.sh(f"DEBIAN_FRONTEND=noninteractive dqlitefs app exec {first.quoted} -- {wrapper} sh -ec '{upgrade}'")
     assert first.pid() and first.machine.sh(node) == before
     assert "dqlitefs@" in first.machine.sh("needrestart -b -l -r l"), "it would have restarted the node"
 

@@ -43,6 +43,7 @@ def test_package_holds_a_program_that_runs_and_all_that_is_beside_it(made, root)
     assert "ExecStart=/usr/sbin/dqlitefs" in (root / "usr/lib/systemd/system/dqlitefs@.service").read_text()
     assert {path.suffix for path in root.glob("usr/lib/systemd/system/dqlitefs-drill@.*")} == {".service", ".timer"}
     assert (root / "etc/dqlitefs/archive").is_dir()
+    assert (root / output("dpkg-deb", "--info", made["package"], "conffiles").strip()[1:]).is_file()
     assert (root / "usr/share/dqlitefs/haproxy.cfg").is_file()
     assert (root / "usr/lib/systemd/system-generators/dqlitefs-generator").stat().st_mode & 0o777 == 0o755
     page = gzip.decompress((root / "usr/share/man/man8/dqlitefs.8.gz").read_bytes()).decode()
