@@ -142,8 +142,8 @@ int fsd_proof_need_program(struct fsd_workload *w, const char *what, const char 
 	if (strchr(name, '/') ? !fsd_proof_covers(w, name) || !access(name, X_OK)
 			      : is_in_path(name, getenv("PATH")) || is_in_path(name, SYSTEM_PATH))
 		return 0;
-	return fsd_step_fail(w, -ENOENT, "the %s %s is missing or not executable: install it", what,
-			     name);
+	return fsd_step_fail(w, -ENOENT, "the %s %s is missing or not executable: %s", what, name,
+			     fsd_step_install_it(w));
 }
 
 uint64_t fsd_proof_stamp(const char *path)

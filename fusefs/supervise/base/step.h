@@ -22,6 +22,12 @@ struct fsd_call {
 /* A call of these words, with the defaults. */
 #define FSD_CALL(...) ((struct fsd_call){.words = FSD_STRV(__VA_ARGS__)})
 
+/* The remedy for something that is not installed. After setup, a package's script can write to the mount only on the leader. */
+static inline const char *fsd_step_install_it(const struct fsd_workload *w)
+{
+	return w->is_in_setup ? "install it" : "install it through 'dqlitefs app exec'";
+}
+
 /* Sets the workload's `error` and `public_error`, and returns `rv`. The text must not quote what another program has printed. */
 int fsd_step_fail(struct fsd_workload *w, int rv, const char *format, ...)
 	__attribute__((format(printf, 3, 4)));

@@ -89,8 +89,8 @@ static int find_one(struct fsd_workload *w, const char *name, json_t **out)
 		return 0;
 	if (fsd_says_at(*out, "LoadState", "not-found"))
 		return fsd_step_fail(w, -ENOENT,
-				     "this machine has no unit %s: check the name, or install it",
-				     fsd_text_at(*out, "Id"));
+				     "this machine has no unit %s: check the name, or %s",
+				     fsd_text_at(*out, "Id"), fsd_step_install_it(w));
 	/* Debian masks the unit of a removed package. */
 	return fsd_step_fail(w,
 			     w->skips_missing && fsd_says_at(*out, "LoadState", "masked") ? -ENOENT

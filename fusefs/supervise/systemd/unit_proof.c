@@ -122,7 +122,7 @@ static int need_parts(struct fsd_workload *w, const json_t *unit)
 		return fsd_step_fail(
 			w, -ENOENT, "the unit %s is %s: %s", fsd_text_at(unit, "Id"),
 			is_absent ? "missing" : state,
-			is_absent ? "install it"
+			is_absent ? fsd_step_install_it(w)
 			: !strcmp(state, "masked")
 				? "install its package again through 'dqlitefs app exec', or unmask it"
 				: "see 'systemctl status'");

@@ -191,6 +191,19 @@ def test_package_whose_script_has_failed_on_a_standby_gets_a_remedy_that_works(c
     assert f"dqlitefs app exec {cluster.directory} --" in cluster.first.run(f"dqlitefs status {cluster.directory}").out
 
 
+@pytest.mark.parametrize("missing", ["unit", "program"])
+def test_what_a_standby_lacks_is_installed_through_app_exec(cluster, missing):
+    unit, program = f"/etc/systemd/system/{cluster.name}.service", f"/srv/{cluster.name}-check"
+    cluster.everywhere(f"install /usr/bin/true {program}")
+    cluster.set_up(f"ExecStartPre={program}")
+    path = unit if missing == "unit" else program
+    cluster.second.sh(f"mv {path} /srv/away; systemctl daemon-reload")
+    advice = "install it through 'dqlitefs app exec'"
+    wait("status gives the remedy", lambda: cluster.renew() or advice in str(cluster.leader.status()["conditions"]))
+    cluster.second.sh(f"dqlitefs app exec {cluster.directory} -- sh -c 'mv /srv/away {path}; systemctl daemon-reload'")
+    wait("it runs there", cluster.standbys[0].pid)
+
+
 def test_key_that_a_package_has_generated_differs(cluster):
     name = cluster.name
     control = f"Package: {name}\nVersion: 1\nArchitecture: all\nMaintainer: none\nDescription: none\n"
