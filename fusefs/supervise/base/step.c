@@ -100,13 +100,14 @@ static int fail_with_output(struct fsd_workload *w, const char *const *words, in
 
 int fsd_step_ask(struct fsd_workload *w, struct fsd_call call, char **out)
 {
+	const int overdue_fd = call.is_start ? w->overdue_fd : 0;
 	FSD_AUTO_CHILD struct fsd_child child = {.argv = call.words,
 						 .prepare = prepare,
 						 .arg = &call,
 						 .timeout_ms = call.limit_ms ? call.limit_ms
 									     : FSD_STEP_QUICK_MS,
-						 .cancel_fd =
-							 call.is_cancellable ? w->cancel_fd : 0,
+						 .cancel_fd = call.is_cancellable ? w->cancel_fd
+										  : overdue_fd,
 						 .has_own_session = true};
 	int rv = fsd_child_run(&child);
 

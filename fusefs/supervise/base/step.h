@@ -16,6 +16,7 @@ struct fsd_call {
 	const char *directory;	  /* NULL: the root */
 	uint64_t limit_ms;	  /* 0: FSD_STEP_QUICK_MS */
 	bool is_cancellable;	  /* by the workload's `cancel_fd` */
+	bool is_start;		  /* the workload's `overdue_fd` cancels it */
 	bool is_as_in_unit;	  /* without the variables of the operator's shell */
 };
 

@@ -47,6 +47,7 @@ struct fsd_workload {
 	bool is_dry_run;    /* changes are only announced */
 	uint64_t grace_ms;  /* between the stop signal and SIGKILL; 0: the workload's own */
 	int cancel_fd; /* while it is readable, a unit's start is not waited for; 0: there is none */
+	int overdue_fd; /* the same for a start of containers, which a stop gives some time to finish */
 	/* For a planned stop: the time of the last progress, by rlog_clock_ms(). May be NULL. */
 	const _Atomic uint64_t *progress_ms;
 	struct fsd_mentions *mentions; /* a proof adds to it: proof.h; may be NULL */

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include "node/json.h"
+#include "raftlog.h"
 #include "scope.h"
 #include "supervise/base/proof.h"
 #include "supervise/base/state.h"
@@ -104,13 +105,15 @@ static const char **creation(struct fsd_workload *w, const char *existing, bool 
 										 : NULL));
 }
 
-/* Runs Compose with `arguments`, and then the services `names`. */
+/* Runs Compose with `arguments`, and then the services `names`. A creation that fetches no image has nothing to wait for. */
 static int act(struct fsd_workload *w, const json_t *how, const char *const *arguments,
 	       const char *const *names)
 {
 	AUTO_STRV const char **all = fsd_strv_concat(arguments, names);
 
-	return fsd_compose_run(w, how, all, FSD_ENGINE_START_MS);
+	return fsd_compose_run(w, how, all,
+			       fsd_strv_contains(arguments, "--no-build") ? FSD_STALL_MS
+									  : FSD_ENGINE_START_MS);
 }
 
 static int scale(struct fsd_workload *w, const json_t *how, const char *name, long count,
@@ -179,23 +182,20 @@ static int create(struct fsd_workload *w, const json_t *how, const char *const *
 	const int rv =
 		try_to_create(w, how, names, any, (struct manner){replaces, .fetches = false});
 
-	if (!rv || rv == -ECANCELED || fsd_compose_is_failover(w))
+	if (!rv || rv == -ECANCELED || rv == -ETIMEDOUT || fsd_compose_is_failover(w))
 		return rv;
 	return try_to_create(w, how, names, any, (struct manner){replaces, .fetches = true});
 }
 
 /* Creates what is missing. Sets `*names` to the services to start, unless the traits leave that choice to Compose. */
-static int complete(struct fsd_workload *w, const json_t *how, const char ***names)
+static int complete(struct fsd_workload *w, const json_t *how, json_t *services,
+		    const char ***names)
 {
 	json_auto_t *own = fsd_compose_own(w);
-	json_auto_t *services = NULL;
-	const int rv = fsd_compose_read(w, how, NULL, &services);
 	AUTO_STRV const char **wanted = fsd_compose_wanted(how, services);
 	const bool is_first = !json_array_size(own);
 	const char *absent = is_first ? json_object_iter_key(json_object_iter(services)) : NULL;
 
-	if (rv)
-		return rv;
 	if (fsd_trait(how, FSD_TRAIT_SERVICE))
 		fsd_strv_extend(names, wanted);
 	FSD_EACH_STRING(name, wanted)
@@ -242,6 +242,36 @@ static int start_or_replace(struct fsd_workload *w, const json_t *how, const cha
 	return rv ? rv : check_and_start(w, how, names);
 }
 
+/* After a `start` that has failed: if the engine has refused services on which no other depends, starts what Compose has left out.
+ * The proxy then restarts the refused containers alone. Otherwise the failure stands. */
+static int start_the_rest(struct fsd_workload *w, const json_t *how, json_t *services)
+{
+	AUTO_STRV const char **wanted = fsd_compose_wanted(how, services);
+	AUTO_STRV const char **refused = NULL;
+	AUTO_STRV const char **rest = NULL;
+	json_auto_t *containers = NULL;
+
+	if (fsd_compose_list(w, &containers))
+		return -EIO;
+	FSD_EACH(c, containers) {
+		const char *name = fsd_engine_label(c, "service");
+
+		if (!fsd_strv_contains(wanted, name))
+			continue;
+		if (fsd_engine_note_refusal(w, c))
+			fsd_strv_add_once(&refused, name);
+		else if (fsd_engine_is_unstarted(w, c))
+			fsd_strv_add_once(&rest, name);
+	}
+	FSD_EACH_STRING(name, refused)
+		if (fsd_compose_is_needed(services, wanted, name))
+			return -EIO;
+	if (!refused || fsd_strv_length(refused) == fsd_strv_length(wanted))
+		return -EIO;
+	fsd_log('W', "dqlitefs: %s", w->error);
+	return rest ? act(w, how, FSD_STRV("start"), rest) : 0;
+}
+
 /* Starts the project. Reading the files costs Compose 1 half a second, so one with just the noted services first tries without. */
 static int start(struct fsd_workload *w)
 {
@@ -250,6 +280,7 @@ static int start(struct fsd_workload *w)
 	AUTO_STRV const char **present = fsd_compose_names(own);
 	AUTO_STRV const char **noted = fsd_compose_noted(how);
 	AUTO_STRV const char **names = NULL;
+	json_auto_t *services = NULL;
 	int first = 0, rv;
 
 	if (json_array_size(own) && fsd_strv_equal(present, noted)) {
@@ -257,10 +288,13 @@ static int start(struct fsd_workload *w)
 		if (first != -EIO)
 			return first;
 	}
-	rv = complete(w, how, &names);
+	rv = fsd_compose_read(w, how, NULL, &services);
+	if (!rv)
+		rv = complete(w, how, services, &names);
 	if (rv)
 		return rv;
-	return first && fsd_strv_equal(names, noted) ? first : start_or_replace(w, how, names);
+	rv = first && fsd_strv_equal(names, noted) ? first : start_or_replace(w, how, names);
+	return rv == -EIO && w->cancel_fd ? start_the_rest(w, how, services) : rv;
 }
 
 /* ---- stopping and holding ----------------------------------------------------------------------- */

@@ -45,7 +45,8 @@ int fsd_compose_run(struct fsd_workload *w, const json_t *how, const char *const
 
 	return fsd_step_run(w, (struct fsd_call){.words = words,
 						 .directory = fsd_trait(how, FSD_TRAIT_DIRECTORY),
-						 .limit_ms = limit_ms});
+						 .limit_ms = limit_ms,
+						 .is_start = !strcmp(arguments[0], "start")});
 }
 
 int fsd_compose_ask(struct fsd_workload *w, const json_t *how, const char *const *arguments,

@@ -65,7 +65,7 @@ static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 	return fsd_engine_look(w, list, out);
 }
 
-/* Checks and starts the container. That cannot be cancelled: the engine would continue without its client. */
+/* Checks and starts the container. That is cancelled only when overdue: the engine would continue without its client. */
 static int start(struct fsd_workload *w)
 {
 	const int rv = check(w);
@@ -74,7 +74,8 @@ static int start(struct fsd_workload *w)
 		return rv;
 	fsd_engine_begin(w);
 	return fsd_step_run(w, (struct fsd_call){.words = FSD_STRV(w->engine, "start", w->id),
-						 .limit_ms = FSD_ENGINE_START_MS});
+						 .limit_ms = FSD_ENGINE_START_MS,
+						 .is_start = true});
 }
 
 static int hold(struct fsd_workload *w)

@@ -1,9 +1,9 @@
 /* See engine.h.
  *
- * The workload's `memory` has "containers", those of the last look, and four maps from a container's ID to its start time:
+ * The workload's `memory` has "containers", those of the last look, and five maps from a container's ID to its start time:
  * "before" for those that were down when the workload was started, "stopped" for those that an operator has stopped,
- * "restarted" for those whose restart by the engine a look has reported, and "running" for those that ran last.
- * "services" has the services of Compose that our start has run, as keys. */
+ * "restarted" for those whose restart by the engine a look has reported, "refused" for those that the engine could not start, and
+ * "running" for those that ran last. "services" has the services of Compose that our start has run or tried, as keys. */
 #include "supervise/containers/engine.h"
 
 #include <fcntl.h>
@@ -223,6 +223,18 @@ static bool is_new(const json_t *c)
 	return has_status(c, "created") || has_status(c, "initialized");
 }
 
+bool fsd_engine_is_unstarted(const struct fsd_workload *w, const json_t *c)
+{
+	return fsd_engine_is_down(c) && (is_new(c) || is_noted(w, "before", c));
+}
+
+bool fsd_engine_note_refusal(struct fsd_workload *w, const json_t *c)
+{
+	if (fsd_engine_is_down(c) && fsd_text_at(c, "State.Error")[0])
+		note(w, "refused", c);
+	return is_noted(w, "refused", c);
+}
+
 /* The container that was created or has ended last. When all are down, it tells why. */
 static const json_t *last_to_change(const json_t *containers)
 {
@@ -258,7 +270,7 @@ static void note_services(struct fsd_workload *w, const json_t *containers)
 		return;
 	json_object_set_new(w->memory, "services", json_object());
 	FSD_EACH(c, containers)
-		if (!is_new(c) && !is_noted(w, "before", c))
+		if (!fsd_engine_is_unstarted(w, c) || is_noted(w, "refused", c))
 			json_object_set_new(json_object_get(w->memory, "services"),
 					    fsd_engine_label(c, "service"), json_true());
 }
@@ -276,7 +288,9 @@ static enum fsd_phase phase_of(struct fsd_workload *w, const json_t *c, bool is_
 	}
 	if (!fsd_engine_is_down(c))
 		return FSD_PHASE_UP;
-	if (!json_object_get(w->memory, "before") || is_new(c) || is_noted(w, "before", c) ||
+	if (json_object_get(w->memory, "before") && is_noted(w, "refused", c))
+		return FSD_PHASE_ENDED;
+	if (!json_object_get(w->memory, "before") || fsd_engine_is_unstarted(w, c) ||
 	    is_extra(w, c))
 		return is_last ? FSD_PHASE_STOPPED : FSD_PHASE_UP;
 	if (!number(c, "State.ExitCode") && !fsd_policy_was_always(w, c))
@@ -378,6 +392,7 @@ void fsd_engine_begin(struct fsd_workload *w)
 	json_object_set_new(w->memory, "before", json_object());
 	json_object_set_new(w->memory, "stopped", json_object());
 	json_object_set_new(w->memory, "restarted", json_object());
+	json_object_set_new(w->memory, "refused", json_object());
 	json_object_del(w->memory, "services");
 	note_running(w, containers);
 	for (size_t i = 0; i < json_array_size(containers); i++)

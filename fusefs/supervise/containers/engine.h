@@ -9,7 +9,7 @@
 #include "supervise/base/kind.h"
 
 #define FSD_COMPOSE_LABEL "com.docker.compose."
-#define FSD_ENGINE_START_MS 600000 /* may include a pull, or the health check of a dependency */
+#define FSD_ENGINE_START_MS 600000 /* for a pull, or for a start that keeps making progress */
 
 /* Sets `*containers`, which is empty if the workload has none at the moment. */
 typedef int fsd_engine_lister(struct fsd_workload *w, json_t **containers);
@@ -47,6 +47,12 @@ json_t *fsd_engine_containers(const struct fsd_workload *w);
 
 /* Call it before a start. Later looks then ignore how the previous run of each container ended. */
 void fsd_engine_begin(struct fsd_workload *w);
+
+/* Has the container stayed down since fsd_engine_begin()? */
+bool fsd_engine_is_unstarted(const struct fsd_workload *w, const json_t *container);
+
+/* After a start that has failed: could the engine not start this container? Later looks then count it as failed. */
+bool fsd_engine_note_refusal(struct fsd_workload *w, const json_t *container);
 
 /* Starts the container `name` alone. */
 int fsd_engine_start_part(struct fsd_workload *w, const char *name);

@@ -29,6 +29,7 @@
 #define LOOK_MAX_MS 5000   /* while no process tells of a change */
 #define LOOK_CALM_MS 60000 /* while one does */
 #define ORPHAN_GRACE_MS 10000
+#define START_GRACE_MS 5000 /* for a start of containers that a stop has overtaken */
 #define REEXEC_MS 10000
 #define REEXEC_LOOK_MS 250
 
@@ -377,6 +378,9 @@ static void begin(struct proxy *p)
 	sigemptyset(&signals);
 	sigaddset(&signals, SIGUSR1);
 	p->order_fd = signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
+	sigemptyset(&signals);
+	sigaddset(&signals, SIGUSR2);
+	p->w->overdue_fd = signalfd(-1, &signals, SFD_CLOEXEC);
 }
 
 static int sweep(struct fsd_workload *w, struct fsd_proxy_board *board)
@@ -466,18 +470,24 @@ bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board 
 	const uint64_t limit_ms = MAX(FSD_STALL_MS, health->options->start_period_ms);
 	const bool is_starting =
 		(board->state == FSD_PROXY_STARTING || board->parts.has_starting_part) &&
-		!w->kind->is_container && !(health->options->argv && health->has_passed);
+		!(w->kind->is_container && board->instance) &&
+		!(health->options->argv && health->has_passed);
 
 	fsd_proxy_observe(board, health->activity);
 	if (is_starting && rlog_clock_ms() < board->progress_ms + limit_ms)
 		return false;
 	board->progress_ms = rlog_clock_ms();
-	return is_starting && !fsd_workload_is_timed(w) && !fsd_unit_has_stop_job(w);
+	return is_starting &&
+	       (w->kind->is_container || (!fsd_workload_is_timed(w) && !fsd_unit_has_stop_job(w)));
 }
 
 static void await_proxies(struct fsd_run_processes *p, void (*meanwhile)(void *arg), void *arg)
 {
+	const uint64_t overdue_ms = rlog_clock_ms() + START_GRACE_MS;
+
 	while (p->command.pid || p->sweep.pid) {
+		if (p->command.pid && rlog_clock_ms() >= overdue_ms)
+			kill(p->command.pid, SIGUSR2);
 		meanwhile(arg);
 		fsd_run_wait(p, FSD_RUN_LOOK_MS);
 	}

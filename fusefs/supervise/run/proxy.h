@@ -60,7 +60,7 @@ int fsd_proxy_stop(struct fsd_workload *w, struct fsd_proxy_board *board,
 /* Notes progress if the mount's `activity` (health.h) has changed. */
 void fsd_proxy_observe(struct fsd_proxy_board *board, uint64_t activity);
 
-/* Has a unit's start or restart made no progress for FSD_STALL_MS, and no timeout of its own? Only then does this wait for systemd.
+/* Has a start, or a unit's restart, made no progress for FSD_STALL_MS, and no timeout of its own? Only then does this wait for systemd.
  * A longer start period of `health` counts instead, and a passed check is progress. Call it regularly while the proxy lives.
  * An operator's stop never stalls, because the remedy would start the application. */
 bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board *board,

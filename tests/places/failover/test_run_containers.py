@@ -3,6 +3,7 @@
 import lan
 import pytest
 import systems
+from harness import until
 from supervision import MOUNT, PEER, RUN, Site, wait
 
 pytestmark = pytest.mark.soak
@@ -132,6 +133,56 @@ def test_sidecar_restarts_alone(site):
     site.sh("cd /srv/shop; docker-compose stop sidecar")
     wait("that is reported", lambda: "an operator has stopped" in site.machine.run(f"dqlitefs status {MOUNT}").out)
     assert (site.report()["state"], site.report()["failures"]) == ("running", failures)
+
+
+def test_sidecar_that_cannot_start_keeps_down_only_what_depends_on_it(site):
+    """Its program is missing."""
+    sidecar = """  sidecar:
+    image: localhost/app:1
+    network_mode: none
+    stop_signal: SIGKILL
+    volumes: ["/srv/tools:/tools"]
+    command: [/tools/sleep, "9999"]
+"""
+    site.sh("mkdir -p /srv/mill /srv/tools; cat >/srv/mill/compose.yaml", COMPOSE + sidecar)
+    site.supervise("compose = /srv/mill\nengine = docker", None)
+    wait("it has failed three times", lambda: site.report().get("failures", 0) >= 3)
+    assert site.is_running() and len(site.instances()) == 1
+    assert "sidecar" in site.machine.run(f"dqlitefs app start {MOUNT}").err
+    site.sh(f"docker cp $(docker ps -q):/bin/sleep /srv/tools; dqlitefs app start {MOUNT}")
+    assert len(site.sh("docker ps -q").split()) == 2 and len(site.instances()) == 1
+
+    site.sh(f"systemctl stop {RUN}; rm /srv/tools/sleep")
+    site.sh("cat >/srv/mill/compose.yaml", COMPOSE.replace("[migrate]", "[migrate, sidecar]") + sidecar)
+    site.sh(f"systemctl start {RUN}")
+    wait("it has failed", lambda: site.report().get("last_failure") == "it could not start")
+    assert len(site.instances()) == 1
+
+
+def start_endless_migration(site):
+    """Returns a function that tells whether this run of the migration has ended."""
+    hangs = COMPOSE.replace('"0"]', '"9999"]\n    stop_signal: SIGKILL')
+    hangs = hangs.replace("[migrate]", "{migrate: {condition: service_completed_successfully}}")
+    site.sh("mkdir -p /srv/kiln; cat >/srv/kiln/compose.yaml", hangs)
+    site.supervise("compose = /srv/kiln\nengine = docker", None)
+    job = wait("the migration runs", lambda: site.sh("docker ps -q"))
+    instance = f"docker inspect -f {{{{.State.Pid}}}} {job}"
+    first = site.sh(instance)
+    return lambda: site.sh(instance) != first
+
+
+@pytest.mark.parametrize("machine", ["trixie"], indirect=True)
+def test_start_that_hangs_keeps_nothing_running_on_a_former_leader(site):
+    has_ended = start_endless_migration(site)
+    site.lead(PEER)
+    wait("it has been stopped", has_ended)
+    site.wait_state("standby")
+
+
+@pytest.mark.parametrize("machine", ["trixie"], indirect=True)
+def test_start_that_hangs_ends_within_six_minutes(site):
+    until("it has been stopped", start_endless_migration(site), 360, 2)
+    assert site.report()["last_failure"] == "its start makes no progress"
 
 
 def test_compose_project_fails_over_with_docker(site):
