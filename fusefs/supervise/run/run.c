@@ -486,8 +486,8 @@ static void follow_node(struct run *r)
 /* Changes between STARTING, RUNNING and PAUSED, as the proxy and the health checks say. */
 static void follow_instance(struct run *r)
 {
-	const bool is_paused_by_part =
-		r->parts.pausing_ms && r->parts.pausing_ms == r->board->parts.stopped_ms;
+	const bool is_paused_by_part = r->board && r->parts.pausing_ms &&
+				       r->parts.pausing_ms == r->board->parts.stopped_ms;
 	const enum fsd_proxy_state proxy = is_paused_by_part ? FSD_PROXY_PAUSED
 					   : r->board	     ? r->board->state
 							     : FSD_PROXY_UP;

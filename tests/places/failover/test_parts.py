@@ -15,7 +15,9 @@ WORKER = """ExecStart=/bin/sh -c 'echo >>/srv/beats/starts; until cat /srv/beats
 [Unit]
 StartLimitIntervalSec=0
 [Service]"""
-HEALTH = "health = systemctl -q is-active web && ! test -e /srv/beats/typo\nhealth-interval = 0.2\nhealth-start-period = 1"
+HEALTH = """health = systemctl -q is-active web && ! test -e /srv/beats/typo
+health-interval = 0.2
+health-start-period = 1"""
 
 
 @pytest.fixture(scope="module")
