@@ -155,11 +155,23 @@ void fsd_find_run_missing(struct fsd_inquiry *q)
 /* Adds an entry if no standby could take over the application, and marks its causes among the earlier entries. */
 void fsd_find_no_standby(struct fsd_inquiry *q)
 {
+	json_auto_t *unexplained = json_string("");
 	size_t runs = 0, standbys = 0;
 
 	FSD_EACH(member, fsd_at(q->status, "members")) {
-		runs += is_voting_server(q->status, member) && has_run(q->status, member);
-		if (fsd_takeover_obstacle(q->status, member, FSD_TAKEOVER_FAILOVER).why)
+		const char *why =
+			fsd_takeover_obstacle(q->status, member, FSD_TAKEOVER_FAILOVER).why;
+		const bool is_server =
+			is_voting_server(q->status, member) && has_run(q->status, member);
+
+		runs += is_server;
+		if (why && is_server && !fsd_is_same_node(member, fsd_at(q->status, "leader")) &&
+		    !fsd_takeover_cause(q->status, member, FSD_TAKEOVER_FAILOVER)) {
+			json_decref(unexplained);
+			unexplained =
+				json_sprintf(", and %s %s", fsd_text_at(member, "address"), why);
+		}
+		if (why)
 			continue;
 		standbys++;
 		/* A condition can spare its member, as with an address that all machines lack. */
@@ -172,5 +184,5 @@ void fsd_find_no_standby(struct fsd_inquiry *q)
 	FSD_EACH(entry, q->found)
 		if (fsd_flag_at(entry, "disables_node"))
 			json_object_set_new(entry, "blocks_failover", json_true());
-	fsd_found(q, NULL, "%s", q->row->summary);
+	fsd_found(q, NULL, "%s%s", q->row->summary, json_string_value(unexplained));
 }

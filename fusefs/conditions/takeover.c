@@ -161,6 +161,7 @@ struct fsd_candidate fsd_takeover_candidate(const json_t *status, const json_t *
 static struct fsd_candidate settled(const json_t *status, const json_t *member,
 				    enum fsd_takeover purpose)
 {
+	const bool is_in_maintenance = json_is_object(fsd_at(status, "maintenance"));
 	struct fsd_candidate c = fsd_takeover_candidate(status, member);
 
 	/* The answer to "ask" is newer than the report. */
@@ -168,15 +169,18 @@ static struct fsd_candidate settled(const json_t *status, const json_t *member,
 		c.report.is_drained = fsd_flag_at(member, "drained");
 	/* The facts of a member that has just connected are still due, which is no reason for an alarm. */
 	c.is_incomplete &= facts_of(status, member) || purpose != FSD_TAKEOVER_FAILOVER;
-	/* In maintenance, each `run` counts its node as down. */
-	if (json_is_object(fsd_at(status, "maintenance")) &&
-	    c.report.hindrance == FSD_HINDRANCE_NODE_DOWN)
+	/* In maintenance, each `run` counts its node as down. One of release 0.7.0 only declines, and also does so when drained. */
+	if (c.report.hindrance == FSD_HINDRANCE_UNKNOWN
+		    ? c.report.failover == FSD_FAILOVER_DECLINES &&
+			      c.report.state == FSD_APP_STANDBY &&
+			      (is_in_maintenance || c.report.is_drained)
+		    : c.report.hindrance == FSD_HINDRANCE_NODE_DOWN && is_in_maintenance)
 		c.report.hindrance = FSD_HINDRANCE_NONE;
 	return c;
 }
 
-/* The first condition that explains an obstacle of the member, or NULL. */
-static const json_t *cause_of(const json_t *status, const json_t *member, enum fsd_takeover purpose)
+const json_t *fsd_takeover_cause(const json_t *status, const json_t *member,
+				 enum fsd_takeover purpose)
 {
 	FSD_EACH(entry, fsd_at(status, "conditions"))
 		if (fsd_flag_at(entry, "disables_node") && fsd_is_same_node(entry, member) &&
@@ -202,7 +206,7 @@ struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *me
 		[FSD_RANK_TIEBREAKER] = "is a tiebreaker"};
 	const struct fsd_candidate c = settled(status, member, purpose);
 	const enum fsd_rank rank = fsd_rank_obstacle(&c, purpose);
-	const json_t *cause = cause_of(status, member, purpose);
+	const json_t *cause = fsd_takeover_cause(status, member, purpose);
 
 	if (c.is_leader)
 		return (struct fsd_obstacle){.why = "is the leader already"};

@@ -20,6 +20,10 @@ struct fsd_obstacle {
 	bool may_end_soon;	 /* a report that is due within seconds may remove it */
 };
 
+/* Returns the first condition of the judged `status` that explains an obstacle of `member`, or NULL. */
+const json_t *fsd_takeover_cause(const json_t *status, const json_t *member,
+				 enum fsd_takeover purpose);
+
 /* Returns fsd_rank_obstacle() of `member` in words, borrowed from the judged `status`. Only a status with "ask" shows a drained
  * member at once. */
 struct fsd_obstacle fsd_takeover_obstacle(const json_t *status, const json_t *member,

@@ -76,6 +76,7 @@ bool fsd_rank_claims_addresses(const struct fsd_candidate *c, const struct fsd_c
 	struct fsd_candidate complete = *c;
 
 	complete.is_incomplete = false;
+	complete.has_failed_visit &= !c->is_leader || c->report.state != FSD_APP_RUNNING;
 	if (fsd_rank_of(&complete) == FSD_RANK_NO_RUN)
 		return other->report.state == FSD_APP_STOPPED;
 	return fsd_rank_of(&complete) <= FSD_RANK_DIFFERENT;
@@ -91,6 +92,8 @@ enum fsd_rank fsd_rank_obstacle(const struct fsd_candidate *c, enum fsd_takeover
 	rest.has_failed &= purpose != FSD_TAKEOVER_RETRY;
 	if (fsd_rank_of(&rest) > FSD_RANK_UNPROVEN)
 		return fsd_rank_of(&rest);
+	if (c->report.state == FSD_APP_FAILED) /* without --failover-after, it takes no rest */
+		return FSD_RANK_RESTING;
 	return purpose == FSD_TAKEOVER_FAILOVER || c->report.state == FSD_APP_STANDBY
 		       ? FSD_RANK_READY
 		       : FSD_RANK_PREVIOUS_INSTANCE;

@@ -133,25 +133,38 @@ static void standby_that_differs_comes_after_an_equal_one(void **state)
 	assert_true(fsd_placement_suits(&v, SECOND));
 }
 
-/* Is a failover ready, if the only standby reports this hindrance? */
-static bool is_ready_with(const char *hindrance)
+/* The message of `no-standby` if the only standby reports this, or "". `reason` is that of a maintenance, or NULL. */
+static const char *no_standby(const char *state, const char *failover, const char *hindrance,
+			      const char *reason)
 {
+	static char message[256];
 	json_auto_t *status = json_pack(
-		"{s:s, s:{s:s}, s:[{s:s, s:s, s:b}, {s:s, s:s, s:b}], s:[{s:s, s:s}, {s:s, s:s, s:s}]}",
+		"{s:s, s:{s:s}, s:[{s:s, s:s, s:b}, {s:s, s:s, s:s, s:b}], s:[{s:s, s:s}, {s:s, s:s, s:s, s:s}], s:o?}",
 		"application_state", "running", "leader", "node", "1", "members", "node", "1",
-		"role", "voter", "connected", 1, "node", "2", "role", "voter", "connected", 1,
-		"application", "node", "1", "state", "running", "node", "2", "state", "standby",
-		"hindrance", hindrance);
+		"role", "voter", "connected", 1, "node", "2", "address", "m2", "role", "voter",
+		"connected", 1, "application", "node", "1", "state", "running", "node", "2",
+		"state", state, "failover", failover, "hindrance", hindrance, "maintenance",
+		reason ? json_pack("{s:s}", "reason", reason) : NULL);
 
 	fsd_conditions_judge(status, "/app");
-	return !fsd_conditions_find(status, "no-standby", NULL);
+	snprintf(message, sizeof(message), "%s",
+		 fsd_text_at(fsd_conditions_find(status, "no-standby", NULL), "message"));
+	return message;
 }
 
 static void standby_that_the_policy_passes_over_is_not_ready(void **state)
 {
-	assert_true(is_ready_with("none"));
-	assert_false(is_ready_with("previous-instance"));
-	assert_false(is_ready_with("node-down"));
+	assert_string_equal(no_standby("standby", "accepts", "none", NULL), "");
+	assert_non_null(strstr(no_standby("stopping", "declines", "previous-instance", NULL),
+			       "m2 has an instance already"));
+	assert_string_not_equal(no_standby("standby", "declines", "node-down", NULL), "");
+	assert_string_not_equal(no_standby("failed", "off", "has-turn", NULL), "");
+}
+
+static void maintenance_takes_no_standby_away(void **state)
+{
+	assert_string_equal(no_standby("standby", "declines", "node-down", "operator"), "");
+	assert_string_equal(no_standby("standby", "declines", "unknown", "operator"), "");
 }
 
 static void notification_names_the_ban_of_a_machine(void **state)
@@ -223,6 +236,7 @@ int main(void)
 		cmocka_unit_test(address_that_all_machines_lack_keeps_none_from_its_turn),
 		cmocka_unit_test(standby_that_differs_comes_after_an_equal_one),
 		cmocka_unit_test(standby_that_the_policy_passes_over_is_not_ready),
+		cmocka_unit_test(maintenance_takes_no_standby_away),
 		cmocka_unit_test(notification_names_the_ban_of_a_machine),
 		cmocka_unit_test(standby_that_cannot_lead_promises_no_turn),
 		cmocka_unit_test(standby_promises_no_turn_after_an_operators_stop),
