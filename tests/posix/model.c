@@ -1316,6 +1316,19 @@ static bool overtakes(const struct step *s, const char *name)
 	       (strcmp(s->call->path, name) != 0 || may_lose_its_file(s));
 }
 
+/* Has the call's node opened the call's name without being stale, between `change` and the call? */
+static bool has_seen(const struct step *s, const struct posix_call *change)
+{
+	const struct posix_history *h = s->history;
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if (c->node == s->call->node && c->verb == CALL_OPEN && !c->error && !c->is_stale &&
+		    c->ended && c->began > change->ended && c->ended < s->call->began &&
+		    !strcmp(c->path, s->call->path))
+			return true;
+	return false;
+}
+
 /* May a stale node have missed an earlier change of the call's name, or the removal of another link to its file? */
 static bool has_missed_a_change(const struct step *s)
 {
@@ -1330,7 +1343,8 @@ static bool has_missed_a_change(const struct step *s)
 		else if (c->verb >= CALL_UNLINK && c->verb < CALL_LINK &&
 			 c->node != s->call->node &&
 			 (overtakes(s, c->path) || overtakes(s, c->target) ||
-			  !strcmp(c->path, other)))
+			  !strcmp(c->path, other)) &&
+			 !has_seen(s, c))
 			return true;
 	}
 	return false;

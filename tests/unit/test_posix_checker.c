@@ -877,6 +877,11 @@ static void open_on_a_stale_node_may_fail_after_a_replacement_only_for_a_writer(
 	assert_calmly_needs(OVERTAKEN_OPEN);
 	history.calls[late].flags = O_RDONLY;
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	history.calls[late].error = 0;
+	history.calls[late].is_stale = false;
+	assert_true(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	ON(1, CALL_OPEN, .path = "a", .flags = O_WRONLY, .error = ESTALE, .is_stale = true);
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
 }
 
 static void open_of_a_renamed_database_may_fail_beside_one_removal(void **state)
