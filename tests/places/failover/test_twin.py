@@ -149,7 +149,7 @@ class History:
         self._everywhere(self.form.install)
         self.serving = self.cluster[0]
         self._both(self.form.start_all)
-        self.own_restart = self._time(self.twin, f"{self.form.manager} restart {' '.join(self.form.names.values())}")
+        self.own_restart, self.timed = self._time_own_restart(), time.monotonic()
         release = os.environ.get("DQLITEFS_TWIN_RELEASE")
         package = old_package.of(release) if release else lan.package()
         at_once(*(lambda machine=machine: machine.install(package) for machine in self.cluster))
@@ -182,6 +182,12 @@ class History:
 
     def _command(self, verb, *parts):
         return f"{self.form.manager} {verb} {' '.join(self.form.names[part] for part in parts)}"
+
+    def _time_own_restart(self):
+        """How long the twin needs to stop and start all parts, at the host's present load."""
+        seconds = self._time(self.twin, "; ".join(self._command(verb, *self.form.names) for verb in ("stop", "start")))
+        self.twin.sh("systemctl reset-failed")  # these starts count against no limit
+        return seconds
 
     def _await_spare_node(self, machine):
         wait("the cluster can spare a node", lambda: machine.sh(f"dqlitefs status {DIRECTORY} --check=cluster"))
@@ -320,9 +326,15 @@ class History:
         time.sleep(INTERVAL)
         end = time.monotonic()
         moves = self.watch.moves(first, start, end)
-        clustered, plain = (client.unanswered(start, end) for client in self.clients)
+        clustered = self.clients[0].unanswered(start, end)
+        plain = self.clients[1].unanswered(max(start, self.timed), end)
+        own_restart = self.own_restart
+        if moves:  # the load may have changed before or after them
+            self.own_restart = self._time_own_restart()
+            self.timed = self.clients[1].first_answer_after(time.monotonic())
+            own_restart = max(own_restart, self.own_restart)
         # Each of the two counts can be off by one request.
-        limit = plain + self.excused + min(moves, stated) * (MOVE + self.own_restart) + 2 * INTERVAL
+        limit = plain + self.excused + min(moves, stated) * (MOVE + own_restart) + 2 * INTERVAL
         print(f"{moves} moves to {self.serving}; unanswered {clustered} s, twin {plain} s, limit {limit:.1f} s")
         if clustered > limit:
             self._find(f"the cluster was unanswered for {clustered} s, and the twin for {plain} s")
