@@ -204,11 +204,41 @@ static int complete(struct fsd_workload *w, const json_t *how, json_t *services,
 	return absent ? create(w, how, *names, absent, is_first) : 0;
 }
 
+/* Does a `start` of the services `names` include the service `name`? */
+static bool is_included(struct fsd_workload *w, const json_t *how, const char *const *names,
+			const char *name)
+{
+	json_auto_t *services = NULL;
+	AUTO_STRV const char **wanted = NULL;
+
+	if (!names && !fsd_compose_read(w, how, NULL, &services))
+		wanted = fsd_compose_wanted(how, services);
+	return fsd_strv_contains(names ? names : wanted, name);
+}
+
+/* Fails if the engine has refused a container in a `start` of the services `names`. Compose 1 exits with 0 then. */
+static int find_refusal(struct fsd_workload *w, const json_t *how, const char *const *names)
+{
+	json_auto_t *containers = NULL;
+	const int rv = fsd_compose_list(w, &containers);
+
+	FSD_EACH(c, containers) {
+		if (!fsd_text_at(c, "State.Error")[0] ||
+		    !is_included(w, how, names, fsd_engine_label(c, "service")) ||
+		    !fsd_engine_note_refusal(w, c))
+			continue;
+		fsd_step_fail(w, -EIO, "the container %s cannot start", fsd_engine_name(c));
+		return fsd_fail(w->error, -EIO, "the container %s cannot start: %s",
+				fsd_engine_name(c), fsd_text_at(c, "State.Error"));
+	}
+	return rv;
+}
+
 static int check_and_start(struct fsd_workload *w, const json_t *how, const char *const *names)
 {
 	struct pollfd cancel = {.fd = w->cancel_fd, .events = POLLIN};
 	json_auto_t *own = fsd_compose_own(w);
-	const int rv = w->is_dry_run ? 0 : fsd_compose_check_containers(w, own);
+	int rv = w->is_dry_run ? 0 : fsd_compose_check_containers(w, own);
 
 	if (rv)
 		return rv;
@@ -216,7 +246,10 @@ static int check_and_start(struct fsd_workload *w, const json_t *how, const char
 	if (w->cancel_fd && poll(&cancel, 1, 0) > 0)
 		return fsd_step_fail(w, -ECANCELED, "the start of %s was cancelled", w->id);
 	fsd_engine_begin(w);
-	return act(w, how, FSD_STRV("start"), names);
+	rv = act(w, how, FSD_STRV("start"), names);
+	if (rv || !w->cancel_fd || !fsd_flag_at(w->memory, "is_version_1"))
+		return rv;
+	return find_refusal(w, how, names);
 }
 
 static bool says_network_is_gone(const char *error)

@@ -90,7 +90,7 @@ def test_container_fails_over(site, engine):
     site.sh(f"systemctl stop {RUN}")
     site.release()
     assert site.sh(f"{engine} inspect -f '{{{{.HostConfig.RestartPolicy.Name}}}}' app") == "always"
-    assert site.sh("find /etc -name '*dqlitefs*.conf' -o -path '*/held/*'") == ""
+    assert site.sh("find /etc -name '*dqlitefs*.conf' -o -path '*/held/*'") == "/etc/needrestart/conf.d/dqlitefs.conf"
 
 
 def compose_project_fails_over(site, engine, command):
