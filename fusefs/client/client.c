@@ -63,9 +63,11 @@ bool fsd_client_refuses_data_directory(const char *path)
 static void complain_of_none(const char *path, const char *advice)
 {
 	const pid_t pid = fsd_programs_mounting(path);
-	AUTO_FREE char *start = fsd_units_start_command(path);
+	AUTO_FREE char *start = fsd_units_start_command(path), *lost = fsd_units_lost_address(path);
 
-	if (pid)
+	if (lost)
+		fsd_complain("%s is not a dqlitefs mount: %s", path, lost);
+	else if (pid)
 		fsd_complain(
 			"%s is not mounted yet: 'dqlitefs mount', pid %d, is starting; it may be waiting for the other nodes of --join",
 			path, pid);

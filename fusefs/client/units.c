@@ -7,7 +7,9 @@
 #include <sys/stat.h>
 #include "daemon/data_disk.h"
 #include "daemon/last_mount.h"
+#include "node/addr.h"
 #include "node/json.h"
+#include "node/text.h"
 #include "node/values.h"
 #include "scope.h"
 
@@ -82,6 +84,25 @@ bool fsd_units_is_set_up(const char *path)
 	const char *stage = fsd_string_at(record, "stage");
 
 	return stage && !strcmp(stage, "moved");
+}
+
+char *fsd_units_lost_address(const char *path)
+{
+	AUTO_FREE char *file = text_of(FSD_UNITS_ETC "/%s.conf", FSD_UNITS_INSTANCE(path));
+	AUTO_FREE char *configured = NULL;
+	json_auto_t *record = fsd_units_record(path);
+	const char *listen = fsd_string_at(record, "listen");
+
+	/* After an edit of the configuration, the record is outdated. */
+	if (!listen || !fsd_says_at(record, "stage", "moved") ||
+	    fsd_text_read_file(file, 1 << 20, &configured) || !strstr(configured, listen) ||
+	    !fsd_addr_is_foreign(listen))
+		return NULL;
+	return text_of(
+		"this machine no longer has the address of its node, %s. Give it that address again, for good, or run "
+		"'dqlitefs setup %s --listen NEW_ADDRESS'. If this machine is a clone of a member, do neither: "
+		"clone one that was never set up",
+		listen, FSD_SHELL_WORD(path));
 }
 
 char *fsd_units_unfinished_setup(const char *path)

@@ -25,6 +25,10 @@ char *fsd_units_start_command(const char *path);
 /* As fsd_units_start_command(), with another verb, such as "stop". */
 char *fsd_units_command(const char *verb, const char *path);
 
+/* A sentence with the remedy, if this machine no longer has the address at which `setup` let its node listen. NULL if it has,
+ * or the caller is not root. */
+char *fsd_units_lost_address(const char *path);
+
 /* A sentence that tells how to finish an interrupted `setup` or `setup --undo`. NULL if there is none, or the caller is not root. */
 char *fsd_units_unfinished_setup(const char *path);
 

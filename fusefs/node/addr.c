@@ -281,6 +281,24 @@ int fsd_addr_probe(const char *address, unsigned timeout_ms, char errmsg[FSD_ERR
 	return 0;
 }
 
+bool fsd_addr_is_foreign(const char *address)
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE];
+	const struct addrinfo hints = {.ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICHOST};
+	struct addrinfo *found;
+	bool is_foreign;
+	int fd;
+
+	if (fsd_addr_split(address, host, port) || getaddrinfo(host, "0", &hints, &found))
+		return false;
+	fd = socket(found->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	is_foreign = fd >= 0 && bind(fd, found->ai_addr, found->ai_addrlen) && errno == EADDRNOTAVAIL;
+	if (fd >= 0)
+		close(fd);
+	freeaddrinfo(found);
+	return is_foreign;
+}
+
 bool fsd_addr_same(const char *a, const char *b)
 {
 	struct addrinfo *of_a, *of_b;
@@ -300,6 +318,8 @@ bool fsd_addr_same(const char *a, const char *b)
 	return same;
 }
 
+#define PREFER_PUBLIC 0x0002 /* IPV6_PREFER_SRC_PUBLIC of <linux/in6.h>, which glibc's headers lack */
+
 bool fsd_addr_seen_from(const char *peer, char host[FSD_ADDRESS_SIZE])
 {
 	char errmsg[FSD_ERRMSG_SIZE], there[FSD_ADDRESS_SIZE];
@@ -313,6 +333,9 @@ bool fsd_addr_seen_from(const char *peer, char host[FSD_ADDRESS_SIZE])
 		return false;
 	/* Nothing is sent: the kernel only looks up the way. */
 	fd = socket(list->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	/* A temporary IPv6 address ends within days, or at the next boot. */
+	if (list->ai_family == AF_INET6)
+		setsockopt(fd, IPPROTO_IPV6, IPV6_ADDR_PREFERENCES, &(int){PREFER_PUBLIC}, sizeof(int));
 	is_told = fd >= 0 && !connect(fd, list->ai_addr, list->ai_addrlen) &&
 		  !getsockname(fd, (struct sockaddr *)&own, &len) &&
 		  !getnameinfo((struct sockaddr *)&own, len, host, FSD_ADDRESS_SIZE, NULL, 0,

@@ -30,6 +30,7 @@ static struct other {
 	struct fsd_remote_setup remote;
 	const char *name;	/* the destination as typed, here or on another machine */
 	const char *address;	/* of its node; NULL until a named machine has told it */
+	const char *advertise;	/* for a new machine behind NAT; or NULL */
 	enum fsd_plan_key list; /* the option that names it, or FSD_PLAN_MACHINES */
 	enum { UNTRIED, UNREACHED, REACHED, REFUSING, CHECKED, DONE } state;
 	bool is_new;	  /* its dry run has shown that it is no member yet */
@@ -224,6 +225,8 @@ static bool join(const struct fsd_job *job, struct other *o, const char *invitat
 		append(&arguments, " ", "--dry-run");
 	if (o->list == FSD_PLAN_TIEBREAKER)
 		append(&arguments, " ", "--role=tiebreaker");
+	if (o->advertise)
+		append(&arguments, " --advertise ", fsd_setup_word(o->advertise));
 	if (data && is_named(o))
 		append(&arguments, " --data ", fsd_setup_word(data));
 	return fsd_remote_setup_run(&o->remote, arguments, invitation);
@@ -267,6 +270,23 @@ static const char *identify(const struct fsd_job *job, struct other *o)
 	return NULL;
 }
 
+/* If this machine is behind NAT, so may a new one be. Then repeats that one's dry run with its public address. */
+static bool passes_nat(const struct fsd_job *job, struct other *o)
+{
+	const char *address = fsd_setup_text("%s", fsd_text_at(o->remote.result, "address"));
+
+	if (!job->plan.of[FSD_PLAN_ADVERTISE] || !answers(o, "state", "plain") ||
+	    !fsd_plan_is_text(address) || !fsd_network_is_hidden(address))
+		return true;
+	o->advertise = fsd_network_public(address, o->name);
+	if (o->advertise)
+		return join(job, o, draft(job), true);
+	o->remote.ssh.errors = fsd_setup_text(
+		"%s cannot be reached from here: open that port in the firewalls; behind NAT, name the machine by its public address, or join it by hand with --advertise",
+		address);
+	return false;
+}
+
 static void check(struct fsd_job *job, struct other *o)
 {
 	if (o->state == UNTRIED)
@@ -278,7 +298,7 @@ static void check(struct fsd_job *job, struct other *o)
 		o->state = DONE;
 		return;
 	}
-	if (join(job, o, draft(job), true))
+	if (join(job, o, draft(job), true) && passes_nat(job, o))
 		o->remote.ssh.errors = identify(job, o);
 	o->state = o->remote.ssh.errors ? REFUSING : CHECKED;
 	take_warnings(o);

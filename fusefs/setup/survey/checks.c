@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "backup/archive/lines.h"
+#include "client/units.h"
 #include "daemon/data_disk.h"
 #include "mount/mountinfo.h"
 #include "node/paths.h"
@@ -163,7 +164,11 @@ static bool has_moved_already(const struct fsd_job *job)
 static bool check_network(struct fsd_job *job)
 {
 	const char *const *of = job->plan.of;
+	AUTO_FREE char *lost =
+		fsd_job_sets(job, FSD_PLAN_LISTEN) ? NULL : fsd_units_lost_address(job->mountpoint);
 
+	if (lost)
+		return fsd_setup_fail("%s", lost);
 	if (has_moved_already(job))
 		return true;
 	if (fsd_job_sets(job, FSD_PLAN_LISTEN) &&

@@ -4,12 +4,14 @@
 #include <arpa/inet.h>
 #include <fnmatch.h>
 #include <ifaddrs.h>
+#include <linux/if_addr.h>
 #include <net/if.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>
 #include "address/address.h"
 #include "node/addr.h"
+#include "node/text.h"
 #include "scope.h"
 #include "setup/base/say.h"
 #include "setup/survey/other_clusters.h"
@@ -54,6 +56,26 @@ static bool leads_outside(const struct ifaddrs *a)
 	return a->ifa_addr && (a->ifa_flags & IFF_UP) && !(a->ifa_flags & IFF_LOOPBACK);
 }
 
+/* Is it a temporary IPv6 address of RFC 8981? getifaddrs() does not tell. */
+static bool is_temporary(const struct sockaddr *address)
+{
+	AUTO_FREE char *all = NULL;
+	char hex[2 * sizeof(struct in6_addr) + 1];
+	const char *line;
+
+	if (address->sa_family != AF_INET6 ||
+	    fsd_text_read_file("/proc/net/if_inet6", 1 << 20, &all))
+		return false;
+	for (size_t i = 0; i < sizeof(struct in6_addr); i++)
+		sprintf(hex + 2 * i, "%02x",
+			((const struct sockaddr_in6 *)address)->sin6_addr.s6_addr[i]);
+	/* A line has the address, the interface's index, the prefix length, the scope and the flags. */
+	line = strstr(all, hex);
+	for (unsigned column = 0; line && column < 4; column++)
+		line = strchr(line + 1, ' ');
+	return line && strtoul(line, NULL, 16) & IFA_F_TEMPORARY;
+}
+
 static unsigned find_hosts(int family, const char *hosts[HOSTS_MAX])
 {
 	char host[NI_MAXHOST];
@@ -64,6 +86,7 @@ static unsigned find_hosts(int family, const char *hosts[HOSTS_MAX])
 		return 0;
 	for (const struct ifaddrs *a = all; a && count < HOSTS_MAX; a = a->ifa_next)
 		if (leads_outside(a) && a->ifa_addr->sa_family == family &&
+		    !is_temporary(a->ifa_addr) &&
 		    !getnameinfo(a->ifa_addr,
 				 family == AF_INET ? sizeof(struct sockaddr_in)
 						   : sizeof(struct sockaddr_in6),
@@ -236,6 +259,34 @@ bool fsd_network_http_is_free(const char *http, const char *before)
 	return true;
 }
 
+bool fsd_network_is_hidden(const char *address)
+{
+	char host[FSD_ADDRESS_SIZE], errmsg[FSD_ERRMSG_SIZE];
+	const int rv = split(address, host) && is_private(host)
+			       ? fsd_addr_probe(address, PROBE_MS, errmsg)
+			       : 0;
+
+	return rv && rv != -ECONNREFUSED;
+}
+
+const char *fsd_network_public(const char *address, const char *destination)
+{
+	const char *name = strrchr(destination, '@') ? strrchr(destination, '@') + 1 : destination;
+	char own[FSD_ADDRESS_SIZE], host[FSD_ADDRESS_SIZE];
+	const long port = split(address, own);
+	struct addrinfo *found;
+	int rv = getaddrinfo(name, NULL,
+			     &(struct addrinfo){.ai_family = strchr(own, ':') ? AF_INET6 : AF_INET},
+			     &found);
+
+	if (rv)
+		return NULL;
+	rv = getnameinfo(found->ai_addr, found->ai_addrlen, host, sizeof(host), NULL, 0,
+			 NI_NUMERICHOST);
+	freeaddrinfo(found);
+	return rv || !strcmp(host, own) ? NULL : with_port(host, port);
+}
+
 /* ---- the members -------------------------------------------------------------------------------- */
 
 const char *fsd_network_others(const char *members, const char *own)
@@ -255,6 +306,6 @@ bool fsd_network_reaches(const char *members)
 			return true;
 	return fsd_setup_fail(
 		"cannot reach %s (%s): check that the node there runs, and that every "
-		"firewall admits that TCP port between the machines",
+		"firewall admits that TCP port between the machines; if that machine is behind NAT, give its setup --advertise",
 		members, errmsg);
 }

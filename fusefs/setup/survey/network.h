@@ -33,4 +33,11 @@ const char *fsd_network_others(const char *members, const char *own);
 /* Does any of `members` accept a connection? False after an error message. */
 bool fsd_network_reaches(const char *members);
 
+/* Is another machine's HOST:PORT private, and does a connection to it get no answer from here, not even a refusal? */
+bool fsd_network_is_hidden(const char *address);
+
+/* The IP address of the ssh `destination`, with the port of `address`, at which that machine would listen. NULL if it has the same
+ * host, or if only ssh knows the name. */
+const char *fsd_network_public(const char *address, const char *destination);
+
 #endif
