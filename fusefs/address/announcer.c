@@ -12,7 +12,8 @@
 
 #define ROUND_MS 1000
 #define ANSWER_MS 30
-#define LATE_MS 500 /* a round that is later than this follows a pause */
+#define LATE_MS 500    /* a round that is later than this follows a pause */
+#define TAKEN_MS 15000 /* longer than a previous holder keeps an address */
 #define REPEATS 3
 #define GROUP_SIZE 4 /* addresses of one family in a round; each sends up to two packets */
 
@@ -21,9 +22,10 @@ struct announced {
 	int fd;	   /* -1: the address is not announced */
 	int error; /* of the last message, so that each is logged once */
 	unsigned group;
-	unsigned owed;	  /* announcements still to be sent */
-	bool is_claimed;  /* by another machine, since this address's last turn */
-	bool is_silenced; /* in its last turn, by such a claim */
+	unsigned owed;	      /* announcements still to be sent */
+	bool is_claimed;      /* by another machine, since this address's last turn */
+	bool is_silenced;     /* in its last turn, by such a claim */
+	uint64_t silenced_ms; /* since when */
 };
 
 struct fsd_announcer {
@@ -141,10 +143,12 @@ static void announce(struct announced *a)
 
 static void announce_unless_claimed(struct announced *a)
 {
-	if (a->is_claimed && !a->is_silenced)
+	if (a->is_claimed && !a->is_silenced) {
 		fsd_log('I',
 			"dqlitefs: another machine has %s too, so this one does not announce it for now",
 			a->address->text);
+		a->silenced_ms = rlog_clock_ms();
+	}
 	a->is_silenced = a->is_claimed;
 	a->is_claimed = false;
 	if (a->is_silenced)
@@ -200,4 +204,11 @@ bool fsd_announcer_make_round(struct fsd_announcer *announcer)
 	announcer->round++;
 	announcer->due_ms = rlog_clock_ms() + ROUND_MS + 1; /* the clock's value is rounded down */
 	return true;
+}
+
+bool fsd_announcer_is_taken(const struct fsd_announcer *announcer, size_t index)
+{
+	const struct announced *a = &announcer->all[index];
+
+	return a->fd >= 0 && a->is_silenced && rlog_clock_ms() >= a->silenced_ms + TAKEN_MS;
 }

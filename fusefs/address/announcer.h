@@ -34,4 +34,7 @@ void fsd_announcer_end(struct fsd_announcer *announcer, size_t index);
  * and tried again in a later round. Returns false if `stop_fd` is readable. */
 bool fsd_announcer_make_round(struct fsd_announcer *announcer);
 
+/* Has another machine answered for the address with this index too, for longer than a move explains? */
+bool fsd_announcer_is_taken(const struct fsd_announcer *announcer, size_t index);
+
 #endif

@@ -7,6 +7,7 @@
  */
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/signalfd.h>
 #include "address/address.h"
@@ -14,11 +15,14 @@
 #include "address/iproute.h"
 #include "address/survey.h"
 #include "client/cli.h"
+#include "client/facts.h"
+#include "client/maintenance.h"
 #include "node/log.h"
 #include "raftlog.h"
 #include "scope.h"
 
 #define RENEW_MS 1500 /* so after every second round of the announcer */
+#define REPORT_MS 200 /* a silent daemon must not delay a renewal */
 #define LINGER_LOOK_US 50000
 #define WAIT_MS 5000
 #define WAIT_LOOK_US 5000
@@ -87,6 +91,24 @@ static void take_missing(struct holder *h)
 			take(h, i);
 }
 
+/* Under `run`, gives the node the fact "address-taken": {"address": TEXT}, while another machine has one of the addresses too. */
+static void report_taken(const struct holder *h)
+{
+	const char *mountpoint = getenv(FSD_RUN_MOUNTPOINT);
+	json_auto_t *fact = NULL;
+	struct fsd_query query;
+
+	for (size_t i = 0; i < h->count && !fact; i++)
+		if (fsd_announcer_is_taken(h->announcer, i))
+			fact = json_pack("{s:s}", "address", h->placed[i].text);
+	if (!fact || !mountpoint)
+		return;
+	fsd_query_prepare(&query, mountpoint, REPORT_MS);
+	if (fsd_query_is_mounted(&query))
+		fsd_facts_report(&query, "address-taken", fact, 4 * RENEW_MS);
+	fsd_query_close(&query);
+}
+
 /* Keeps renewing and announcing the addresses. Returns 0 when a signal to stop has come, or -EADDRNOTAVAIL when none is left. */
 static int keep(struct holder *h)
 {
@@ -100,6 +122,7 @@ static int keep(struct holder *h)
 			if (h->is_held[i] && fsd_iproute_renew(&h->placed[i]))
 				release(h, i);
 		take_missing(h);
+		report_taken(h);
 	}
 	return h->held ? 0 : -EADDRNOTAVAIL;
 }

@@ -535,6 +535,25 @@ static void print_tour(json_t *tour)
 	putchar('\n');
 }
 
+static void print_url(json_t *url)
+{
+	char host[FSD_SHOWN_SIZE], age[FSD_SHOWN_SIZE], cause[FSD_SHOWN_SIZE];
+
+	if (!json_is_object(url))
+		return;
+	printf("url      %s ", fsd_client_text(url, "host", host));
+	if (fsd_says_at(url, "state", "not-checked"))
+		printf("is not checked, because it has never answered a standby");
+	else
+		printf("%s %s ago%s", fsd_says_at(url, "state", "answers") ? "answered" : "failed",
+		       fsd_age_text(fsd_number_at(url, "at"), age),
+		       fsd_flag_at(url, "by_name")
+			       ? ""
+			       : " at the floating address; its name is not checked");
+	printf(fsd_string_at(url, "cause") ? " (%s)\n" : "\n",
+	       fsd_client_text(url, "cause", cause));
+}
+
 static void print_application(json_t *status)
 {
 	const json_t *nodes = json_object_get(status, "application");
@@ -558,6 +577,7 @@ static void print_application(json_t *status)
 			print_last_run(fsd_entry_about(fsd_at(status, "tour.machines"), node));
 		putchar('\n');
 	}
+	print_url(fsd_at(status, "url"));
 	print_tour(fsd_at(status, "tour"));
 }
 

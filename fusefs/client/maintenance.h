@@ -16,6 +16,7 @@ enum fsd_maintenance {
 
 /* `run` sets this variable for its command. A restore gets -EOPNOTSUPP then, because maintenance would end the restore too. */
 #define FSD_UNDER_RUN "DQLITEFS_UNDER_RUN"
+#define FSD_RUN_MOUNTPOINT "DQLITEFS_RUN_MOUNTPOINT" /* of that `run` */
 
 /* Sets `*reasons` to those that this node knows of, as bits. Changes nothing, and prints as for `reason`. */
 int fsd_maintenance_get(const char *mountpoint, enum fsd_maintenance reason, unsigned *reasons);

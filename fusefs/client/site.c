@@ -7,12 +7,15 @@
 #include <signal.h>
 #include <string.h>
 #include "client/cli.h"
+#include "client/units.h"
 #include "node/child.h"
+#include "node/json.h"
 #include "node/strv.h"
 #include "node/values.h"
 #include "scope.h"
 
-#define REQUEST_MS 8000
+#define REQUEST_S "8"
+#define REQUEST_MS 9000 /* for a curl that misses its own limit */
 #define HANDSHAKE_S 3
 
 bool fsd_url_parse(const char *text, struct fsd_url *out)
@@ -48,22 +51,33 @@ bool fsd_url_parse(const char *text, struct fsd_url *out)
 	return false;
 }
 
+bool fsd_url_of_setup(const char *mountpoint, struct fsd_url *out)
+{
+	json_auto_t *record = fsd_units_record(mountpoint);
+
+	return !fsd_at(record, "url") || fsd_url_parse(fsd_text_at(record, "url"), out);
+}
+
 json_t *fsd_site_request(const struct fsd_url *url, const char *host)
 {
-	const bool is_ipv6 = strchr(host, ':');
+	const bool is_ipv6 = host && strchr(host, ':');
 	char config[2 * sizeof(*url)], cause[256];
 	/* Every user can read a command line, so the URL is in the input. A login's redirects may need cookies. */
 	FSD_AUTO_CHILD struct fsd_child curl = {.argv = FSD_STRV("curl", "--disable", "--config",
 								 "-", "-fsSL", "--globoff",
 								 "--proto", "=http,https",
 								 "--noproxy", "*", "--cookie", "",
+								 "--max-time", REQUEST_S,
 								 "--output", "/dev/null"),
 						.input = config,
 						.timeout_ms = REQUEST_MS,
 						.death_signal = SIGKILL};
 
-	snprintf(config, sizeof(config), "url = \"%s\"\nconnect-to = \"%s::%s%s%s:\"\n", url->text,
-		 url->host, is_ipv6 ? "[" : "", host, is_ipv6 ? "]" : "");
+	snprintf(config, sizeof(config), "url = \"%s\"\n", url->text);
+	if (host)
+		snprintf(config + strlen(config), sizeof(config) - strlen(config),
+			 "connect-to = \"%s::%s%s%s:\"\n", url->host, is_ipv6 ? "[" : "", host,
+			 is_ipv6 ? "]" : "");
 	if (!fsd_child_run(&curl))
 		return NULL;
 	if (!curl.errors[0])

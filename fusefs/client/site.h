@@ -1,4 +1,4 @@
-/* Asks a web site as a client does, but at a chosen `host`, which is an address or a name. [main thread] */
+/* Asks a web site as a client does, by its name or at a chosen `host`, which is an address or a name. [main thread] */
 #ifndef FUSEFS_CLIENT_SITE_H
 #define FUSEFS_CLIENT_SITE_H
 
@@ -18,8 +18,12 @@ struct fsd_url {
 /* Parses the value of --url. Returns false after an error message. */
 bool fsd_url_parse(const char *text, struct fsd_url *out);
 
-/* Requests the URL with curl, verifies the certificate, and follows redirects, within eight seconds. Returns NULL after a status
- * below 400, and otherwise the cause as a new string. */
+/* Reads the URL that `setup` has recorded for the mount point, which only root can. Leaves `out` as it is if there is none.
+ * Returns false after an error message. */
+bool fsd_url_of_setup(const char *mountpoint, struct fsd_url *out);
+
+/* Requests the URL with curl, at `host`, or with NULL by its name. Verifies the certificate, and follows redirects, within eight
+ * seconds. Returns NULL after a status below 400, and otherwise the cause as a new string. */
 json_t *fsd_site_request(const struct fsd_url *url, const char *host);
 
 /* Gets the certificate that port 443 shows to a client without a server name. Returns NULL if it is within its dates, and

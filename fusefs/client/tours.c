@@ -36,10 +36,10 @@ static json_t *request_for(const struct fsd_tour_result *result)
 	for (size_t i = 0; i < result->visit_count; i++)
 		json_object_set_new(visits, result->visits[i].node,
 				    cause_json(result->visits[i].failure));
-	return json_pack("{s:s, s:o, s:b, s:o, s:b, s:b, s:s?}", "command", "record_tour", "visits",
-			 visits, "is_tour", (int)result->is_tour, "cause",
+	return json_pack("{s:s, s:o, s:b, s:o, s:b, s:b, s:s?, s:s?}", "command", "record_tour",
+			 "visits", visits, "is_tour", (int)result->is_tour, "cause",
 			 cause_json(result->failure), "partial", (int)result->is_partial, "depends",
-			 (int)result->depends, "reach", result->reach);
+			 (int)result->depends, "reach", result->reach, "name", result->name);
 }
 
 bool fsd_tours_record(struct fsd_query *q, const struct fsd_tour_result *result,

@@ -14,10 +14,10 @@ struct fsd_visit {
 struct fsd_tour_result {
 	const struct fsd_visit *visits; /* a machine that is not listed keeps its previous result */
 	size_t visit_count;
-	bool is_tour;	   /* false for a plain drill, which does not count for the schedule */
-	bool is_partial;   /* instead of `is_tour`: it has no result, but counts for the schedule */
-	bool depends;	   /* an instance was connected to another member's own address */
-	const char *reach; /* "tour.last.reach" in docs/reference/formats.md, or NULL */
+	bool is_tour;	 /* false for a plain drill, which does not count for the schedule */
+	bool is_partial; /* instead of `is_tour`: it has no result, but counts for the schedule */
+	bool depends;	 /* an instance was connected to another member's own address */
+	const char *reach, *name; /* of "tour.last" in docs/reference/formats.md, or NULL */
 	const char
 		*failure; /* as in a visit, for a failure of the tour that no visit has; or NULL */
 };

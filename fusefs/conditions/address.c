@@ -104,6 +104,20 @@ void fsd_find_address_unusable(struct fsd_inquiry *q)
 	}
 }
 
+void fsd_find_address_taken(struct fsd_inquiry *q)
+{
+	FSD_EACH(member, fsd_at(q->status, "members")) {
+		const char *address =
+			fsd_string_at(fsd_member_facts(q->status, member, "address-taken"),
+				      "address");
+
+		if (address)
+			fsd_found(q, member,
+				  "another machine than %s has the floating address %s too",
+				  fsd_text_at(member, "address"), address);
+	}
+}
+
 void fsd_find_address_unit_stopped(struct fsd_inquiry *q)
 {
 	FSD_EACH(member, fsd_at(q->status, "members"))

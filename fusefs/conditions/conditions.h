@@ -79,7 +79,7 @@ const struct fsd_condition *fsd_condition_named(const char *name);
 /* The row of an entry. NULL: the entry comes from a later release. */
 const struct fsd_condition *fsd_condition_row(const json_t *entry);
 
-/* Sets "conditions" (worst first), "notices", "verdict", "unknown_because" and "failover_ready" in `status`, which may be brief, partial,
+/* Sets "conditions" (worst first), "notices", "verdict", "unknown_because", "url" and "failover_ready" in `status`, which may be brief, partial,
  * redacted, or of an older release. An entry keeps the "since" that it had in `status`. */
 void fsd_conditions_judge(json_t *status, const char *mountpoint);
 

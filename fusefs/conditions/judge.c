@@ -2,6 +2,7 @@
 #include <string.h>
 #include "conditions/inquiry.h"
 #include "conditions/labels.h"
+#include "conditions/url.h"
 
 #define NAME_BYTES 64
 
@@ -163,6 +164,8 @@ void fsd_conditions_judge(json_t *status, const char *mountpoint)
 	json_object_set_new(status, "conditions", sorted(found));
 	json_object_set(status, "notices", notices);
 	json_object_set_new(status, "unknown_because", why_unknown(status));
+	json_object_set(status, "url",
+			fsd_url_outcome(status) ? fsd_url_outcome(status) : json_null());
 	json_object_set_new(status, "failover_ready", readiness(status));
 	worst = json_array_get(fsd_at(status, "conditions"), 0);
 	json_object_set_new(status, "verdict",

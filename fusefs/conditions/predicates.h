@@ -6,6 +6,7 @@
 
 /* address.c */
 void fsd_find_address_missing(struct fsd_inquiry *q);
+void fsd_find_address_taken(struct fsd_inquiry *q);
 void fsd_find_address_unusable(struct fsd_inquiry *q);
 void fsd_find_address_unit_stopped(struct fsd_inquiry *q);
 void fsd_find_address_holder_missing(struct fsd_inquiry *q);
@@ -17,6 +18,7 @@ void fsd_find_maintenance(struct fsd_inquiry *q);
 void fsd_find_restore_unfinished(struct fsd_inquiry *q);
 void fsd_find_application_failed(struct fsd_inquiry *q);
 void fsd_find_part_down(struct fsd_inquiry *q);
+void fsd_find_url_down(struct fsd_inquiry *q);
 void fsd_find_run_missing(struct fsd_inquiry *q);
 void fsd_find_no_standby(struct fsd_inquiry *q);
 

@@ -549,6 +549,16 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "a unit or container of the application is down, while the rest runs",
 	 .remedy =
 		 "see its own log on that machine, and repair the cause; it is restarted meanwhile"},
+	{.name = "url-down",
+	 .find = fsd_find_url_down,
+	 .scope = FSD_OF_CLUSTER,
+	 .severity = FSD_CRITICAL,
+	 .effect = FSD_BLOCKS_FAILOVER,
+	 .check = FSD_CHECK_APPLICATION,
+	 .summary = "the application runs, but its URL has stopped answering the standbys",
+	 .remedy =
+		 "check the name's DNS record, the certificate, the proxy and the leader's network; "
+		 "to try another machine, run 'dqlitefs transfer {dir}'; if the site has moved, give 'dqlitefs setup' another --url"},
 	{.name = "application-failed",
 	 .find = fsd_find_application_failed,
 	 .scope = FSD_OF_CLUSTER,
@@ -676,6 +686,15 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "no machine has the floating address",
 	 .remedy = "read the holder's log on the leader",
 	 .command = "journalctl -n 50 -u dqlitefs-address@{instance}"},
+	{.name = "address-taken",
+	 .find = fsd_find_address_taken,
+	 .scope = FSD_OF_CLUSTER,
+	 .severity = FSD_CRITICAL,
+	 .effect = FSD_BLOCKS_FAILOVER,
+	 .check = FSD_CHECK_APPLICATION,
+	 .summary = "another machine has the floating address too, and gets some of the clients",
+	 .remedy =
+		 "take the address from that machine and out of the DHCP server's range, or give 'dqlitefs setup' another --address"},
 	{.name = "address-unusable",
 	 .find = fsd_find_address_unusable,
 	 .scope = FSD_OF_CLUSTER,

@@ -9,6 +9,7 @@
  *   {"command": "maintenance", ...}        see fsd_maintenance_answer()
  *   {"command": "forget_application"}      see fsd_application_forget()
  *   {"command": "timers", ...}             see fsd_timers_answer()
+ *   {"command": "url", ...}                see fsd_url_answer()
  *   {"command": "revoked"}                 see fsd_revoked_files_json()
  *   {"command": "application", ...}        see fsd_application_answer()
  *   {"command": "facts", ...}              see fsd_facts_answer()
@@ -72,6 +73,7 @@
 #include "daemon/app/shared_options.h"
 #include "daemon/app/timers.h"
 #include "daemon/app/tours.h"
+#include "daemon/app/url.h"
 #include "daemon/archivers.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
@@ -1019,6 +1021,8 @@ static json_t *answer_batch_or_query(struct fsd *fs, json_t *request,
 		return answer_admits_all(fs, json_object_get(request, "files"));
 	if (is_command(request, "admits_room"))
 		return fsd_store_answer_room(fs, request);
+	if (is_command(request, "url"))
+		return fsd_url_answer(fs, request);
 	if (is_command(request, "store"))
 		return fsd_store_answer(fs, request, caller->fd);
 	if (is_command(request, "load"))

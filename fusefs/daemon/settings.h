@@ -10,6 +10,7 @@
  *   options                which options of setup are current: daemon/app/shared_options.h
  *   ran                    when the application last ran on each server: daemon/app/run_history.h
  *   tour                   the last tour, and the failed visits: daemon/app/tours.h
+ *   url                    how the URL of setup has answered: daemon/app/url.h
  *   archiver.0 ... .7      the directories of the expected archivers: daemon/archivers.h
  */
 #ifndef FUSEFS_DAEMON_SETTINGS_H

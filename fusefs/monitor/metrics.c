@@ -482,6 +482,11 @@ static void write_judgement(FILE *out, const struct fsd_monitor *m, const struct
 		 "Whether another node could take the application over.");
 	if (json_is_boolean(is_ready))
 		fprintf(out, "dqlitefs_failover_ready %d\n", json_is_true(is_ready));
+	describe(out, "url_answers", "gauge",
+		 "Whether a standby's last request for the URL of setup got an answer.");
+	if (fsd_string_at(status, "url.state") && !fsd_says_at(status, "url.state", "not-checked"))
+		fprintf(out, "dqlitefs_url_answers %d\n",
+			fsd_says_at(status, "url.state", "answers"));
 	write_tour(out, fsd_at(status, "tour"));
 }
 

@@ -118,6 +118,15 @@ static const char *doubt_of(const struct fsd_job *job, const json_t *last)
 {
 	if (fsd_flag_at(last, "depends"))
 		return "It connects to a service at one member's own address, and may fail with that machine.";
+	if (fsd_says_at(last, "name", "stays") || fsd_says_at(last, "name", "silent"))
+		return fsd_setup_text(
+			"But the name in --url %s. %s, and repeat the tour:\n  %s --all",
+			fsd_says_at(last, "name", "stays") ? "has not followed it"
+							   : "does not answer from this machine",
+			job->plan.of[FSD_PLAN_ADDRESS]
+				? "Point it at the floating address"
+				: "Let it lead to the machine that runs the application, as through a balancer",
+			fsd_job_command(job, "drill"));
 	if (fsd_says_at(last, "reach", "proxy"))
 		return fsd_setup_text(
 			"The tour has not checked that the site answers with a valid certificate: give '%s' a --url.",
@@ -134,7 +143,7 @@ static bool is_outdated(const struct fsd_job *job, const json_t *last)
 {
 	if (!job->plan.of[FSD_PLAN_URL])
 		return !fsd_string_at(last, "reach");
-	return !fsd_says_at(last, "reach", "url") ||
+	return !fsd_says_at(last, "reach", "url") || !fsd_string_at(last, "name") ||
 	       (!job->tour && fsd_job_sets(job, FSD_PLAN_URL));
 }
 

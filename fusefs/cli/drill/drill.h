@@ -5,6 +5,7 @@
  *   drill_choice.c   decides whether the application may move, and where
  *   drill_move.c     moves it, and waits until it runs there with its floating addresses
  *   drill_reach.c    has other machines connect to it
+ *   drill_name.c     requests the URL by its name, as clients do
  *   drill_visit.c    one stop of a tour: a move, and all checks
  *   drill_tour.c     the order of a tour's visits, and its result
  *   drill_worker.c   lets a tour outlive its command
@@ -31,6 +32,15 @@ enum fsd_drill_result {
 	FSD_DRILL_REFUSED, /* nothing was changed */
 	FSD_DRILL_FAILED,
 	FSD_DRILL_SKIPPED, /* a machine that a tour may not visit, or a scheduled tour that is not due here */
+};
+
+/* What a request by the URL's name has shown so far. */
+enum fsd_drill_name {
+	FSD_NAME_UNTRIED,
+	FSD_NAME_SILENT,  /* it did not answer before the first move */
+	FSD_NAME_STAYS,	  /* it did not follow a move, or it answers without the application */
+	FSD_NAME_FOLLOWS, /* it has answered before and after each move */
+	FSD_NAME_ONLY,	  /* the same, and no machine answers directly, as behind a tunnel */
 };
 
 /* One move of the application. It owns its JSON values, which may be NULL. */
@@ -61,6 +71,8 @@ struct fsd_drill {
 	struct fsd_floating addresses[FSD_ADDRESSES_MAX];
 	size_t address_count;
 	json_t *targets, *unreached; /* see fsd_drill_find_targets() */
+	enum fsd_drill_name name;
+	bool has_checked_name; /* by fsd_drill_name_needs_application() */
 	bool doubts_home; /* the first leader has failed a visit, so ports reached on a standby count too */
 	uint32_t lease; /* the ID of the tour's lease while it has one, or 0 */
 	uint64_t lease_renewed_ms;
@@ -156,8 +168,9 @@ uint64_t fsd_drill_elapsed_ms(const struct fsd_drill *d);
 /* Between moves: finds the TCP ports of the leader's instance that another machine can reach. Sets `targets` to an array
  * of {"floating": ADDRESS or null, "port": N, "outcome": enum fsd_reach}. It is empty if there are none, and stays NULL if that
  * could not be found out. A target with "is_proxy" is the URL's port, or port 80 or 443 of a floating address, and another program
- * listens on it. If no other target is reached, a tour sets `unreached` to such an array of all the instance's ports.
- * If the URL does not answer, it fails, and sets the move's `reached` to false. */
+ * listens on it. If no other target is reached, or only a web server that may be a proxy, a tour sets `unreached` to such an array of
+ * the instance's other ports.
+ * If the URL answers neither directly nor by its name, it fails, and sets the move's `reached` to false. */
 bool fsd_drill_find_targets(struct fsd_drill *d);
 
 /* What the `targets` cover: "tour.last.reach" in docs/reference/formats.md. */
@@ -171,6 +184,26 @@ void fsd_drill_hurry(struct fsd_drill *d);
  * it listens on one of the `unreached`. Sets the move's `reached`, unless it has passed with only a proxy or no target, or the check itself has
  * failed. Renews the new leader's proof at least once. */
 bool fsd_drill_await_reach(struct fsd_drill *d);
+
+/* Does each connected member accept a new connection from each other one? A firewall spares those that are established. */
+bool fsd_drill_members_connect(struct fsd_drill *d);
+
+/* ---- drill_name.c ------------------------------------------------------------------------------- */
+
+/* Does the URL answer by its name now? Adds no reason. */
+bool fsd_drill_name_answers(struct fsd_drill *d);
+
+/* Does the name lead to the application, and not to a cache or another server? Stops the application on the leader for one request,
+ * which must fail, and waits until the name answers again. */
+bool fsd_drill_name_needs_application(struct fsd_drill *d);
+
+/* After a passed visit: makes that check once for a name that has followed, unless it stands for the floating addresses. If the check
+ * fails, it warns, and the name no longer counts as following. */
+void fsd_drill_doubt_name(struct fsd_drill *d);
+
+/* After a move: waits so long for an answer by the name, if that has followed so far, and updates `d->name`. A silent name is a
+ * failure only if it is the only way. */
+bool fsd_drill_await_name(struct fsd_drill *d, uint64_t limit_ms);
 
 /* ---- drill_visit.c ------------------------------------------------------------------------------ */
 

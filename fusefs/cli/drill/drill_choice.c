@@ -3,7 +3,6 @@
 #include "cli/cmd_address.h"
 #include "cli/drill/drill.h"
 #include "node/application.h"
-#include "node/instance.h"
 
 /* Within this time, a node that has just started hears all reports. */
 #define REPORTS_MS (3 * FSD_APP_REPORT_MS)
@@ -134,11 +133,7 @@ bool fsd_drill_await_start(struct fsd_drill *d, bool chooses)
 
 static bool read_url_of_setup(struct fsd_drill *d)
 {
-	json_auto_t *path = json_sprintf(FSD_UNITS_ETC "/setup/%s.json",
-					 FSD_UNITS_INSTANCE(d->query.mount.mountpoint));
-	json_auto_t *record = json_load_file(json_string_value(path), 0, NULL);
-
-	if (!fsd_at(record, "url") || fsd_url_parse(fsd_text_at(record, "url"), &d->url))
+	if (fsd_url_of_setup(d->query.mount.mountpoint, &d->url))
 		return true;
 	fsd_drill_explain(d, "give 'dqlitefs setup' another --url");
 	return false;

@@ -97,7 +97,7 @@ static void say_checks(const struct fsd_drill *d, bool is_reached)
 			d->url.port
 				? "checked: that it answers the URL"
 				: "not checked: that clients get an answer, through any proxy and with a valid certificate: give --url");
-	} else if (d->targets && !used) {
+	} else if (d->targets && !used && d->name != FSD_NAME_ONLY) {
 		fsd_drill_say(
 			d,
 			"not checked: that clients reach it, as no other machine could reach any TCP port of it before");
@@ -106,7 +106,15 @@ static void say_checks(const struct fsd_drill *d, bool is_reached)
 	}
 	if (d->crashes)
 		fsd_drill_say(d, "checked: that it starts after it was killed on another machine");
-	if (!d->address_count)
+	if (d->url.port && is_reached)
+		fsd_drill_say(
+			d, "%s",
+			d->name >= FSD_NAME_FOLLOWS
+				? "checked: that the URL answers by its name, as for a client"
+			: d->name == FSD_NAME_STAYS
+				? "NOT REACHED by the URL's name: it does not follow the application"
+				: "not checked: that the URL's name leads there, as it does not answer from this machine");
+	if (!d->address_count && d->name < FSD_NAME_FOLLOWS)
 		fsd_drill_say(
 			d,
 			"not checked: that clients find it, as this machine has no floating address");

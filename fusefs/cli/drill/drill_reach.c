@@ -2,13 +2,15 @@
  *
  * The daemons of all other members connect (daemon/app/reach.h), through the floating addresses if there are any. One success is
  * enough, because a member at another site may have no route. This command then asks for the URL, or for the certificate
- * of port 443 (client/site.h). No daemon starts a program or learns the URL.
+ * of port 443 (client/site.h). No daemon starts a program or learns the URL's login.
  */
+#include <stdlib.h>
 #include <sys/param.h>
 #include <unistd.h>
 #include "cli/drill/drill.h"
 #include "conditions/uses.h"
 #include "node/addr.h"
+#include "node/contact.h"
 #include "node/reach.h"
 #include "scope.h"
 
@@ -282,19 +284,42 @@ static void advise_on_url(const struct fsd_drill *d)
 		d->url.shown, FSD_SHELL_WORD(d->query.mount.mountpoint));
 }
 
+/* Finds out how the URL answers on the leader, whose ports are `all`. False if it does not. */
+static bool finds_url(struct fsd_drill *d, const json_t *all, const json_t *leader)
+{
+	const json_t *silent = silent_url(d, all);
+
+	if (!d->name)
+		d->name = fsd_drill_name_answers(d) ? FSD_NAME_FOLLOWS : FSD_NAME_SILENT;
+	if (!silent || d->name == FSD_NAME_ONLY)
+		return true;
+	if (d->name != FSD_NAME_FOLLOWS || d->targets || !d->is_tour) {
+		explain_miss(d, silent, leader);
+	} else if (fsd_drill_name_needs_application(d)) {
+		d->name = FSD_NAME_ONLY;
+		return true;
+	}
+	d->name = MIN(d->name, FSD_NAME_SILENT);
+	d->move.reached = json_false();
+	advise_on_url(d);
+	return false;
+}
+
+/* Is the target a web server without a URL, which accepts connections even if the application behind it is not there? */
+static bool may_be_proxy(const struct fsd_drill *d, const json_t *target)
+{
+	return !d->url.port && (fsd_number_at(target, "port") == FSD_HTTP_PORT ||
+				fsd_number_at(target, "port") == FSD_HTTPS_PORT);
+}
+
 bool fsd_drill_find_targets(struct fsd_drill *d)
 {
 	json_auto_t *leader = json_incref(fsd_drill_leader(d)), *all = await_open_port(d, leader);
 	json_auto_t *reached = json_array(), *own = json_array();
 	bool reaches_own = false;
 
-	if (!all)
+	if (!all || (d->url.port && !finds_url(d, all, leader)))
 		return false;
-	if (silent_url(d, all)) {
-		explain_miss(d, silent_url(d, all), leader);
-		advise_on_url(d);
-		return false;
-	}
 	FSD_EACH(target, all) {
 		const uint64_t found = fsd_number_at(target, "found");
 
@@ -307,19 +332,22 @@ bool fsd_drill_find_targets(struct fsd_drill *d)
 			explain_no_witness(d, leader);
 			return false;
 		}
-		json_array_append(own, target);
-		reaches_own |= found >= FSD_REACH_HUNG_UP;
+		if (found < FSD_REACH_HUNG_UP)
+			json_array_append(own, target);
+		else
+			reaches_own |= !may_be_proxy(d, target);
 	}
 	json_decref(d->targets);
 	json_decref(d->unreached);
-	d->unreached = d->is_tour && !reaches_own ? TAKE_POINTER(own) : NULL;
+	d->unreached =
+		d->is_tour && !reaches_own && json_array_size(own) ? TAKE_POINTER(own) : NULL;
 	d->targets = TAKE_POINTER(reached);
 	return true;
 }
 
 const char *fsd_drill_reach_word(const struct fsd_drill *d)
 {
-	if (!json_array_size(d->targets))
+	if (!json_array_size(d->targets) && d->name != FSD_NAME_ONLY)
 		return "none";
 	if (d->url.port)
 		return "url";
@@ -376,11 +404,20 @@ static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
 	return is_starting ? longest_wait_ms(d) : MIN(HEALTHY_MS, d->timeout_ms);
 }
 
+/* How long to wait for the URL's name. If that is the only way, the application may also be starting. */
+static uint64_t name_patience_ms(const struct fsd_drill *d)
+{
+	const bool is_starting = d->name == FSD_NAME_ONLY &&
+				 !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health");
+
+	return MIN(is_starting ? UINT64_MAX : PROXY_MS, longest_wait_ms(d));
+}
+
 bool fsd_drill_await_reach(struct fsd_drill *d)
 {
 	/* The wait restarts when the obstacle changes, but not beyond `last_ms`: a firewall may refuse and drop in turn. */
 	const uint64_t last_ms = rlog_clock_ms() + longest_wait_ms(d);
-	uint64_t since_ms = 0, limit_ms = 0;
+	uint64_t since_ms = 0, limit_ms = 0, direct_ms;
 
 	for (;; usleep(FSD_DRILL_LOOK_MS * 1000)) {
 		const uint64_t tried_ms = rlog_clock_ms();
@@ -406,8 +443,54 @@ bool fsd_drill_await_reach(struct fsd_drill *d)
 	FSD_EACH(target, d->targets)
 		if (d->url.port || !fsd_flag_at(target, "is_proxy"))
 			d->move.reached = json_true();
+	direct_ms = fsd_drill_elapsed_ms(d);
+	if (!fsd_drill_await_name(d, name_patience_ms(d)))
+		return false;
 	/* A single drill first watches the instance for a while, so a success at its first attempt gives no time. */
 	if (json_is_true(d->move.reached) && !d->move.reached_ms && (d->is_tour || limit_ms))
-		d->move.reached_ms = fsd_number_json(fsd_drill_elapsed_ms(d));
+		d->move.reached_ms = fsd_number_json(
+			d->name >= FSD_NAME_FOLLOWS ? fsd_drill_elapsed_ms(d) : direct_ms);
+	return true;
+}
+
+/* ---- between the members ------------------------------------------------------------------------ */
+
+/* A member that cannot open a connection to the node of `member`, borrowed; or NULL. */
+static const json_t *shut_out_of(struct fsd_drill *d, const json_t *member)
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE];
+	json_auto_t *replies = NULL;
+
+	if (!fsd_member_is_present(d->status, member) ||
+	    fsd_addr_split(fsd_text_at(member, "address"), host, port))
+		return NULL;
+	replies = fsd_drill_call(d,
+				 json_pack("{s:s, s:s, s:[i]}", "name", "reach", "host", host,
+					   "ports", (int)strtol(port, NULL, 10)),
+				 "except", member);
+	FSD_EACH(other, fsd_at(d->status, "members")) {
+		const json_t *reply = json_object_get(replies, fsd_text_at(other, "node"));
+		const uint64_t found = fsd_number_of(json_array_get(fsd_at(reply, "outcomes"), 0));
+
+		if (found == FSD_REACH_BLOCKED || found == FSD_REACH_REFUSED)
+			return other;
+	}
+	return NULL;
+}
+
+bool fsd_drill_members_connect(struct fsd_drill *d)
+{
+	FSD_EACH(member, fsd_at(d->status, "members")) {
+		/* One lost packet is no firewall. */
+		const json_t *other = shut_out_of(d, member) ? shut_out_of(d, member) : NULL;
+
+		if (!other)
+			continue;
+		fsd_drill_explain(
+			d,
+			"%s cannot open a new connection to %s, so the nodes would not find each other after an interruption: " FSD_PORT_ADVICE,
+			FSD_DRILL_LABEL(d, other), fsd_text_at(member, "address"));
+		return false;
+	}
 	return true;
 }

@@ -152,6 +152,8 @@ static enum fsd_drill_result prepare(struct tour *t)
 		json_array_append(t->excused, t->home);
 		return FSD_DRILL_FAILED;
 	}
+	if (!fsd_drill_members_connect(d))
+		return FSD_DRILL_FAILED;
 	d->doubts_home =
 		fsd_conditions_find(d->status, "tour-failed", fsd_text_at(t->home, "node"));
 	if (fsd_drill_find_targets(d))
@@ -202,6 +204,8 @@ static void visit(struct tour *t, json_t *standby)
 	else if (has_result(visit, "skipped") && !t->drill->move.lacks_condition)
 		json_array_append(t->excused, standby);
 	t->is_on_trail = !has_result(visit, "failed");
+	if (has_result(visit, "passed") && !fsd_drill_is_cancelled())
+		fsd_drill_doubt_name(t->drill);
 }
 
 static void travel(struct tour *t)
@@ -277,6 +281,10 @@ static void record(struct tour *t, enum fsd_drill_result result)
 	struct fsd_visit visits[RLOG_MEMBERS_MAX];
 	struct fsd_tour_result all = {.visits = visits,
 				      .reach = fsd_drill_reach_word(d),
+				      .name = d->name == FSD_NAME_SILENT  ? "silent"
+					      : d->name == FSD_NAME_STAYS ? "stays"
+					      : d->name			  ? "follows"
+									  : NULL,
 				      .is_tour =
 					      !fsd_drill_is_cancelled() && !is_in_maintenance(d)};
 	json_auto_t *counted = json_array();

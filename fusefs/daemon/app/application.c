@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include "conditions/inquiry.h"
 #include "conditions/takeover.h"
+#include "conditions/url.h"
 #include "conditions/uses.h"
 #include "daemon/app/fitness.h"
 #include "daemon/app/maintenance.h"
@@ -270,6 +271,13 @@ void fsd_application_pin(uint64_t until_ms)
 	placement.pinned_until_ms = until_ms;
 }
 
+uint64_t fsd_application_running_since_ms(void)
+{
+	LOCK_SCOPE(lock);
+
+	return placement.running_since_ms;
+}
+
 /* Remembers the last two leaders. Returns whether `id` is a new one. */
 static bool note_leader(uint64_t id) REQUIRES(lock)
 {
@@ -384,6 +392,10 @@ void fsd_application_view(const struct fsd *fs, const struct rlog_status *status
 			m->missing == 1 && !m->is_self && !c->report.is_drained && !is_tiebreaker;
 	}
 	out->self.is_tiebreaker = is_tiebreaker;
+	/* An answer at the URL is as good as a health check. */
+	if (out->self.report.partial &&
+	    fsd_says_at(fsd_url_outcome(candidates), "state", "answers"))
+		out->self.report.partial = FSD_PARTIAL_HEALTHY;
 	pthread_mutex_lock(&lock);
 	if (status->view.is_by_transfer)
 		out->handed_by = last_leader == out->self.id ? previous_leader : last_leader;

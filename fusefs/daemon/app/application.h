@@ -29,6 +29,9 @@
 void fsd_application_start(struct fsd *fs, fsd_move_fn *move);
 void fsd_application_stop(void);
 
+/* Since when the application has run on the current leader, by rlog_clock_ms() and as far as this node knows; or 0. */
+uint64_t fsd_application_running_since_ms(void);
+
 /* May user `uid` report on the application, stop it, forget it, and delay its moves? Only root and the owner of the mount's top
  * directory may. That owner can take the application's files away anyway. */
 bool fsd_application_admits(const struct fsd *fs, uid_t uid);

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include "conditions/inquiry.h"
 #include "conditions/takeover.h"
@@ -19,6 +20,7 @@
 #include "rest.h"
 
 #define LEASE_MS 2000
+#define HALT_MAX_MS 20000
 #define STANDBY_WAIT_MS 1000 /* several heartbeats, also of a node that rests */
 
 static _Atomic uint64_t chosen; /* the target of the current move, if its caller has named none */
@@ -197,4 +199,18 @@ int fsd_move(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
 	if (rv)
 		fsd_runs_order_move(0, 0);
 	return rv;
+}
+
+json_t *fsd_move_halt(struct fsd *fs, const json_t *call)
+{
+	const unsigned lasts_ms = (unsigned)MIN(fsd_number_at(call, "ms"), HALT_MAX_MS);
+	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	if (status.view.role != RLOG_LEADER)
+		return json_pack("{s:s}", "error", "not the leader");
+	chosen = 0;
+	fsd_runs_order_move(lasts_ms ? status.view.term : 0, lasts_ms);
+	rlog_stay_awake(wrep_log(fs->wrep), LEASE_MS); /* that wakes `run` */
+	return json_pack("{s:b}", "is_stopped", !fsd_runs_state().runs_moving_command);
 }

@@ -42,4 +42,8 @@ int fsd_move(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
 /* The type of fsd_move(), for the files that it builds on. */
 typedef int fsd_move_fn(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
 
+/* Performs the call {"name": "halt", "ms": N} (peer_calls.h): the first half of a move, which keeps the application on this leader
+ * stopped for so long, at most 20 s. 0 ends that. Returns {"is_stopped": BOOL}. [any thread] */
+json_t *fsd_move_halt(struct fsd *fs, const json_t *call);
+
 #endif

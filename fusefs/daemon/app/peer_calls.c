@@ -7,6 +7,7 @@
 #include "conditions/inquiry.h"
 #include "daemon/app/application.h"
 #include "daemon/app/last_lines.h"
+#include "daemon/app/move.h"
 #include "daemon/app/reach.h"
 #include "daemon/app/runs.h"
 #include "daemon/facts.h"
@@ -123,6 +124,8 @@ static json_t *perform(struct fsd *fs, const json_t *call)
 		return fsd_application_lease(call);
 	if (fsd_says_at(call, "name", "crash"))
 		return fsd_runs_arm_crash(call);
+	if (fsd_says_at(call, "name", "halt"))
+		return fsd_move_halt(fs, call);
 	if (fsd_says_at(call, "name", "own_files"))
 		return fsd_own_files_perform(fs);
 	return json_pack("{s:s}", "error", "unknown call");

@@ -6,6 +6,7 @@
  *   last_lines   returns the application's last output: last_lines.h
  *   lease        reserves the cluster for one tour: application.h
  *   crash        lets the next move kill the application: runs.h
+ *   halt         stops the application for some seconds: move.h
  *   own_files    checks the daemon's own files for `verify`: own_files.h
  *
  * A daemon that takes calls has the fact "calls". Release 0.6.0 and older ones do not, so only a request with "unannounced" waits

@@ -153,10 +153,11 @@ json_t *fsd_tours_answer(struct fsd *fs, const json_t *request)
 		json_object_set_new(known, "partial_at", json_integer(now));
 	if (fsd_flag_at(request, "is_tour"))
 		json_object_set_new(known, "last",
-				    json_pack("{s:I, s:b, s:O?, s:s?, s:b}", "at", now, "passed",
-					      (int)has_passed, "cause",
+				    json_pack("{s:I, s:b, s:O?, s:s?, s:s?, s:b}", "at", now,
+					      "passed", (int)has_passed, "cause",
 					      json_is_string(cause) ? cause : NULL, "reach",
-					      fsd_string_at(request, "reach"), "depends",
+					      fsd_string_at(request, "reach"), "name",
+					      fsd_string_at(request, "name"), "depends",
 					      (int)fsd_flag_at(request, "depends")));
 	rv = save(fs, known);
 	if (!rv)

@@ -165,10 +165,11 @@ static void collect(struct fsd_run_processes *p)
 	int status;
 
 	for (pid_t pid; (pid = waitpid(-1, &status, WNOHANG)) > 0;) {
-		struct fsd_run_child *child = pid == p->check.pid   ? &p->check
-					      : pid == p->sweep.pid ? &p->sweep
-					      : pid == p->proof.pid ? &p->proof
-								    : &p->command;
+		struct fsd_run_child *child = pid == p->check.pid     ? &p->check
+					      : pid == p->sweep.pid   ? &p->sweep
+					      : pid == p->proof.pid   ? &p->proof
+					      : pid == p->request.pid ? &p->request
+								      : &p->command;
 
 		if (pid != child->pid)
 			continue;

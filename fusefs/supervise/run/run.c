@@ -39,6 +39,7 @@
 #include "supervise/run/proxy.h"
 #include "supervise/run/report.h"
 #include "supervise/run/sweeps.h"
+#include "supervise/run/url_watch.h"
 
 #define MUTE_MS 600000
 #define STEADY_MS 30000 /* for which a part has to stay up after repeated failures */
@@ -104,6 +105,7 @@ struct run {
 	struct fsd_proxy_board *board; /* NULL without a workload */
 	struct fsd_sweeps sweeps;
 	struct fsd_prover prover;
+	struct fsd_url_watch url_watch;
 	bool has_failed; /* and has not run since */
 	uint64_t proved_instance;
 	uint64_t instance; /* of the workload, to which `health` refers */
@@ -730,6 +732,10 @@ static int supervise(struct run *r)
 		follow_node(r);
 		sweep_if_due(r);
 		prove_if_due(r);
+		fsd_url_watch_advance(&r->url_watch, &r->processes.request,
+				      r->node.query.mount.mountpoint,
+				      r->prover.board && r->options->on_leader &&
+					      r->seen == FSD_RUN_FOLLOWER);
 		await_event(r);
 		if (command->group && !command->pid && !survives_exit(r)) {
 			SAY('I', "%s has ended with code %d", r->name, command->code);
@@ -771,6 +777,7 @@ int fsd_run(const struct fsd_run_options *options)
 	if (w && !w->mountpoint[0])
 		snprintf(w->mountpoint, PATH_MAX, "%s", r.node.query.mount.mountpoint);
 	setenv(FSD_UNDER_RUN, "1", 1);
+	setenv(FSD_RUN_MOUNTPOINT, r.node.query.mount.mountpoint, 1);
 	if (!fsd_run_prepare(&r.processes,
 			     options->on_change ? NULL : r.node.query.mount.mountpoint))
 		return FSD_EXIT_FAILED;

@@ -61,6 +61,9 @@ def test_application_behind_a_proxy_gets_the_promise_only_with_a_url(apps):
     assert " http://app.test/login\n" in plan and "swordfish" not in plan, plan
     assert UNTRIED in first.must("--url http://app.test/uploads/one")
     assert "checked: that it answers the URL" in first.machine.sh(f"dqlitefs drill {first.quoted} --all")
+    assert "Point it at the floating address" in first.must()
+    first.machine.sh(f"echo 10.0.0.100 app.test >>/etc/hosts; dqlitefs drill {first.quoted} --all")
+    first.machine.sh("grep -v app.test /etc/hosts >/tmp/hosts; cp /tmp/hosts /etc/hosts")
     assert PROMISE in first.must()
 
 

@@ -1,0 +1,42 @@
+/* See url.h. Also has the predicate of `url-down`. */
+#include "conditions/url.h"
+
+#include "conditions/predicates.h"
+
+static int badness_of(const json_t *fact)
+{
+	if (fsd_says_at(fact, "state", "fails"))
+		return 1 + fsd_flag_at(fact, "is_lasting");
+	return fsd_says_at(fact, "state", "answers") ? 0 : 3;
+}
+
+json_t *fsd_url_outcome(const json_t *status)
+{
+	json_t *best = NULL;
+
+	FSD_EACH(member, fsd_at(status, "members")) {
+		json_t *its = fsd_member_facts(status, member, "url");
+
+		if (!json_is_object(its) || fsd_is_same_node(member, fsd_at(status, "leader")))
+			continue;
+		if (!best || badness_of(its) < badness_of(best) ||
+		    (badness_of(its) == badness_of(best) &&
+		     fsd_number_at(its, "at") > fsd_number_at(best, "at")))
+			best = its;
+	}
+	return best;
+}
+
+/* While the application is down, other conditions say more. */
+void fsd_find_url_down(struct fsd_inquiry *q)
+{
+	const json_t *outcome = fsd_url_outcome(q->status);
+
+	if (fsd_flag_at(outcome, "is_lasting") &&
+	    !fsd_says_at(q->status, "application_state", "down") &&
+	    !json_is_object(fsd_at(q->status, "maintenance")))
+		fsd_found(q, NULL, "the URL at %s fails for every standby%s (%s)",
+			  fsd_text_at(outcome, "host"),
+			  fsd_flag_at(outcome, "by_name") ? "" : ", through the floating address",
+			  fsd_text_at(outcome, "cause"));
+}

@@ -1,0 +1,102 @@
+/* See url.h. */
+#include "daemon/app/url.h"
+
+#include <inttypes.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
+#include <time.h>
+#include <xxhash.h>
+#include "daemon/app/application.h"
+#include "daemon/facts.h"
+#include "daemon/settings.h"
+#include "node/json.h"
+#include "node/values.h"
+
+#define LASTING_MS 30000
+#define ARRIVAL_MS \
+	62000	       /* for clients to follow a move, as by a DNS record with a TTL of a minute */
+#define VALID_MS 65000 /* outlasts one lost report; those of a failure come more often */
+
+enum way { NO_WAY, BY_ADDRESS, BY_NAME };
+
+static const char *text_of(const json_t *request, enum way way, char out[FSD_SETTING_SIZE])
+{
+	const char *url = fsd_text_at(request, "url");
+
+	snprintf(out, FSD_SETTING_SIZE, "%016" PRIx64 " %s",
+		 (uint64_t)XXH3_64bits(url, strlen(url)), way == BY_NAME ? "name" : "address");
+	return out;
+}
+
+/* The best way by which the request's URL has ever answered. */
+static enum way known_way(const struct fsd *fs, const json_t *request)
+{
+	char known[FSD_SETTING_SIZE], text[FSD_SETTING_SIZE];
+	enum way way = BY_NAME;
+
+	fsd_setting_get(fs, FSD_URL_SETTING, known);
+	while (way && strcmp(known, text_of(request, way, text)) != 0)
+		way--;
+	return way;
+}
+
+/* The first floating address of the leader, as a new string; or NULL. */
+static json_t *floating_address(const struct fsd *fs)
+{
+	json_auto_t *facts = NULL;
+	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	for (unsigned i = 0; i < status.member_count; i++)
+		if (status.members[i].id == status.view.leader_id)
+			facts = fsd_facts_of(&status.members[i]);
+	return json_incref(json_array_get(fsd_at(facts, "address.addresses"), 0));
+}
+
+/* Notes the outcome of a request that began at `began_ms`. Returns whether the failure is a lasting one. */
+static bool is_lasting(bool is_failing, uint64_t began_ms)
+{
+	static _Atomic uint64_t failing_since_ms;
+	const uint64_t running_since_ms = fsd_application_running_since_ms();
+
+	if (!is_failing || !failing_since_ms) {
+		failing_since_ms = is_failing ? began_ms : 0;
+		return false;
+	}
+	return running_since_ms && began_ms >= running_since_ms + ARRIVAL_MS &&
+	       rlog_clock_ms() >= failing_since_ms + LASTING_MS;
+}
+
+json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
+{
+	const enum way way = fsd_flag_at(request, "by_name") ? BY_NAME : BY_ADDRESS;
+	/* A name that leads to loopback here shows nothing about the clients' way. */
+	const enum way best = fsd_flag_at(request, "is_local") ? BY_ADDRESS : BY_NAME;
+	const enum way remembered = known_way(fs, request), known = MIN(remembered, best);
+	const uint64_t now_ms = rlog_clock_ms();
+	const uint64_t began_ms = now_ms - MIN(fsd_number_at(request, "took_ms"), now_ms - 1);
+	const bool has_answered = !fsd_string_at(request, "cause");
+	const bool is_failing = !has_answered && known >= way;
+	json_auto_t *address =
+		!has_answered && way == BY_NAME && known != BY_NAME ? floating_address(fs) : NULL;
+	json_auto_t *fact = NULL;
+	char text[FSD_SETTING_SIZE];
+
+	if (address)
+		return json_pack("{s:O}", "try", address);
+	fact = json_pack("{s:O?, s:s, s:b, s:O?, s:I, s:b}", "host", fsd_at(request, "host"),
+			 "state",
+			 has_answered ? "answers"
+			 : is_failing ? "fails"
+				      : "not-checked",
+			 "by_name", way == BY_NAME, "cause", fsd_at(request, "cause"), "at",
+			 (json_int_t)time(NULL), "is_lasting",
+			 (int)is_lasting(is_failing, began_ms));
+	/* If this fails, the next answer repeats it. */
+	if (has_answered && way > remembered && way <= best)
+		fsd_setting_set(fs, FSD_URL_SETTING, text_of(request, way, text));
+	fsd_facts_put("url", fact, is_failing ? VALID_MS / 2 : VALID_MS);
+	return json_pack("{s:b}", "is_failing", (int)is_failing);
+}

@@ -1,0 +1,28 @@
+/* Whether clients are served: judges the requests that this standby's `run` makes for the URL of `setup`.
+ *
+ * Some networks cannot reach their own name. So a failure counts only once the URL has answered that way, which the cluster
+ * remembers in the setting "url": a hash of the URL, and "name" or "address". Until the name has answered, a request that fails is
+ * repeated through a floating address. The outcome is this node's fact "url", which conditions/url.h sums up:
+ *
+ *   "host"        of the URL; its login, path and query may be secret
+ *   "state"       "answers", "fails", or "not-checked" if it has never answered
+ *   "by_name"     false: the request went to a floating address
+ *   "cause"       of a failure, or null
+ *   "at"          the Unix time of the outcome
+ *   "is_lasting"  it has failed for half a minute, and no start or move of the application explains that
+ */
+#ifndef FUSEFS_DAEMON_APP_URL_H
+#define FUSEFS_DAEMON_APP_URL_H
+
+#include <jansson.h>
+#include "mount/mount.h"
+
+#define FSD_URL_SETTING "url"
+
+/* Answers root's request {"command": "url", "url": TEXT without a login, "host": TEXT, "by_name": BOOL, "cause": TEXT or null,
+ * "took_ms": N, "is_local": BOOL}.
+ * Returns {"try": ADDRESS} if the caller should repeat its request there, and otherwise {"is_failing": BOOL}.
+ * [any thread that may wait] */
+json_t *fsd_url_answer(struct fsd *fs, const json_t *request);
+
+#endif

@@ -1,0 +1,173 @@
+"""The checks and the tour say "ready" only while a client is served, by the way that it takes."""
+
+import json
+
+import pytest
+from conditions import provokes
+from harness import until
+from small_app import SCRIPT, App, joined, machines_for_setup, refused, stop_all, wait
+
+ADDRESS, SECRET = "10.0.0.100", "swordfish"
+URL = f"'http://user:{SECRET}@app.test:{{}}/uploads/one?{SECRET}'"
+STATED_SECONDS = 90  # from a lasting failure to its condition
+# Listens on loopback, and passes each request to the first machine that answers. With /srv/cached, it needs none.
+BALANCER = """import http.server, os, urllib.request
+class Balancer(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        status = 200 if os.path.exists("/srv/cached") else 502
+        for number in (1, 2, 3):
+            try:
+                status = urllib.request.urlopen(f"http://10.0.0.{number}:8080{self.path}", timeout=0.5).status
+                break
+            except OSError:
+                pass
+        self.send_response(status)
+        self.end_headers()
+http.server.ThreadingHTTPServer(("127.0.0.1", 81), Balancer).serve_forever()
+"""
+
+
+@pytest.fixture(scope="module")
+def machines(module_directory):
+    with machines_for_setup(module_directory) as machines:
+        yield machines
+
+
+@pytest.fixture
+def first(machines):
+    yield App(machines[0]).start_with_data()
+    stop_all(machines)
+    point_name(machines, None)
+
+
+def form(first, machines, options="", script=f"busybox httpd -p 8080 -h {{}}\n{SCRIPT}"):
+    """Returns the application on the second machine."""
+    first.set_up(f"--listen 10.0.0.1 {options}")
+    apps = [first, *(joined(machine, first)[0] for machine in machines[1:])]
+    for app in apps:
+        app.machine.write(f"/srv/{app.name}.sh", script.replace("{}", app.quoted))
+    first.machine.sh(f"dqlitefs app stop {first.quoted}; dqlitefs app start {first.quoted}")
+    return apps[1]
+
+
+def point_name(machines, address):
+    for machine in machines:
+        kept = [line for line in machine.sh("cat /etc/hosts").splitlines() if "app.test" not in line]
+        machine.write("/etc/hosts", "\n".join([*kept, f"{address} app.test" if address else "", ""]))
+
+
+def ask_again(standby):
+    """A standby's first request comes at once."""
+    standby.machine.sh(f"systemctl restart {standby.unit('dqlitefs-run')}")
+
+
+def message(app, name):
+    return next((c["message"] for c in app.status()["conditions"] if c["name"] == name), None)
+
+
+def tour(app, options=""):
+    result = app.machine.run(f"dqlitefs drill {app.quoted} --all --json {options}")
+    assert SECRET not in result.out + result.err
+    return json.loads(result.out)
+
+
+@provokes("url-down")
+def test_url_counts_once_it_has_answered_and_then_raises_a_condition(first, machines):
+    def await_outcome(state, by_name):
+        ask_again(standby)
+        wait(state, lambda: {"state": state, "by_name": by_name}.items() <= (first.status()["url"] or {}).items())
+        return first.machine.run(f"dqlitefs status {first.quoted}").out
+
+    first.machine.sh(f"mv {first.quoted}/uploads/one {first.quoted}/kept")
+    standby = form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
+    assert "app.test is not checked" in await_outcome("not-checked", False)
+    first.machine.sh(f"cp {first.quoted}/kept {first.quoted}/uploads/one")
+    assert "at the floating address; its name is not checked" in await_outcome("answers", False)
+    point_name(machines, ADDRESS)
+    assert "app.test answered" in await_outcome("answers", True)
+
+    first.machine.sh(f"rm {first.quoted}/uploads/one")
+    assert "404" in until("the condition holds", lambda: message(standby, "url-down"), STATED_SECONDS, 1)
+    metrics = first.machine.sh("curl -fsS --noproxy '*' http://10.0.0.1:7080/metrics")
+    assert "\ndqlitefs_url_answers 0\n" in metrics and SECRET not in metrics + json.dumps(first.status())
+    first.machine.sh(f"dqlitefs app stop {first.quoted}")
+    wait("maintenance ends it", lambda: not message(first, "url-down"))
+
+
+def test_tour_notes_whether_the_name_follows(first, machines):
+    form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
+    for address, name in (None, "silent"), ("10.0.0.1", "stays"), (ADDRESS, "follows"):
+        point_name(machines, address)
+        assert tour(first, "--timeout 8")["result"] == "passed"
+        assert first.status()["tour"]["last"]["name"] == name
+
+
+def test_tour_passes_through_a_balancer_but_not_through_a_cache(first, machines):
+    first.machine.write("/srv/balancer.py", BALANCER)
+    first.machine.sh("touch /srv/cached; systemd-run --unit app0 --collect python3 /srv/balancer.py")
+    point_name(machines, "127.0.0.1")
+    form(first, machines, f"--url {URL.format(81)}")
+    cached = tour(first, "--timeout 8")
+    assert (cached["result"], cached["visits"]) == ("failed", []) and "a cache" in cached["reason"], cached
+    first.machine.sh("rm /srv/cached")
+    wait("it runs again", lambda: first.status()["application_state"] == "running")
+    passed = tour(first, "--timeout 8")
+    assert passed["result"] == "passed" and all(visit["reached"] for visit in passed["visits"]), passed
+
+
+def test_name_that_another_server_answers_does_not_count_as_following(first, machines):
+    first.machine.sh(f"mkdir -p /srv/old/uploads; touch /srv/old/uploads/one; ip address add {ADDRESS}/24 dev host0")
+    first.machine.sh(f"systemd-run --unit app0 --collect busybox httpd -f -p {ADDRESS}:8080 -h /srv/old")
+    point_name(machines, ADDRESS)
+    own = "busybox httpd -p 10.0.0.$(tr -d m </etc/hostname):8080 -h {}"
+    try:
+        form(first, machines, f"--url {URL.format(8080)}", f"{own}\n{SCRIPT}")
+        assert tour(first)["result"] == "passed"
+    finally:
+        first.machine.sh(f"ip address del {ADDRESS}/24 dev host0")
+    assert first.status()["tour"]["last"]["name"] == "stays"
+
+
+def test_tour_finds_a_port_that_admits_only_established_connections(first, machines):
+    standby = form(first, machines)
+    port = standby.status()["address"].rpartition(":")[2]
+    rule = f"iptables-nft {{}} INPUT -p tcp --dport {port} --syn -j DROP"
+    standby.machine.sh(rule.format("-I"))
+    try:
+        answer = tour(first)
+    finally:
+        standby.machine.sh(rule.format("-D"))
+    assert answer["result"] == "failed" and "cannot open a new connection to 10.0.0.2" in answer["reason"], answer
+
+
+def test_tour_finds_an_application_that_never_listens_behind_its_web_server(first, machines):
+    backend = "test $(cat /etc/hostname) != m1 || busybox httpd -p 127.0.0.1:8080 -h {}"
+    for machine in machines:
+        folder = f"/etc/systemd/system/{first.name}.service.d"
+        machine.sh(f"mkdir {folder}; cat >{folder}/port.conf", "[Service]\nAmbientCapabilities=CAP_NET_BIND_SERVICE\n")
+    first.machine.sh("systemctl daemon-reload")
+    form(first, machines, script=f"{backend}\nbusybox httpd -p 80 -h {{}}\n{SCRIPT}")
+    wait("it listens", lambda: not first.machine.run("busybox wget -qO- 127.0.0.1/uploads/one").code)
+    answer = tour(first, "--timeout 8")
+    assert answer["result"] == "failed" and "port 8080 was not reached" in answer["reason"], answer
+
+
+@provokes("address-taken")
+def test_second_owner_of_the_floating_address_is_a_condition(first, machines):
+    device = form(first, machines, f"--address {ADDRESS}").machine
+    device.sh(f"systemctl stop 'dqlitefs-address@*'; ip address add {ADDRESS}/24 dev host0")
+    try:
+        assert ADDRESS in wait("the condition holds", lambda: message(first, "address-taken"))
+    finally:
+        device.sh(f"ip address del {ADDRESS}/24 dev host0")
+    wait("it has ended", lambda: not message(first, "address-taken"))
+
+
+def test_machine_that_has_lost_its_address_names_the_remedy(first):
+    first.machine.sh("ip address add 10.0.0.77/24 dev host0")
+    first.set_up("--listen 10.0.0.77")
+    first.machine.sh(f"systemctl stop {first.unit()}; ip address del 10.0.0.77/24 dev host0")
+    refused(first.machine.run(f"dqlitefs status {first.quoted}"), "no longer has the address of its node, 10.0.0.77:")
+    refused(first.setup(), "a clone of a member")
+    first.must("--listen 10.0.0.1")
+    first.assert_serves(True)
