@@ -81,23 +81,30 @@ static struct note own_note(const struct cluster *c, const struct member *m)
 	return note;
 }
 
-/* What conditions/takeover.c makes of the addresses that each member has `lost`. Both arrays are in the order of the members. */
-static void compare_addresses(const struct cluster *c, struct fsd_candidate **all,
+static struct fsd_candidate *member_at(struct fsd_placement_view *view, unsigned index)
+{
+	return index < view->other_count ? &view->others[index] : &view->self;
+}
+
+/* What conditions/takeover.c makes of the addresses that each member has `lost`, which is indexed by ID. */
+static void compare_addresses(const struct cluster *c, struct fsd_placement_view *view,
 			      const unsigned *lost)
 {
-	for (unsigned i = 0; i < c->count; i++) {
-		all[i]->is_incomplete |= lost[i] == ADDRESSES;
-		for (unsigned j = 0; j < c->count && c->plant != ADDRESSES_NOT_COMPARED; j++)
-			all[i]->is_incomplete |=
-				lost[j] < lost[i] && fsd_rank_claims_addresses(all[j], all[i]);
+	for (unsigned i = 0; i <= view->other_count; i++) {
+		struct fsd_candidate *it = member_at(view, i);
+
+		it->is_incomplete |= lost[it->id] == ADDRESSES;
+		for (unsigned j = 0; j <= view->other_count && c->plant != ADDRESSES_NOT_COMPARED;
+		     j++)
+			it->is_incomplete |= lost[member_at(view, j)->id] < lost[it->id] &&
+					     fsd_rank_claims_addresses(member_at(view, j), it);
 	}
 }
 
 void view_of(struct cluster *c, const struct member *m, struct fsd_placement_view *view)
 {
 	const struct note own = own_note(c, m), none = {0};
-	struct fsd_candidate *all[MEMBERS_MAX];
-	unsigned lost[MEMBERS_MAX];
+	unsigned lost[MEMBERS_MAX + 1] = {0};
 
 	view->other_count = 0;
 	view->is_in_maintenance = c->is_in_maintenance;
@@ -123,8 +130,7 @@ void view_of(struct cluster *c, const struct member *m, struct fsd_placement_vie
 					     .has_address = c->has_addresses && note->until_ms,
 					     .is_unfit = note->is_unfit,
 					     .report = note->report};
-		all[o->id - 1] = it;
-		lost[o->id - 1] = note->lost_addresses;
+		lost[o->id] = note->lost_addresses;
 		if (o == m)
 			continue;
 		/* Raftlog shows a drain as it shows a full disk. */
@@ -132,7 +138,7 @@ void view_of(struct cluster *c, const struct member *m, struct fsd_placement_vie
 				   !m->is_tiebreaker;
 		plant_in_peer(c, it);
 	}
-	compare_addresses(c, all, lost);
+	compare_addresses(c, view, lost);
 }
 
 bool daemon_take_report(struct cluster *c, struct member *m)
