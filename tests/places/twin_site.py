@@ -26,6 +26,7 @@ http {{
     client_body_temp_path /tmp/body; proxy_temp_path /tmp/proxy;
     fastcgi_temp_path /tmp/fastcgi; uwsgi_temp_path /tmp/uwsgi; scgi_temp_path /tmp/scgi;
     resolver 127.0.0.11 valid=1s;
+    proxy_connect_timeout 500ms;  # as the client's: TCP's second try would hide a restart from some requests
     server {{
         listen 8080;
         location / {{ set $web {web}; proxy_pass http://$web:8081; proxy_set_header Host $http_host; }}
