@@ -124,7 +124,8 @@ static int insert(sqlite3 *db)
 	rc = sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
 	turns = (uint64_t)(acknowledged - before);
 	locked_at = sim_now();
-	others_ns = MIN(turns, sim_node_count) * TURN_NS + wait->others_ns;
+	/* SQLite also sleeps through the moment at which the sick node loses the database. */
+	others_ns = (MIN(turns, sim_node_count) + 1) * TURN_NS + wait->others_ns;
 	note_use(transactions, !rc);
 	if (!rc)
 		rc = sqlite3_exec(db, "INSERT INTO t VALUES(1); COMMIT", NULL, NULL, NULL);
