@@ -42,6 +42,8 @@ def site(machine):
     machine.lead(MOUNT)
     machine.supervise("compose = /srv/shop\nengine = docker", None)
     machine.wait_instance(1)
+    policy = "docker inspect -f '{{.HostConfig.RestartPolicy.Name}}' worker"
+    wait("Docker no longer restarts it", lambda: machine.sh(policy) == "no")
     yield machine
     machine.sh("rm -f /srv/beats/idle")
     machine.end()
