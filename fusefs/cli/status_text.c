@@ -530,6 +530,8 @@ static void print_tour(json_t *tour)
 		       fsd_age_text(fsd_number_at(tour, "last.at"), text));
 	else
 		printf("tour     none yet ('dqlitefs drill --all' tries every standby)");
+	if (!fsd_flag_at(tour, "under_way") && fsd_says_at(tour, "last.name", "stays"))
+		printf(", but the URL's name did NOT follow the application");
 	if (fsd_text_at(tour, "schedule")[0])
 		printf("; scheduled for %s", fsd_client_text(tour, "schedule", text));
 	putchar('\n');

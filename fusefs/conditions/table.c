@@ -558,7 +558,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "the application runs, but its URL has stopped answering the standbys",
 	 .remedy =
 		 "check the name's DNS record, the certificate, the proxy and the leader's network; "
-		 "to try another machine, run 'dqlitefs transfer {dir}'; if the site has moved, give 'dqlitefs setup' another --url"},
+		 "to try another machine, run 'dqlitefs transfer {dir}' on the leader; if the site has moved, give 'dqlitefs setup' another --url"},
 	{.name = "application-failed",
 	 .find = fsd_find_application_failed,
 	 .scope = FSD_OF_CLUSTER,

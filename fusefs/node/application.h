@@ -50,7 +50,8 @@ enum fsd_hindrance {
 enum fsd_partial {
 	FSD_PARTIAL_NO,
 	FSD_PARTIAL_UNCHECKED,
-	FSD_PARTIAL_HEALTHY, /* and the health check passes */
+	FSD_PARTIAL_HEALTHY,  /* and the health check passes */
+	FSD_PARTIAL_UNSERVED, /* and the health check or the URL has stopped answering */
 };
 
 #define FSD_APP_REPORT_MS 1000	     /* between reports that say the same */

@@ -80,6 +80,9 @@ static void failing_part_gives_each_machine_one_turn(void **state)
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
 	v.others[0].report.yielded_ago_s = 301;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+	v.self.report.partial = FSD_PARTIAL_UNSERVED;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
+	v.self.report.partial = FSD_PARTIAL_UNCHECKED;
 	v.others[1].report.yielded_ago_s = 300;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
 	v.self.report.partial = FSD_PARTIAL_HEALTHY;

@@ -365,6 +365,16 @@ bool fsd_application_needs_run_on(const struct fsd *fs, const struct rlog_status
 	       (m->is_self || m->connected) && report_of(fs, m->id).state == FSD_APP_STOPPED;
 }
 
+/* The URL tells as much about a failing part as a health check does. */
+static enum fsd_partial partial_by_url(enum fsd_partial own, const json_t *candidates)
+{
+	const json_t *outcome = own == FSD_PARTIAL_UNCHECKED ? fsd_url_outcome(candidates) : NULL;
+
+	if (fsd_flag_at(outcome, "is_lasting"))
+		return FSD_PARTIAL_UNSERVED;
+	return fsd_says_at(outcome, "state", "answers") ? FSD_PARTIAL_HEALTHY : own;
+}
+
 void fsd_application_view(const struct fsd *fs, const struct rlog_status *status,
 			  struct fsd_placement_view *out)
 {
@@ -392,10 +402,7 @@ void fsd_application_view(const struct fsd *fs, const struct rlog_status *status
 			m->missing == 1 && !m->is_self && !c->report.is_drained && !is_tiebreaker;
 	}
 	out->self.is_tiebreaker = is_tiebreaker;
-	/* An answer at the URL is as good as a health check. */
-	if (out->self.report.partial &&
-	    fsd_says_at(fsd_url_outcome(candidates), "state", "answers"))
-		out->self.report.partial = FSD_PARTIAL_HEALTHY;
+	out->self.report.partial = partial_by_url(out->self.report.partial, candidates);
 	pthread_mutex_lock(&lock);
 	if (status->view.is_by_transfer)
 		out->handed_by = last_leader == out->self.id ? previous_leader : last_leader;

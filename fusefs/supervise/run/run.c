@@ -42,6 +42,8 @@
 #include "supervise/run/url_watch.h"
 
 #define MUTE_MS 600000
+#define UNSERVED_MS \
+	10000 /* without a passed check, after which a failing part is the one that serves */
 #define STEADY_MS 30000 /* for which a part has to stay up after repeated failures */
 
 /* One line with the time. It shares its stream with the command, so it names the program. */
@@ -190,6 +192,10 @@ static enum fsd_partial partial_of(const struct run *r)
 {
 	if (!r->parts.is_failing)
 		return FSD_PARTIAL_NO;
+	if (r->options->health.argv && r->health.passed_ms &&
+	    !(r->health.has_passed && !r->health.misses) &&
+	    rlog_clock_ms() > r->health.passed_ms + r->options->health.interval_ms + UNSERVED_MS)
+		return FSD_PARTIAL_UNSERVED;
 	return r->options->health.argv && r->health.has_passed && !r->health.misses
 		       ? FSD_PARTIAL_HEALTHY
 		       : FSD_PARTIAL_UNCHECKED;
