@@ -47,6 +47,9 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 			fsd_number_at(fsd_entry_about(fsd_at(first, "application"), r), "failures");
 		const bool runs = fsd_says_at(r, "state", "running");
 		const json_t *part = fsd_member_down_part(status, r);
+		/* A drain has not caused an operator's stop, or a failure that preceded it. */
+		const bool is_excused = elsewhere && (!fsd_flag_at(part, "has_failed") ||
+						      fsd_member_down_part(first, r));
 		const bool is_banned =
 			fsd_application_report_of(r).hindrance >= FSD_HINDRANCE_UNBOUND;
 
@@ -61,7 +64,7 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 		if (runs && elsewhere && lacks_address(status, r)) {
 			snprintf(s->why, sizeof(s->why), "%.300s lacks the floating address",
 				 address);
-		} else if (runs && part) {
+		} else if (runs && part && !is_excused) {
 			s->has_broken_part = failures >= before + FAILURES_MAX;
 			snprintf(s->why, sizeof(s->why),
 				 "%.200s is down on %.300s, while the rest runs",
