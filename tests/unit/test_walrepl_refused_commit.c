@@ -206,6 +206,35 @@ static void writer_of_a_removed_database_does_not_read_back_previous_pages(void 
 	close_database(file);
 }
 
+/* The journal goes with the database, so nothing else keeps a reader from the pages of the commit. */
+static void commit_behind_an_applied_removal_is_never_read(void **state)
+{
+	struct wrep_entry removal = {.type = WREP_ENTRY_UNLINK, .name = "a.db"};
+	struct wrep_file *file, *found;
+	struct rlog_buf *buf;
+	uint8_t page[PAGE];
+	struct op o;
+	ssize_t result;
+
+	lead();
+	file = make_database("a.db");
+	assert_int_equal(write_transaction(file, 2, 1, &o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	assert_int_equal(write_transaction(file, 2, 2, &o), WREP_PENDING);
+	removal.db_id = file->db->id;
+	buf = wrep_entry_encode(&removal);
+	deliver_buf(buf, NULL);
+	rlog_buf_unref(buf);
+	for (; !wrep_lookup(w, "a.db", &found); usleep(500))
+		wrep_file_unref(found);
+	result = wrep_file_read(file, page, PAGE, PAGE);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), -EIO);
+	close_database(file);
+	assert_int_equal(result, -ESTALE);
+}
+
 /* Without a journal and fsync, connections may have cached the pages of the refused commit. */
 static void overtake_unsynced_commit(bool is_removal_applied)
 {
@@ -381,6 +410,9 @@ int main(void)
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			writer_of_a_removed_database_does_not_read_back_previous_pages, setup,
+			teardown),
+		cmocka_unit_test_setup_teardown(
+			commit_behind_an_applied_removal_is_never_read, setup,
 			teardown),
 		cmocka_unit_test_setup_teardown(failed_rest_of_a_committed_write_invalidates_the_wal_index, setup, teardown),
 		cmocka_unit_test_setup_teardown(unreadable_journal_acknowledges_no_commit, setup,
