@@ -234,19 +234,26 @@ static int find_refusal(struct fsd_workload *w, const json_t *how, const char *c
 	return rv;
 }
 
-static int check_and_start(struct fsd_workload *w, const json_t *how, const char *const *names)
+/* Starts the services, unless a stop has been ordered: the steps before can outlast the leadership, or the mount. */
+static int start_unless_cancelled(struct fsd_workload *w, const json_t *how,
+				  const char *const *names)
 {
 	struct pollfd cancel = {.fd = w->cancel_fd, .events = POLLIN};
+
+	if (w->cancel_fd && poll(&cancel, 1, 0) > 0)
+		return fsd_step_fail(w, -ECANCELED, "the start of %s was cancelled", w->id);
+	return act(w, how, FSD_STRV("start"), names);
+}
+
+static int check_and_start(struct fsd_workload *w, const json_t *how, const char *const *names)
+{
 	json_auto_t *own = fsd_compose_own(w);
 	int rv = w->is_dry_run ? 0 : fsd_compose_check_containers(w, own);
 
 	if (rv)
 		return rv;
-	/* The creation can outlast the leadership, or the mount. */
-	if (w->cancel_fd && poll(&cancel, 1, 0) > 0)
-		return fsd_step_fail(w, -ECANCELED, "the start of %s was cancelled", w->id);
 	fsd_engine_begin(w);
-	rv = act(w, how, FSD_STRV("start"), names);
+	rv = start_unless_cancelled(w, how, names);
 	if (rv || !w->cancel_fd || !fsd_flag_at(w->memory, "is_version_1"))
 		return rv;
 	return find_refusal(w, how, names);
@@ -302,7 +309,7 @@ static int start_the_rest(struct fsd_workload *w, const json_t *how, json_t *ser
 	if (!refused || fsd_strv_length(refused) == fsd_strv_length(wanted))
 		return -EIO;
 	fsd_log('W', "dqlitefs: %s", w->error);
-	return rest ? act(w, how, FSD_STRV("start"), rest) : 0;
+	return rest ? start_unless_cancelled(w, how, rest) : 0;
 }
 
 /* Starts the project. Reading the files costs Compose 1 half a second, so one with just the noted services first tries without. */
