@@ -60,7 +60,7 @@ static bool await_restart(struct fsd_drill *d, const json_t *leader, bool by_nam
 	return false;
 }
 
-bool fsd_drill_name_needs_application(struct fsd_drill *d)
+enum fsd_drill_halt fsd_drill_halt_for_name(struct fsd_drill *d)
 {
 	json_auto_t *leader = json_incref(fsd_drill_leader(d));
 	bool has_stopped, has_answered, is_back;
@@ -84,8 +84,10 @@ bool fsd_drill_name_needs_application(struct fsd_drill *d)
 	else if (!is_back)
 		fsd_drill_explain(d, "the URL did not answer again after a restart on %s",
 				  FSD_DRILL_LABEL(d, leader));
-	d->has_checked_name = true;
-	return has_stopped && !has_answered && is_back;
+	d->has_checked_name = has_stopped;
+	if (!has_stopped)
+		return FSD_HALT_UNTRIED;
+	return has_answered ? FSD_HALT_ANSWERED : is_back ? FSD_HALT_PASSED : FSD_HALT_STAYS_DOWN;
 }
 
 static bool is_floating(const struct fsd_drill *d, const struct addrinfo *ai)
@@ -117,13 +119,22 @@ static bool names_floating_address(const struct fsd_drill *d)
 	return are_floating;
 }
 
-void fsd_drill_doubt_name(struct fsd_drill *d)
+bool fsd_drill_doubt_name(struct fsd_drill *d)
 {
-	if (d->name != FSD_NAME_FOLLOWS || d->has_checked_name || names_floating_address(d) ||
-	    fsd_drill_name_needs_application(d))
-		return;
-	d->name = FSD_NAME_STAYS;
-	fsd_complain("warning: %s", d->move.reason);
+	enum fsd_drill_halt outcome;
+
+	if (d->name != FSD_NAME_FOLLOWS || d->has_checked_name)
+		return true;
+	d->has_checked_name = names_floating_address(d);
+	outcome = d->has_checked_name ? FSD_HALT_PASSED : fsd_drill_halt_for_name(d);
+	if (outcome == FSD_HALT_STAYS_DOWN)
+		return false;
+	if (outcome == FSD_HALT_ANSWERED)
+		d->name = FSD_NAME_STAYS;
+	if (outcome != FSD_HALT_PASSED)
+		fsd_complain("warning: %s", d->move.reason);
+	d->move.reason[0] = '\0';
+	return true;
 }
 
 bool fsd_drill_await_name(struct fsd_drill *d, uint64_t limit_ms)

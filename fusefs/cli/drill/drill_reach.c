@@ -295,7 +295,7 @@ static bool finds_url(struct fsd_drill *d, const json_t *all, const json_t *lead
 		return true;
 	if (d->name != FSD_NAME_FOLLOWS || d->targets || !d->is_tour) {
 		explain_miss(d, silent, leader);
-	} else if (fsd_drill_name_needs_application(d)) {
+	} else if (fsd_drill_halt_for_name(d) == FSD_HALT_PASSED) {
 		d->name = FSD_NAME_ONLY;
 		return true;
 	}

@@ -204,8 +204,6 @@ static void visit(struct tour *t, json_t *standby)
 	else if (has_result(visit, "skipped") && !t->drill->move.lacks_condition)
 		json_array_append(t->excused, standby);
 	t->is_on_trail = !has_result(visit, "failed");
-	if (has_result(visit, "passed") && !fsd_drill_is_cancelled())
-		fsd_drill_doubt_name(t->drill);
 }
 
 static void travel(struct tour *t)
@@ -273,6 +271,14 @@ static enum fsd_drill_result conclude(struct tour *t)
 	return FSD_DRILL_FAILED;
 }
 
+/* "tour.last.name" in docs/reference/formats.md, or NULL. */
+static const char *name_word(const struct fsd_drill *d)
+{
+	if (d->name >= FSD_NAME_FOLLOWS)
+		return d->has_checked_name ? "follows" : NULL;
+	return d->name == FSD_NAME_STAYS ? "stays" : d->name == FSD_NAME_SILENT ? "silent" : NULL;
+}
+
 /* Stores the tour's result in the cluster, with each machine's last visit. If an operator has ended the tour, or if its
  * only fault is an excused member, only its visits count. */
 static void record(struct tour *t, enum fsd_drill_result result)
@@ -281,10 +287,7 @@ static void record(struct tour *t, enum fsd_drill_result result)
 	struct fsd_visit visits[RLOG_MEMBERS_MAX];
 	struct fsd_tour_result all = {.visits = visits,
 				      .reach = fsd_drill_reach_word(d),
-				      .name = d->name == FSD_NAME_SILENT  ? "silent"
-					      : d->name == FSD_NAME_STAYS ? "stays"
-					      : d->name			  ? "follows"
-									  : NULL,
+				      .name = name_word(d),
 				      .is_tour =
 					      !fsd_drill_is_cancelled() && !is_in_maintenance(d)};
 	json_auto_t *counted = json_array();

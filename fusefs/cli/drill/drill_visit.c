@@ -118,8 +118,8 @@ json_t *fsd_drill_visit(struct fsd_drill *d, json_t *standby)
 	fsd_drill_say(d, "moving the application from %s to %s", FSD_DRILL_LABEL(d, d->move.from),
 		      FSD_DRILL_LABEL(d, d->move.to));
 	d->may_be_cancelled = true;
-	has_passed =
-		fsd_drill_transfer(d) && works(d) && (!d->doubts_home || fsd_drill_find_targets(d));
+	has_passed = fsd_drill_transfer(d) && works(d) && fsd_drill_doubt_name(d) &&
+		     (!d->doubts_home || fsd_drill_find_targets(d));
 	d->may_be_cancelled = false;
 	visit = end_visit(d, has_passed ? FSD_DRILL_PASSED : FSD_DRILL_FAILED, false);
 	if (!has_passed && differs && !fsd_drill_is_cancelled())
