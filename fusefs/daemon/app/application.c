@@ -365,14 +365,17 @@ bool fsd_application_needs_run_on(const struct fsd *fs, const struct rlog_status
 	       (m->is_self || m->connected) && report_of(fs, m->id).state == FSD_APP_STOPPED;
 }
 
-/* The URL tells as much about a failing part as a health check does. */
+/* The URL tells as much about a failing part as a health check does. One that has never answered on this leader may fail
+ * everywhere, and tells nothing. */
 static enum fsd_partial partial_by_url(enum fsd_partial own, const json_t *candidates)
 {
-	const json_t *outcome = own == FSD_PARTIAL_UNCHECKED ? fsd_url_outcome(candidates) : NULL;
+	const json_t *outcome = own ? fsd_url_outcome(candidates) : NULL;
 
-	if (fsd_flag_at(outcome, "is_lasting"))
+	if (fsd_flag_at(outcome, "is_lasting") && fsd_flag_at(outcome, "has_answered_here"))
 		return FSD_PARTIAL_UNSERVED;
-	return fsd_says_at(outcome, "state", "answers") ? FSD_PARTIAL_HEALTHY : own;
+	return own == FSD_PARTIAL_UNCHECKED && fsd_says_at(outcome, "state", "answers")
+		       ? FSD_PARTIAL_HEALTHY
+		       : own;
 }
 
 void fsd_application_view(const struct fsd *fs, const struct rlog_status *status,

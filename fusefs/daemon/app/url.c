@@ -69,6 +69,17 @@ static bool is_lasting(bool is_failing, uint64_t began_ms)
 	       rlog_clock_ms() >= failing_since_ms + LASTING_MS;
 }
 
+/* Notes the outcome likewise. Returns whether a request has got an answer from the present instance of the application. */
+static bool has_answered_here(bool has_answered, uint64_t began_ms)
+{
+	static _Atomic uint64_t answered_ms;
+	const uint64_t running_since_ms = fsd_application_running_since_ms();
+
+	if (has_answered)
+		answered_ms = began_ms;
+	return running_since_ms && answered_ms >= running_since_ms;
+}
+
 json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 {
 	const enum way way = fsd_flag_at(request, "by_name") ? BY_NAME : BY_ADDRESS;
@@ -86,14 +97,15 @@ json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 
 	if (address)
 		return json_pack("{s:O}", "try", address);
-	fact = json_pack("{s:O?, s:s, s:b, s:O?, s:I, s:b}", "host", fsd_at(request, "host"),
+	fact = json_pack("{s:O?, s:s, s:b, s:O?, s:I, s:b, s:b}", "host", fsd_at(request, "host"),
 			 "state",
 			 has_answered ? "answers"
 			 : is_failing ? "fails"
 				      : "not-checked",
 			 "by_name", way == BY_NAME, "cause", fsd_at(request, "cause"), "at",
 			 (json_int_t)time(NULL), "is_lasting",
-			 (int)is_lasting(is_failing, began_ms));
+			 (int)is_lasting(is_failing, began_ms), "has_answered_here",
+			 (int)has_answered_here(has_answered, began_ms));
 	/* If this fails, the next answer repeats it. */
 	if (has_answered && way > remembered && way <= best)
 		fsd_setting_set(fs, FSD_URL_SETTING, text_of(request, way, text));

@@ -10,6 +10,7 @@
  *   "cause"       of a failure, or null
  *   "at"          the Unix time of the outcome
  *   "is_lasting"  it has failed for half a minute, and no start or move of the application explains that
+ *   "has_answered_here"  it has answered since the application began to run on this leader
  */
 #ifndef FUSEFS_DAEMON_APP_URL_H
 #define FUSEFS_DAEMON_APP_URL_H

@@ -192,13 +192,14 @@ static enum fsd_partial partial_of(const struct run *r)
 {
 	if (!r->parts.is_failing)
 		return FSD_PARTIAL_NO;
-	if (r->options->health.argv && r->health.passed_ms &&
-	    !(r->health.has_passed && !r->health.misses) &&
-	    rlog_clock_ms() > r->health.passed_ms + r->options->health.interval_ms + UNSERVED_MS)
-		return FSD_PARTIAL_UNSERVED;
-	return r->options->health.argv && r->health.has_passed && !r->health.misses
+	if (!r->options->health.argv || !r->health.passed_ms)
+		return FSD_PARTIAL_UNCHECKED;
+	return (r->health.has_passed && !r->health.misses) ||
+			       rlog_clock_ms() <= r->health.passed_ms +
+							  r->options->health.interval_ms +
+							  UNSERVED_MS
 		       ? FSD_PARTIAL_HEALTHY
-		       : FSD_PARTIAL_UNCHECKED;
+		       : FSD_PARTIAL_UNSERVED;
 }
 
 /* The part that is down while the rest runs, as a new object for the fact; or NULL. */
