@@ -16,7 +16,7 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	db = f->db;
 	if (f->kind == WREP_DB) {
 		pthread_mutex_lock(&db->lock);
-		if (db->overlay && db->files[WREP_DB] == f && !f->lost) {
+		if (db->overlay && db->files[WREP_DB] == f && !f->lost && db->life != WREP_RETIRED) {
 			n = wrep_overlay_read(db->overlay, f->fd, buf, len, off);
 			pthread_mutex_unlock(&db->lock);
 			return n;

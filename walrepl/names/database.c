@@ -368,6 +368,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	}
 	wrep_hard_link_begin_move(db);
 	wrep_db_detach(db);
+	wrep_db_hide_uncommitted(db);
 	wrep_db_linger(db, !c->work.op && wrep_stale_now(w));
 	pthread_mutex_lock(&db->lock);
 	db->names.removal_applied = true;

@@ -527,6 +527,7 @@ static int begin(struct rename_work *r)
 	r->given_up = true;
 	if (r->replaced) {
 		wrep_db_detach(r->replaced);
+		wrep_db_hide_uncommitted(r->replaced);
 		r->kept = keep_file(r->replaced);
 	}
 	return 0;

@@ -186,6 +186,21 @@ bool wrep_db_revoke_shown(struct wrep_db *db)
 	return revoke_handles(db, true);
 }
 
+void wrep_db_hide_uncommitted(struct wrep_db *db)
+{
+	struct wrep_file *f = NULL;
+
+	pthread_mutex_lock(&db->lock);
+	if (db->overlay && db->txn.kind == WREP_TXN_JOURNALED) {
+		wrep_txn_removed(db);
+		f = wrep_db_file(db, WREP_DB);
+	}
+	pthread_mutex_unlock(&db->lock);
+	if (f)
+		db->w->config.host.invalidate(db->w->config.host_ctx, f, 0, 0);
+	wrep_file_unref(f);
+}
+
 bool wrep_db_revoke_writer(struct wrep_db *db)
 {
 	bool is_written;

@@ -54,4 +54,8 @@ void wrep_txns_abort_unjournaled(struct wrep *w);
 /* If the mount is gone, has the applier revoke the handles of journaled transactions: see wrep_unmounted(). [any thread] */
 void wrep_txns_abort_unmounted(struct wrep *w);
 
+/* Before a removed database loses a hot journal: applies wrep_txn_removed(), and drops the uncommitted pages from the kernel's
+ * cache. No lock held. [applier] */
+void wrep_db_hide_uncommitted(struct wrep_db *db);
+
 #endif

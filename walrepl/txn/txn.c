@@ -218,10 +218,10 @@ void wrep_txn_removed(struct wrep_db *db)
 {
 	const bool has_writer = !db->pending && !wrep_db_is_plain(db) && wrep_txn_owner(db);
 	const bool may_be_cached = db->txn.kind == WREP_TXN_UNJOURNALED && db->txn.revokes;
-	/* An undecided commit follows the removal, and will be refused. Its journal no longer keeps readers from its pages. */
-	const bool is_doomed = db->pending && db->txn.kind == WREP_TXN_JOURNALED;
+	/* The journal goes too, which has kept readers from the pages. A commit that is still undecided will be refused. */
+	const bool is_journaled = db->txn.kind == WREP_TXN_JOURNALED;
 
-	if (db->overlay && (has_writer || may_be_cached || is_doomed) && db->files[WREP_DB])
+	if (db->overlay && (has_writer || may_be_cached || is_journaled) && db->files[WREP_DB])
 		db->files[WREP_DB]->lost = true;
 }
 
