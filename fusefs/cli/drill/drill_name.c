@@ -71,23 +71,25 @@ enum fsd_drill_halt fsd_drill_halt_for_name(struct fsd_drill *d)
 	has_stopped = await_halt(d, leader);
 	has_answered = has_stopped && fsd_drill_name_answers(d);
 	json_decref(halt(d, leader, 0));
-	is_back = await_restart(d, leader, !has_answered);
-	if (!has_stopped)
+	is_back = await_restart(d, leader, has_stopped && !has_answered);
+	d->has_checked_name = has_stopped;
+	if (!is_back) {
+		fsd_drill_explain(d, "the application did not answer again after a restart on %s",
+				  FSD_DRILL_LABEL(d, leader));
+		return FSD_HALT_STAYS_DOWN;
+	}
+	if (!has_stopped) {
 		fsd_drill_explain(
 			d,
 			"%s did not stop the application for a check of the URL's name: that needs this release of dqlitefs there",
 			FSD_DRILL_LABEL(d, leader));
-	else if (has_answered)
+		return FSD_HALT_UNTRIED;
+	}
+	if (has_answered)
 		fsd_drill_explain(
 			d,
 			"the URL answers by its name even while the application is stopped, so a cache or another server answers: choose a page that only the application can give");
-	else if (!is_back)
-		fsd_drill_explain(d, "the URL did not answer again after a restart on %s",
-				  FSD_DRILL_LABEL(d, leader));
-	d->has_checked_name = has_stopped;
-	if (!has_stopped)
-		return FSD_HALT_UNTRIED;
-	return has_answered ? FSD_HALT_ANSWERED : is_back ? FSD_HALT_PASSED : FSD_HALT_STAYS_DOWN;
+	return has_answered ? FSD_HALT_ANSWERED : FSD_HALT_PASSED;
 }
 
 static bool is_floating(const struct fsd_drill *d, const struct addrinfo *ai)
