@@ -532,12 +532,20 @@ static void hand_over(struct rlog_server *s, uint64_t to, const char *reason)
 	rlog_server_transfer(s, to, TIMEOUT_MS);
 }
 
+/* Could a successor have caught up? The leader itself cannot deliver its barrier while its owner waits for a snapshot, which
+ * only another leader can send. */
+static bool may_yield(const struct rlog_server *s)
+{
+	return rlog_server_ready(s) ||
+	       (s->lead.barrier_index != 0 && s->raft.commit_index >= s->lead.barrier_index &&
+		s->now - s->lead.since_ms >= TIMEOUT_MS);
+}
+
 /* Hands a tiebreaker's leadership to a server that has its barrier, and so all earlier entries. A tiebreaker is elected when
  * it alone has the last entries. */
 static void leave_to_server(struct rlog_server *s)
 {
-	const uint64_t to =
-		rlog_server_ready(s) ? furthest_voter(s, s->lead.barrier_index, true) : 0;
+	const uint64_t to = may_yield(s) ? furthest_voter(s, s->lead.barrier_index, true) : 0;
 
 	if (to != 0)
 		rlog_server_transfer(s, to, TIMEOUT_MS);
@@ -556,7 +564,7 @@ void rlog_server_yield_tick(struct rlog_server *s)
 			  "its disk does not answer");
 	else if (s->members.is_tiebreaker)
 		leave_to_server(s);
-	else if (rlog_server_ready(s) && !serves(s) && s->now - s->lead.since_ms >= patience_ms(s))
+	else if (may_yield(s) && !serves(s) && s->now - s->lead.since_ms >= patience_ms(s))
 		hand_over(s, furthest_voter(s, s->lead.barrier_index, true),
 			  "its files are not up to date, or its disk is full");
 	else if ((faster = rlog_server_pace_yield(s, &reason)) != 0)

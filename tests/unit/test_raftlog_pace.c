@@ -334,6 +334,22 @@ static void tiebreaker_prefers_the_server_that_suits_the_owner(void **state)
 	}
 }
 
+/* Its owner takes no entry while it waits for a snapshot, which only another leader can send. */
+static void tiebreaker_yields_although_it_cannot_deliver_its_barrier(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t delivered = r->server->delivery.index;
+
+	r->server->members.is_tiebreaker = true;
+	r->now += 1000;
+	rlog_server_now(r->server, r->now);
+	acknowledge(r);
+	r->server->delivery.index = r->server->lead.barrier_index - 1;
+	step(r);
+	r->server->delivery.index = delivered;
+	assert_true(r->server->transfer.is_on);
+}
+
 static void tiebreaker_gives_up_a_suitable_server_that_does_not_take_over(void **state)
 {
 	struct rig *r = *state;
@@ -394,6 +410,7 @@ int main(void)
 		TEST(former_slow_leaders_are_avoided_for_ever_longer),
 		TEST(slow_leader_yields_only_to_a_voter_that_suits_the_owner),
 		TEST(tiebreaker_prefers_the_server_that_suits_the_owner),
+		TEST(tiebreaker_yields_although_it_cannot_deliver_its_barrier),
 		TEST(tiebreaker_gives_up_a_suitable_server_that_does_not_take_over),
 		TEST(surveyed_voter_reports_its_trip_to_a_majority),
 	};
