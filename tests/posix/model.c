@@ -1004,12 +1004,12 @@ static bool create_file(struct step *s, bool is_late)
 	return true;
 }
 
-/* Has another node begun to overwrite the database? Only its commit revokes descriptors. */
+/* Has another node begun to overwrite the database? Only its commit revokes descriptors, and a stale node applies that late. */
 static bool is_overwritten_elsewhere(const struct step *s, unsigned inode)
 {
 	const struct posix_inode *n = inode_at(s, inode);
 
-	return n->has_held_database && n->committed != n->newest &&
+	return n->has_held_database && (n->committed != n->newest || s->call->is_stale) &&
 	       version_at(s, n->newest)->node != s->call->node;
 }
 

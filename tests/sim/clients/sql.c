@@ -96,6 +96,12 @@ static int judge(struct connection *c, const char *sql, int rc)
 		sim_count("known limit: a connection to an empty file met an unfinished copy");
 		return SQLITE_IOERR;
 	}
+	/* After a failed first write, SQLite takes its empty page for the equal one of another connection, also on a local disk. */
+	if (rc == SQLITE_NOTADB && c->has_lost_pragma) {
+		sim_count(
+			"known limit: a connection kept the empty page of its failed first write");
+		return SQLITE_IOERR;
+	}
 	/* docs/guarantees.md lists these. */
 	if (rc != SQLITE_BUSY && rc != SQLITE_FULL && rc != SQLITE_IOERR && rc != SQLITE_CANTOPEN &&
 	    rc != SQLITE_READONLY && rc != SQLITE_PROTOCOL)
@@ -166,7 +172,7 @@ static SIM_PRINTF(3) int query(struct connection *c, struct value *out, const ch
 		out->number = sqlite3_column_int64(s, 0);
 		snprintf(out->text, sizeof(out->text), "%s", sqlite3_column_text(s, 0));
 	}
-	sqlite3_finalize(s);
+	c->has_lost_pragma |= sqlite3_finalize(s) == SQLITE_IOERR && rc == SQLITE_ROW;
 	return rc == SQLITE_ROW ? SQLITE_OK : rc;
 }
 

@@ -39,7 +39,8 @@ struct change {
 	char value[WREP_SETTING_SIZE]; /* empty: a removal */
 	int result;		       /* WREP_PENDING until it is answered */
 	bool is_committed, took_effect;
-	uint64_t follows; /* once it is committed: the index of the entry before it */
+	uint64_t
+		follows; /* the entry before it; until it is committed, the last one at its submission */
 	uint64_t submitted_ns;
 };
 
@@ -257,6 +258,7 @@ static void submit(struct sim_node *node, void *arg)
 	if (find_open(names[c->name], c->value, strlen(c->value)))
 		return;
 	c->submitted_ns = sim_now();
+	c->follows = last_index;
 	c->older = last_change;
 	last_change = c;
 	rv = wrep_setting_set(node->wrep, names[c->name], c->value, &c->op);
