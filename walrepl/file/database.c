@@ -173,7 +173,7 @@ static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIR
 	struct wrep_file *f = w->file;
 	bool outside, wal;
 
-	if (wrep_file_is_unlinked(f)) {
+	if (wrep_file_is_unlinked(f) || f->lost) {
 		/* The applier may not have dropped the writer's pages yet. */
 		w->op->forget_file = true;
 		return -EIO;

@@ -527,7 +527,6 @@ static int begin(struct rename_work *r)
 	r->given_up = true;
 	if (r->replaced) {
 		wrep_db_detach(r->replaced);
-		wrep_db_hide_uncommitted(r->replaced);
 		r->kept = keep_file(r->replaced);
 	}
 	return 0;
@@ -598,6 +597,8 @@ static int attempt(struct wrep *w, struct rename_work *r, const char *to)
 
 	if (rc)
 		return rc;
+	if (r->replaced)
+		wrep_db_hide_uncommitted(r->replaced);
 	if (wrep_hard_link_is_busy(r->work.db) || wrep_hard_link_is_busy(r->replaced))
 		return -EBUSY;
 	wrep_hard_link_begin_move(r->work.db);
