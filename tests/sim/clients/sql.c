@@ -342,6 +342,7 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 	struct version *v;
 	int rc = query(c, &first_id, "PRAGMA %s.user_version", schemas[i]);
 
+	c->has_lost_pragma &= rc || !first_id.number;
 	if (!rc && !first_id.number) {
 		void_seen(t, c->opened_at);
 		return SQLITE_EMPTY;
