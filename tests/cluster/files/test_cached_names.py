@@ -107,6 +107,7 @@ def test_replacing_a_file_again_and_again_repeats_no_rename(places):
 
     def replace():
         draft.write_text("content")
+        draft.parent.stat()  # after a creation, the kernel asks for these attributes again
         return requests_once(lambda: draft.rename(settings))
 
     until("each rename takes two lookups and itself", lambda: all(replace() <= 3 for _ in range(6)))

@@ -106,6 +106,7 @@ void view_of(struct cluster *c, const struct member *m, struct fsd_placement_vie
 	const struct note own = own_note(c, m), none = {0};
 	unsigned lost[MEMBERS_MAX + 1] = {0};
 
+	view->self = (struct fsd_candidate){0};
 	view->other_count = 0;
 	view->is_in_maintenance = c->is_in_maintenance;
 	view->handed_by = m == c->leader ? c->handed_by : 0;
