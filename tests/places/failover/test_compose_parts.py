@@ -3,9 +3,9 @@
 import lan
 import pytest
 import systems
+from beating_containers import COMPOSE, IMAGE
 from harness import until
 from supervision import MOUNT, Site, wait
-from test_run_containers import COMPOSE, IMAGE
 
 pytestmark = pytest.mark.soak
 
