@@ -49,9 +49,9 @@ enum fsd_hindrance {
 /* Does only a part of the application fail, while the rest runs? */
 enum fsd_partial {
 	FSD_PARTIAL_NO,
-	FSD_PARTIAL_UNCHECKED,
-	FSD_PARTIAL_HEALTHY,  /* and the health check passes */
-	FSD_PARTIAL_UNSERVED, /* and the health check or the URL has stopped answering */
+	FSD_PARTIAL_UNCHECKED, /* and nothing tells whether clients are served */
+	FSD_PARTIAL_HEALTHY,   /* and the health check passes */
+	FSD_PARTIAL_UNSERVED,  /* and the health check or the URL has stopped answering */
 };
 
 #define FSD_APP_REPORT_MS 1000	     /* between reports that say the same */

@@ -61,7 +61,8 @@ static enum fsd_placement_reason why_stay(const struct fsd_placement *p,
 }
 
 /* Is `c` worth the move of an application of which only a part fails? If the health check passes, each member that is ready gets
- * one turn. If clients get no answer, earlier turns do not count. Otherwise that part may be the one that serves, so turns go on, with the longest rest between two of them. */
+ * one turn. If clients get no answer, earlier turns do not count. If neither is known, the failing part may be the one that
+ * serves, so turns go on, with the longest rest between two of them. */
 static bool may_try_part(const struct fsd_placement_view *v, const struct fsd_candidate *c,
 			 uint32_t trouble_s)
 {
@@ -71,7 +72,7 @@ static bool may_try_part(const struct fsd_placement_view *v, const struct fsd_ca
 	if (v->self.report.partial == FSD_PARTIAL_HEALTHY)
 		return is_first_turn && fsd_rank_of(c) <= FSD_RANK_GAVE_UP &&
 		       !fsd_rank_has_doubts(c) && c->report.hindrance != FSD_HINDRANCE_UNPROVEN;
-	/* Each machine needs its own evidence for this, so the moves cannot circle quickly. */
+	/* A leader counts as unserved only after it has served, so these moves cannot circle quickly. */
 	if (v->self.report.partial == FSD_PARTIAL_UNSERVED)
 		return fsd_rank_of(c) < FSD_RANK_RESTING &&
 		       c->report.yielded_ago_s >= fsd_backoff_rest_ms(1) / 1000;

@@ -194,7 +194,7 @@ static void show(const char *verb, const char *path, const char *why)
 }
 
 /* Orders the copies of a file by their machines' answers to "times": the greater may be the newer. An edit and a sync count alike.
- * A file from before its machine joined is the least. Of two such files, the application has used that of the earlier member. */
+ * A file from before its machine joined ranks lowest. If both are that old, the earlier member wins: the application has used its file. */
 static json_int_t recency(const json_t *times, const char *path)
 {
 	const json_int_t changed_us = json_integer_value(json_object_get(times, path));

@@ -62,8 +62,8 @@ void wrep_plain_let_go(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_txn_removed_late(struct wrep_db *db) REQUIRES(db->lock);
 /* Marks the writers as not late: their commit took effect, so they opened before any removal. */
 void wrep_txn_was_in_time(struct wrep_db *db) REQUIRES(db->lock);
-/* Makes reads and fstat of a removed database fail, before its overlay is dropped, if the writer is alive, has a journal, or
- * connections may have cached its pages. SQLite would mix those pages with the previous content. */
+/* Makes reads and fstat of a removed database fail, before its overlay is dropped, if the writer is alive, the
+ * transaction has a journal, or connections may have cached its pages. SQLite would mix those pages with the previous content. */
 void wrep_txn_removed(struct wrep_db *db) REQUIRES(db->lock);
 
 #endif

@@ -72,7 +72,7 @@ struct fsd_drill {
 	size_t address_count;
 	json_t *targets, *unreached; /* see fsd_drill_find_targets() */
 	enum fsd_drill_name name;
-	bool has_checked_name; /* an answer by the name is known to be the application's */
+	bool has_checked_name; /* fsd_drill_halt_for_name() has stopped the application, or is not needed */
 	bool doubts_home; /* the first leader has failed a visit, so ports reached on a standby count too */
 	uint32_t lease; /* the ID of the tour's lease while it has one, or 0 */
 	uint64_t lease_renewed_ms;
@@ -199,8 +199,8 @@ enum fsd_drill_halt { FSD_HALT_PASSED, FSD_HALT_UNTRIED, FSD_HALT_ANSWERED, FSD_
  * which must fail, and waits until the name answers again. All outcomes but the first have a reason. */
 enum fsd_drill_halt fsd_drill_halt_for_name(struct fsd_drill *d);
 
-/* Ends a visit: makes that check once for a name that has followed, unless it stands for the floating addresses. A name that
- * answers without the application no longer counts as following. Fails only if the application does not come back. */
+/* Ends a visit: calls fsd_drill_halt_for_name() once for a name that has followed, unless that stands for the floating addresses. A name
+ * that answers without the application no longer counts as following. Fails only if the application does not come back. */
 bool fsd_drill_doubt_name(struct fsd_drill *d);
 
 /* After a move: waits so long for an answer by the name, if that has followed so far, and updates `d->name`. A silent name is a

@@ -69,7 +69,7 @@ static bool is_lasting(bool is_failing, uint64_t began_ms)
 	       rlog_clock_ms() >= failing_since_ms + LASTING_MS;
 }
 
-/* Notes the outcome likewise. Returns whether a request has got an answer from the present instance of the application. */
+/* Notes the outcome of a request that began at `began_ms`. Returns whether the present instance has answered any. */
 static bool has_answered_here(bool has_answered, uint64_t began_ms)
 {
 	static _Atomic uint64_t answered_ms;

@@ -77,8 +77,8 @@ int fsd_kind_find(struct fsd_workload *w);
 /* Frees what fsd_kind_find() has allocated, except for a group's members. */
 void fsd_kind_forget(struct fsd_workload *w);
 
-/* Asks the manager for the workload's state. Of several parts, the lowest phase counts, but not that of a brief one. If all are
- * brief, the highest counts. */
+/* Asks the manager for the workload's state. With several parts, its phase is the lowest among those that are not
+ * brief. If all are brief, it is the highest. */
 int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out);
 
 /* Asks for `is_timed`. False if the manager does not answer. */

@@ -216,8 +216,8 @@ const char **fsd_configuration_files(const struct fsd_workload *w)
 /* ---- their digests ------------------------------------------------------------------------------ */
 
 /* The digests of the configuration file `path`, as a new string; NULL if there is none. Adds the file's numbers to
- * `numbers`. A link counts as the file that it leads to. Of a folder, an exempt file or one outside of /etc, only the
- * existence counts. */
+ * `numbers`. A link counts as the file that it leads to. If it leads to a folder, to an exempt file or out of /etc,
+ * that end only has to exist. */
 static json_t *digests_of(const struct search *s, const struct fsd_digester *d, const char *path,
 			  json_t *numbers)
 {
