@@ -27,6 +27,14 @@ def kill_restore(workspace, archive, folder):
     return False
 
 
+def holds_no_data(spool):
+    """Whether each archived file has been sent and emptied. The archiver renames a file first, and empties it then."""
+    try:
+        return all(path.suffix == ".sent" and not path.stat().st_size for path in spool.glob("*.tar.zst*"))
+    except FileNotFoundError:
+        return False
+
+
 class Moment:
     """What there is, and when. Nothing is written meanwhile, and what comes later does so after the time taken."""
 
@@ -252,8 +260,7 @@ def test_command_takes_files_elsewhere(node, workspace):
     until("it has failed", lambda: "failed for a file" in archiver.log.read_text(), 60)
     store.mkdir()
     sql(node, "a.db", "INSERT INTO t VALUES(2)")
-    until("all is taken", lambda: files(store, "log") and not files(spool, "base") + files(spool, "log"), 60)
-    assert all(path.stat().st_size == 0 for path in spool.glob("*.tar.zst*"))
+    until("all is taken", lambda: files(store, "log") and holds_no_data(spool), 60)
     assert archiver.end(signal.SIGKILL)
     archiver = Archiver(workspace, node, spool, "--command", f'cp "$1" {store}/')
     sql(node, "a.db", "INSERT INTO t VALUES(3)")
