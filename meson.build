@@ -43,10 +43,11 @@ endif
 
 threads = dependency('threads')
 dl = cc.find_library('dl', required: false)
-liburing = dependency('liburing', version: '>= 2.3')
-liblz4 = dependency('liblz4')
-libxxhash = dependency('libxxhash')
-libraft = dependency('raft', version: '>= 0.22')
+portable = get_option('portable')
+liburing = dependency('liburing', version: '>= 2.3', static: portable)
+liblz4 = dependency('liblz4', static: portable)
+libxxhash = dependency('libxxhash', static: portable)
+libraft = dependency('raft', version: '>= 0.22') # the distribution's, or the static one of scripts/setup
 if meson.can_run_host_binaries()
   libraft_check = cc.run(files('scripts/third_party/libraft_check.c')[0], dependencies: libraft,
     name: 'libraft hands back the entries of an event')
@@ -54,7 +55,7 @@ if meson.can_run_host_binaries()
     error('this libraft copies the entries of an update, as its main branch does: install release 0.22.1')
   endif
 endif
-jansson = dependency('jansson')
+jansson = dependency('jansson', static: portable)
 libarchive = dependency('libarchive', version: '>= 3.6')
 microhttpd = dependency('libmicrohttpd', version: '>= 0.9.71')
 openssl = dependency('openssl', version: '>= 3')
@@ -64,7 +65,8 @@ cmocka = dependency('cmocka', required: get_option('tests'))
 libfuse = dependency('fuse3', version: '>= 3.10')
 if cc.has_member('struct fuse_file_info', 'kill_suidgid', dependencies: libfuse,
     args: '-D_FILE_OFFSET_BITS=64', prefix: '#define FUSE_USE_VERSION 318\n#include <fuse_lowlevel.h>')
-  libfuse = declare_dependency(dependencies: libfuse, compile_args: '-DFSD_LIBFUSE_HAS_KILL_SUIDGID')
+  libfuse = declare_dependency(dependencies: dependency('fuse3', static: portable), # for its liburing
+    compile_args: '-DFSD_LIBFUSE_HAS_KILL_SUIDGID')
 endif
 
 # SQLite with our patches, in third-party/sqlite of the build directory. A change of one of these
@@ -99,9 +101,8 @@ import('fs').read('fusefs/node/version.h') # a new version configures the build 
 commit = custom_target('commit_id.h', input: 'scripts/commit', output: 'commit_id.h', depfile: 'commit_id.d',
   command: ['sh', '@INPUT@', '@OUTPUT@', '@DEPFILE@'])
 
-# libraft is linked statically where that is possible, because Debian 12 has a recent one only in its backports.
 program = executable('dqlitefs', 'fusefs/main.c', commit,
-  dependencies: [dependency('raft', static: true), fusefs],
+  dependencies: fusefs,
   link_args: '-Wl,-z,now',
   install: true,
   install_dir: get_option('sbindir'))

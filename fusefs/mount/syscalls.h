@@ -1,15 +1,14 @@
-/* The mount API of Linux 5.2. glibc has its functions and constants from 2.36 on. */
+/* The mount API of Linux 5.2. glibc has its functions and constants from 2.36 on. These functions take the place of glibc's
+ * even there, so that the program also loads with glibc 2.34. */
 #ifndef FUSEFS_SYSCALLS_H
 #define FUSEFS_SYSCALLS_H
 
-#include <sys/mount.h>
-
-#ifndef FSOPEN_CLOEXEC
-
 #include <fcntl.h>
+#include <sys/mount.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#ifndef FSOPEN_CLOEXEC
 /* From linux/mount.h, which cannot be included beside sys/mount.h there. */
 #define FSOPEN_CLOEXEC 1
 #define FSMOUNT_CLOEXEC 1
@@ -21,6 +20,13 @@
 #define OPEN_TREE_CLOEXEC O_CLOEXEC
 #define MOVE_MOUNT_F_EMPTY_PATH 4
 #define MOVE_MOUNT_T_EMPTY_PATH 0x40
+#endif
+
+#define fsopen fsd_fsopen
+#define fsconfig fsd_fsconfig
+#define fsmount fsd_fsmount
+#define open_tree fsd_open_tree
+#define move_mount fsd_move_mount
 
 static inline int fsopen(const char *type, unsigned flags)
 {
@@ -47,8 +53,6 @@ static inline int move_mount(int from_fd, const char *from, int to_fd, const cha
 {
 	return (int)syscall(SYS_move_mount, from_fd, from, to_fd, to, flags);
 }
-
-#endif
 
 #ifndef MOVE_MOUNT_BENEATH /* Linux 6.5 */
 #define MOVE_MOUNT_BENEATH 0x200

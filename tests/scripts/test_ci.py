@@ -26,7 +26,7 @@ def test_linters_and_tests_do_not_hide_each_other(tree, failing, ran, said):
 @needs_root
 def test_clone_without_the_last_release_says_so_at_the_end(tree):
     shutil.copy(TOP / "tests/cluster/support/former.py", tree / "tests/cluster/support")
-    (tree / "build/third-party/prefix").mkdir(parents=True)
+    write(tree, "build/third-party/prefix/lib/libfuse3.a", "")
     subprocess.run(["git", "init", "-q", tree], check=True)
     write(tree, "tests/cluster/upgrades/test_upgrade.py", PASSES)
     _, lines = run(tree, "upgrades")

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from pins import LIBFUSE, SQLITE
+from pins import LIBFUSE, LIBRAFT, SQLITE
 
 TOP = Path(__file__).resolve().parents[2]
 UPSTREAM = TOP / "build/third-party/sqlite/upstream"
@@ -90,6 +90,8 @@ def run_setup(tree, *options):
 def test_setup_falls_back_to_the_distributions_libfuse(tree, sources):
     assert subprocess.run(["pkg-config", "--exists", "fuse3"]).returncode == 0, "run scripts/setup --for-tests"
     shutil.copytree(UPSTREAM.parent, tree / "build/third-party/sqlite")
+    (tree / "build/third-party/prefix").mkdir()
+    shutil.copy(TOP / "build/third-party/prefix/libraft.state", tree / "build/third-party/prefix")
     sources.publish("testing", LIBFUSE, "3.19.0", {"lib/fuse_uring.c": b"/* rewritten */\n"})
     result = run_setup(tree)
     assert result.returncode == 0, result.stdout
@@ -102,6 +104,15 @@ def test_setup_falls_back_to_the_distributions_libfuse(tree, sources):
     assert insisting.returncode == 1 and "the patched libfuse is not available" in insisting.stdout
 
 
+@needs_apt
+def test_no_other_libraft_than_the_pinned_one_is_built(tree, sources):
+    sources.publish("testing", LIBRAFT, "0.23.0", {"src/raft.c": b""})
+    command = ["/usr/bin/python3", "-B", tree / "scripts/third_party/prepare_libraft.py", tree / "build"]
+    result = subprocess.run(command, stderr=subprocess.PIPE, text=True)
+    assert result.returncode == 1 and f"download {LIBRAFT.upstream_url} into" in result.stderr
+    assert "libraft 0.23.0 cannot be used: dqlitefs needs version 0.22.1" in result.stderr
+
+
 def test_setup_without_apt_lists_what_to_install(tree, tmp_path, monkeypatch):
     (tmp_path / "bin").mkdir()
     for program in ("bash", "dirname", "nproc", "mkdir", "flock", "sed", "cat", "cc", "make", "patch", "pkg-config"):
@@ -111,4 +122,4 @@ def test_setup_without_apt_lists_what_to_install(tree, tmp_path, monkeypatch):
     result = run_setup(tree)
     assert result.returncode == 1
     assert "Install the following and run scripts/setup again:\n  meson 1.0+ (in Debian: meson)\n" in result.stdout
-    assert "libraft 0.22+ with headers" in result.stdout and "C compiler" not in result.stdout
+    assert "liburing 2.3+ with headers" in result.stdout and "C compiler" not in result.stdout

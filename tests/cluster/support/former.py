@@ -117,7 +117,7 @@ def built(level=LAST):
         return str(found)
     if not shutil.which("git"):
         raise Unavailable("needs git (apt-get install git)")
-    if not (THIRD / "prefix").exists():
+    if not (THIRD / "prefix/lib/libfuse3.a").exists():
         raise Unavailable("an earlier release needs the patched libfuse (scripts/setup --libfuse=patched)")
     if git("cat-file", "-e", commit + "^{commit}", stderr=subprocess.DEVNULL).returncode != 0:
         raise Unavailable(f"the release {commit[:12]} is not in this clone (git fetch --unshallow)")

@@ -1,6 +1,7 @@
 """The Debian package: what it holds, what lintian finds, and its installation on stock Debian."""
 
 import gzip
+import platform
 import re
 import runpy
 import shutil
@@ -56,6 +57,19 @@ def test_package_holds_a_program_that_runs_and_all_that_is_beside_it(made, root)
     assert "libarchive13" in depends and "libmicrohttpd12" in depends  # which the program loads at their first use
 
 
+def test_program_needs_only_glibc_and_openssl(root):
+    """Built with a later glibc than Debian 12's, it takes that one's strtol() and the like."""
+    text = output("readelf", "--dynamic", "--version-info", root / "usr/sbin/dqlitefs")
+    allowed = {"libc.so.6", "libssl.so.3", "libcrypto.so.3"}
+    if (TOP / "build/third-party/system-libfuse").exists():
+        allowed |= set(re.findall(r"libfuse3\.so\.\d+", text))
+    assert set(re.findall(r"Shared library: \[(lib.*)\]", text)) == allowed
+    assert set(re.findall(r"Name: (OPENSSL_\S+)", text)) == {"OPENSSL_3.0.0"}
+    newest = max(int(minor) for minor in re.findall(r"Name: GLIBC_2\.(\d+)", text))
+    own = int(platform.libc_ver()[1].split(".")[1])
+    assert newest <= (34 if own <= 36 else own)
+
+
 def test_package_has_every_page_that_the_program_or_another_page_names(root):
     doc = root / "usr/share/doc/dqlitefs"
     program = (root / "usr/sbin/dqlitefs").read_bytes()
@@ -83,7 +97,7 @@ def test_purge_removes_the_links_to_the_units_and_no_others(made, directory):
 def test_source_archive_has_the_source_of_each_part_that_a_relink_needs(made):
     with tarfile.open(made["source"]) as tar:
         names = "\n".join(tar.getnames())
-    wanted = ["scripts/setup", "fusefs/main.c", "fusefs/libfuse/0001", "third-party/sqlite"]
+    wanted = ["scripts/setup", "fusefs/main.c", "fusefs/libfuse/0001", "third-party/sqlite", "third-party/raft"]
     if "libfuse" not in output("dpkg-deb", "--field", made["package"], "Depends"):
         wanted.append("third-party/fuse")
     assert [name for name in wanted if f"dqlitefs/{name}" not in names] == []
