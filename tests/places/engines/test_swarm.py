@@ -11,7 +11,7 @@ from systems import Stock
 
 pytestmark = pytest.mark.soak
 SET_UP, CREATE, DRAIN, UNDRAIN, UNDO = re.findall(r"```sh\n(.*?)```", (TOP / "docs/schedulers.md").read_text(), re.S)
-NODE = "dqlitefs@var-lib-dqlite"
+NODE = "dqlitefs@var-lib-shared"
 # Keeps its database open, and prints each value after its commit.
 WRITER = """trap exit TERM
 { echo 'PRAGMA journal_mode=WAL; CREATE TABLE IF NOT EXISTS t(x);'
@@ -28,7 +28,7 @@ def committed(machine):
 
 def assert_has(machine, values):
     shown = machine.sh(
-        "setpriv --reuid=1000 sqlite3 -cmd '.timeout 60000' /var/lib/dqlite/app/app.db",
+        "setpriv --reuid=1000 sqlite3 -cmd '.timeout 60000' /var/lib/shared/app/app.db",
         "PRAGMA integrity_check; SELECT x FROM t",
     ).split()
     assert shown[0] == "ok" and values <= set(shown)
@@ -44,7 +44,7 @@ def await_writer(machines, values):
 
 
 def await_health(machine):
-    wait("all is well", lambda: machine.run("dqlitefs status /var/lib/dqlite --check=strict").code == 0)
+    wait("all is well", lambda: machine.run("dqlitefs status /var/lib/shared --check=strict").code == 0)
 
 
 def test_swarm_moves_a_container_with_all_its_commits(module_directory):
@@ -76,13 +76,13 @@ def test_swarm_moves_a_container_with_all_its_commits(module_directory):
         await_writer(machines, values)
         await_health(first)
 
-        first.sh("dqlitefs setup /var/lib/dqlite --election-timeout 2000")  # restarts every node
+        first.sh("dqlitefs setup /var/lib/shared --election-timeout 2000")  # restarts every node
         writer = await_writer(machines, values)
         await_health(first)
 
-        refused(writer.run("dqlitefs setup /var/lib/dqlite --undo"), "is in use")
+        refused(writer.run("dqlitefs setup /var/lib/shared --undo"), "is in use")
         first.sh("docker service rm app")
         wait("the containers have ended", lambda: not any(m.sh("docker ps -q") for m in machines))
         first.sh(UNDO)
         assert_has(first, values)
-        refused(machines[1].run("docker run -v /var/lib/dqlite/app:/data app"), "not permitted", 125)
+        refused(machines[1].run("docker run -v /var/lib/shared/app:/data app"), "not permitted", 125)
