@@ -5,9 +5,11 @@
 
 static int badness_of(const json_t *fact)
 {
+	const int way = fsd_flag_at(fact, "by_name") ? 0 : 3;
+
 	if (fsd_says_at(fact, "state", "fails"))
-		return 1 + fsd_flag_at(fact, "is_lasting");
-	return fsd_says_at(fact, "state", "answers") ? 0 : 3;
+		return way + 1 + fsd_flag_at(fact, "is_lasting");
+	return fsd_says_at(fact, "state", "answers") ? way : 6;
 }
 
 json_t *fsd_url_outcome(const json_t *status)

@@ -107,7 +107,7 @@ json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 			 (int)is_lasting(is_failing, began_ms), "has_answered_here",
 			 (int)has_answered_here(has_answered, began_ms));
 	/* If this fails, the next answer repeats it. */
-	if (has_answered && way > remembered && way <= best)
+	if (has_answered && way > remembered)
 		fsd_setting_set(fs, FSD_URL_SETTING, text_of(request, way, text));
 	fsd_facts_put("url", fact, is_failing ? VALID_MS / 2 : VALID_MS);
 	return json_pack("{s:b}", "is_failing", (int)is_failing);

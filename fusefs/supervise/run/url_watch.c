@@ -20,16 +20,16 @@ static json_t *request(struct fsd_query *query, const struct fsd_url *url, const
 	json_auto_t *address = json_sprintf("%s:%u", url->host, url->port);
 	char why[FSD_LOOPBACK_WHY_SIZE];
 	const uint64_t began_ms = rlog_clock_ms();
-	json_t *cause = fsd_site_request(url, host);
+	const bool is_local = fsd_addr_is_loopback_here(json_string_value(address), why);
+	/* What answers on loopback is this standby's own web server, which no client meets. */
+	json_t *cause = is_local && !host ? fsd_bytes_json(why) : fsd_site_request(url, host);
 	const uint64_t took_ms = rlog_clock_ms() - began_ms;
 
-	return fsd_query_ask(query,
-			     json_pack("{s:s, s:o, s:o, s:b, s:o?, s:o, s:b}", "command", "url",
-				       "url", fsd_bytes_json(url->shown), "host",
-				       fsd_bytes_json(url->host), "by_name", !host, "cause", cause,
-				       "took_ms", fsd_number_json(took_ms), "is_local",
-				       (int)fsd_addr_is_loopback_here(json_string_value(address),
-								      why)));
+	return fsd_query_ask(query, json_pack("{s:s, s:o, s:o, s:b, s:o?, s:o, s:b}", "command",
+					      "url", "url", fsd_bytes_json(url->shown), "host",
+					      fsd_bytes_json(url->host), "by_name", !host, "cause",
+					      cause, "took_ms", fsd_number_json(took_ms),
+					      "is_local", (int)is_local));
 }
 
 /* The child. Returns its exit code, which is 1 if the next request should come soon. */
