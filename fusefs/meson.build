@@ -118,6 +118,7 @@ fusefs_sources = files(
   'cli/drill/drill_reach.c',
   'cli/drill/drill_tour.c',
   'cli/drill/drill_visit.c',
+  'cli/drill/drill_visitor.c',
   'cli/drill/drill_worker.c',
   'cli/duplicates.c',
   'cli/mount_helper.c',

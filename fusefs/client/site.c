@@ -14,8 +14,7 @@
 #include "node/values.h"
 #include "scope.h"
 
-#define REQUEST_S "8"
-#define REQUEST_MS 9000 /* for a curl that misses its own limit */
+#define REQUEST_S 8
 #define HANDSHAKE_S 3
 
 bool fsd_url_parse(const char *text, struct fsd_url *out)
@@ -60,6 +59,11 @@ bool fsd_url_of_setup(const char *mountpoint, struct fsd_url *out)
 
 json_t *fsd_site_request(const struct fsd_url *url, const char *host)
 {
+	return fsd_site_request_within(url, host, REQUEST_S);
+}
+
+json_t *fsd_site_request_within(const struct fsd_url *url, const char *host, unsigned seconds)
+{
 	const bool is_ipv6 = host && strchr(host, ':');
 	char config[2 * sizeof(*url)], cause[256];
 	/* Every user can read a command line, so the URL is in the input. A login's redirects may need cookies. */
@@ -67,13 +71,14 @@ json_t *fsd_site_request(const struct fsd_url *url, const char *host)
 								 "-", "-fsSL", "--globoff",
 								 "--proto", "=http,https",
 								 "--noproxy", "*", "--cookie", "",
-								 "--max-time", REQUEST_S,
 								 "--output", "/dev/null"),
 						.input = config,
-						.timeout_ms = REQUEST_MS,
+						/* for a curl that misses its own limit */
+						.timeout_ms = (seconds + 1) * 1000ULL,
 						.death_signal = SIGKILL};
 
-	snprintf(config, sizeof(config), "url = \"%s\"\n", url->text);
+	snprintf(config, sizeof(config), "url = \"%s\"\nconnect-timeout = %d\nmax-time = %u\n",
+		 url->text, REQUEST_S, seconds);
 	if (host)
 		snprintf(config + strlen(config), sizeof(config) - strlen(config),
 			 "connect-to = \"%s::%s%s%s:\"\n", url->host, is_ipv6 ? "[" : "", host,

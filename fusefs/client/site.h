@@ -25,6 +25,8 @@ bool fsd_url_of_setup(const char *mountpoint, struct fsd_url *out);
 /* Requests the URL with curl, at `host`, or with NULL by its name. Verifies the certificate, and follows redirects, within eight
  * seconds. Returns NULL after a status below 400, and otherwise the cause as a new string. */
 json_t *fsd_site_request(const struct fsd_url *url, const char *host);
+/* The same, but a server that has accepted the connection gets so long in all. */
+json_t *fsd_site_request_within(const struct fsd_url *url, const char *host, unsigned seconds);
 
 /* Gets the certificate that port 443 shows to a client without a server name. Returns NULL if it is within its dates, and
  * otherwise the cause as a new string. Neither its issuer nor its names matter. */

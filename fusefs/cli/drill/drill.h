@@ -6,6 +6,7 @@
  *   drill_move.c     moves it, and waits until it runs there with its floating addresses
  *   drill_reach.c    has other machines connect to it
  *   drill_name.c     requests the URL by its name, as clients do
+ *   drill_visitor.c  does that in a child, which measures the clients' outage
  *   drill_visit.c    one stop of a tour: a move, and all checks
  *   drill_tour.c     the order of a tour's visits, and its result
  *   drill_worker.c   lets a tour outlive its command
@@ -23,6 +24,7 @@
 #include "client/members.h"
 #include "client/site.h"
 #include "conditions/takeover.h"
+#include "node/child.h"
 #include "node/parse.h"
 
 #define FSD_DRILL_LOOK_MS 100 /* between two looks, where precision matters less than load */
@@ -50,8 +52,9 @@ struct fsd_drill_move {
 	uint64_t begun_ms;	       /* by rlog_clock_ms() */
 	json_t *handover_ms, *down_ms; /* durations from `begun_ms`; NULL: it has not come so far */
 	json_t *reached_ms;	       /* likewise, until it was reached; NULL: unknown */
-	json_t *reached;	       /* a boolean; NULL: not checked */
-	json_t *left_behind;	       /* the message of the condition about that */
+	json_t *name_down_ms; /* the longest time between two answers by the URL's name; NULL: unknown */
+	json_t *reached;      /* a boolean; NULL: not checked */
+	json_t *left_behind; /* the message of the condition about that */
 	json_t *depends_on; /* the instance's connections to other members, as an array of "HOST:PORT" */
 	bool lacks_condition; /* the visit is skipped for a cause that no condition reports */
 	bool is_hurried;      /* the wait for the ports is shorter than `timeout_ms` */
@@ -72,6 +75,7 @@ struct fsd_drill {
 	size_t address_count;
 	json_t *targets, *unreached; /* see fsd_drill_find_targets() */
 	enum fsd_drill_name name;
+	struct fsd_child visitor; /* see drill_visitor.c; the next move ends it */
 	bool has_checked_name; /* fsd_drill_halt_for_name() has stopped the application, or is not needed */
 	bool doubts_home; /* the first leader has failed a visit, so ports reached on a standby count too */
 	uint32_t lease; /* the ID of the tour's lease while it has one, or 0 */
@@ -203,9 +207,20 @@ enum fsd_drill_halt fsd_drill_halt_for_name(struct fsd_drill *d);
  * that answers without the application no longer counts as following. Fails only if the application does not come back. */
 bool fsd_drill_doubt_name(struct fsd_drill *d);
 
-/* After a move: waits so long for an answer by the name, if that has followed so far, and updates `d->name`. A silent name is a
- * failure only if it is the only way. */
+/* After a move: waits so long for an answer by the name, if that has followed so far, and updates `d->name` and the move's
+ * `name_down_ms`. A silent name is a failure only if it is the only way. */
 bool fsd_drill_await_name(struct fsd_drill *d, uint64_t limit_ms);
+
+/* ---- drill_visitor.c ---------------------------------------------------------------------------- */
+
+/* Before a move: starts a visitor that keeps requesting the URL by its name, if that has followed so far. */
+void fsd_drill_start_visitor(struct fsd_drill *d);
+/* Ends that visitor, just after the name has answered. Returns its longest time without an answer, as a new number of
+ * milliseconds; NULL if there was no visitor. Adds no reason. */
+json_t *fsd_drill_longest_silence(struct fsd_drill *d);
+
+/* Starts a visitor that makes one request, waits longer than usual, and exits with 0 after an answer. Adds no reason. */
+bool fsd_drill_start_patient_visitor(struct fsd_drill *d);
 
 /* ---- drill_visit.c ------------------------------------------------------------------------------ */
 

@@ -22,12 +22,14 @@ void fsd_drill_aim(struct fsd_drill *d, json_t *to)
 {
 	struct fsd_drill_move *m = &d->move;
 
+	fsd_child_free(&d->visitor);
 	json_incref(to);
 	json_decref(m->from);
 	json_decref(m->to);
 	json_decref(m->handover_ms);
 	json_decref(m->down_ms);
 	json_decref(m->reached_ms);
+	json_decref(m->name_down_ms);
 	json_decref(m->left_behind);
 	json_decref(m->depends_on);
 	*m = (struct fsd_drill_move){.from = to ? json_incref(fsd_drill_leader(d)) : NULL,
@@ -47,6 +49,7 @@ static bool transfer(struct fsd_drill *d)
 	char timeout[FSD_QUANTITY_SIZE];
 	json_auto_t *answer = NULL;
 
+	fsd_drill_start_visitor(d);
 	m->begun_ms = rlog_clock_ms();
 	for (bool is_first = true;; is_first = false) {
 		json_auto_t *previous = answer;

@@ -1,12 +1,14 @@
 /* Requests the URL by its name, and so through whatever clients use: DNS, a balancer or a tunnel. See drill.h. */
+#include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 #include "cli/drill/drill.h"
 
-#define HALT_MS 15000 /* outlasts one request */
+#define HALT_MS 15000 /* outlasts a node's slowest answer */
 #define PAUSE_US 300000
+#define SLOW_NAME_MS 5000
 
 /* Returns NULL if the URL answers by its name, and otherwise the cause as a new string. */
 static json_t *ask(struct fsd_drill *d)
@@ -46,6 +48,16 @@ static bool await_halt(struct fsd_drill *d, const json_t *leader)
 	}
 }
 
+/* Does the name answer while the application stays stopped? A child asks, because the request may outlast a halt and the lease. */
+static bool answers_during_halt(struct fsd_drill *d, const json_t *leader)
+{
+	if (!fsd_drill_start_patient_visitor(d))
+		return fsd_drill_name_answers(d);
+	for (; fsd_child_poll(&d->visitor) == -EINPROGRESS; usleep(FSD_DRILL_LOOK_MS * 1000))
+		json_decref(halt(d, leader, HALT_MS));
+	return !d->visitor.code;
+}
+
 /* Waits until the application runs on `leader` again, and with `by_name` until the name answers too. */
 static bool await_restart(struct fsd_drill *d, const json_t *leader, bool by_name)
 {
@@ -69,7 +81,7 @@ enum fsd_drill_halt fsd_drill_halt_for_name(struct fsd_drill *d)
 		d,
 		"restarting the application, to see that the answer by the URL's name is its own");
 	has_stopped = await_halt(d, leader);
-	has_answered = has_stopped && fsd_drill_name_answers(d);
+	has_answered = has_stopped && answers_during_halt(d, leader);
 	json_decref(halt(d, leader, 0));
 	is_back = await_restart(d, leader, has_stopped && !has_answered);
 	d->has_checked_name = has_stopped;
@@ -142,16 +154,22 @@ bool fsd_drill_doubt_name(struct fsd_drill *d)
 bool fsd_drill_await_name(struct fsd_drill *d, uint64_t limit_ms)
 {
 	const uint64_t until_ms = rlog_clock_ms() + limit_ms;
+	uint64_t slow_ms = rlog_clock_ms() + SLOW_NAME_MS;
 
 	for (; d->name >= FSD_NAME_FOLLOWS; usleep(PAUSE_US)) {
 		json_auto_t *cause = ask(d);
 
 		if (!cause) {
 			d->move.reached = json_true();
+			d->move.name_down_ms = fsd_drill_longest_silence(d);
 			break;
 		}
 		if (!fsd_drill_refresh(d) || !fsd_drill_still_runs(d))
 			return false;
+		if (rlog_clock_ms() >= slow_ms) {
+			fsd_drill_say(d, "waiting for the URL's name to follow");
+			slow_ms = UINT64_MAX;
+		}
 		if (rlog_clock_ms() < until_ms)
 			continue;
 		if (d->name == FSD_NAME_ONLY) {

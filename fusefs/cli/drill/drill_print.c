@@ -42,18 +42,35 @@ static void print_json(const json_t *object)
 	putchar('\n');
 }
 
+/* Did the move kill the previous instance, because its stop had timed out? */
+static bool has_stop_timed_out(const struct fsd_drill *d)
+{
+	return d->move.handover_ms &&
+	       fsd_flag_at(fsd_drill_proof(d, d->move.from), "stop_timed_out");
+}
+
+static void warn_of_stop(const struct fsd_drill *d)
+{
+	if (has_stop_timed_out(d))
+		fsd_complain(
+			"warning: the stop on %s timed out, so the application was killed after %.0f s: make it end at its stop signal, or shorten the stop timeout of its unit or container",
+			FSD_DRILL_LABEL(d, d->move.from), seconds(d->move.handover_ms));
+}
+
 json_t *fsd_drill_move_json(const struct fsd_drill *d, enum fsd_drill_result result)
 {
 	const struct fsd_drill_move *m = &d->move;
 
-	return json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:o, s:O?, s:O?, s:O?, s:O?, s:O?}",
-			 "result", results[result], "reason",
-			 result == FSD_DRILL_PASSED ? NULL : fsd_bytes_json(m->reason), "from",
-			 fsd_at(m->from, "address"), "to", fsd_at(m->to, "address"), "handover_ms",
-			 m->handover_ms, "down_ms", m->down_ms, "failures",
-			 fsd_number_json(fsd_drill_new_failures(d)), "left_behind", m->left_behind,
-			 "from_machine", machine_of(d, m->from), "to_machine", machine_of(d, m->to),
-			 "reached", m->reached, "reached_ms", m->reached_ms);
+	return json_pack(
+		"{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:o, s:O?, s:O?, s:O?, s:O?, s:O?, s:O?, s:b}",
+		"result", results[result], "reason",
+		result == FSD_DRILL_PASSED ? NULL : fsd_bytes_json(m->reason), "from",
+		fsd_at(m->from, "address"), "to", fsd_at(m->to, "address"), "handover_ms",
+		m->handover_ms, "down_ms", m->down_ms, "failures",
+		fsd_number_json(fsd_drill_new_failures(d)), "left_behind", m->left_behind,
+		"from_machine", machine_of(d, m->from), "to_machine", machine_of(d, m->to),
+		"reached", m->reached, "reached_ms", m->reached_ms, "name_down_ms", m->name_down_ms,
+		"stop_timed_out", (int)has_stop_timed_out(d));
 }
 
 static void say_arrival(const struct fsd_drill *d, const char *verdict)
@@ -62,6 +79,9 @@ static void say_arrival(const struct fsd_drill *d, const char *verdict)
 		      "%s: the application runs on %s, and was down for %.2f s (handover: %.2f s)",
 		      verdict, FSD_DRILL_LABEL(d, d->move.to), seconds(d->move.down_ms),
 		      seconds(d->move.handover_ms));
+	if (d->move.name_down_ms)
+		fsd_drill_say(d, "by the URL's name, clients got no answer for %.1f s",
+			      seconds(d->move.name_down_ms));
 	if (fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health"))
 		return;
 	if (d->move.reached_ms)
@@ -156,6 +176,7 @@ void fsd_drill_print_single(const struct fsd_drill *d, enum fsd_drill_result res
 				     : "warning: the application has failed since it started: %s",
 			     fsd_client_text(fsd_drill_report(d, d->move.to), "last_failure",
 					     text));
+	warn_of_stop(d);
 	if (d->prints_json)
 		print_json(all);
 	else if (result == FSD_DRILL_PASSED)
@@ -170,6 +191,7 @@ void fsd_drill_print_visit(const struct fsd_drill *d, const json_t *visit)
 		say_arrival(d, "passed");
 	else
 		fsd_drill_say(d, "%s: %s", fsd_text_at(visit, "result"), d->move.reason);
+	warn_of_stop(d);
 	FSD_EACH(peer, fsd_at(visit, "depends_on"))
 		fsd_complain(
 			"warning: the application on %s is connected to %s, and may fail with that member: run that service on each machine, or move it with the application",

@@ -19,6 +19,7 @@
 #define NETWORK_MS 3000	 /* for an obstacle that a starting application does not explain */
 #define HEALTHY_MS 10000 /* for a healthy application to open its other ports */
 #define PROXY_MS 15000	 /* nginx shuns a server for ten seconds after it was down */
+#define NAME_MS (60000 + PROXY_MS) /* a DNS record with a TTL of a minute, and time to change it */
 #define HURRIED "it gets only %d s to answer, unless drill has --timeout"
 
 /* The host through which clients get to the target on `member`. Returns a borrowed text, or `out`. */
@@ -410,7 +411,7 @@ static uint64_t name_patience_ms(const struct fsd_drill *d)
 	const bool is_starting = d->name == FSD_NAME_ONLY &&
 				 !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health");
 
-	return MIN(is_starting ? UINT64_MAX : PROXY_MS, longest_wait_ms(d));
+	return is_starting ? longest_wait_ms(d) : MIN(NAME_MS, d->timeout_ms);
 }
 
 bool fsd_drill_await_reach(struct fsd_drill *d)

@@ -92,9 +92,11 @@ int fsd_workload_stop(struct fsd_workload *w)
 	uint64_t until_ms;
 	int rv;
 
+	w->stop_has_timed_out = false;
 	do
 		rv = w->kind->stop(w);
 	while (rv == -EINPROGRESS && may_stop_longer(w));
+	w->stop_has_timed_out |= rv == -EINPROGRESS;
 	until_ms = rlog_clock_ms() + DEATH_MS;
 	if (w->is_dry_run)
 		return rv;

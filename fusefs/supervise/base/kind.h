@@ -12,8 +12,10 @@
 #define FSD_INSTANCE_PIDS 64
 
 /* The deadlines of a workload that has no timeout of its own. */
-#define FSD_STOP_MS 90000   /* for the stop of a failed instance, as systemd's default */
-#define FSD_STALL_MS 300000 /* without progress, for a start or a planned stop */
+#define FSD_STOP_MS 90000     /* for the stop of a failed instance, as systemd's default */
+#define FSD_SLOW_STOP_MS 1000 /* a quicker stop has met no timeout that is worth a word */
+#define FSD_KILLED_CODE 137   /* the exit code of a container after SIGKILL */
+#define FSD_STALL_MS 300000   /* without progress, for a start or a planned stop */
 
 enum fsd_phase {
 	FSD_PHASE_UP,

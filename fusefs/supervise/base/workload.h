@@ -69,8 +69,9 @@ struct fsd_workload {
 	size_t member_count;
 	enum fsd_membership membership;
 
-	json_t *answers; /* of expensive calls in earlier proofs; NULL: none are kept */
-	json_t *memory;	 /* private to the kind */
+	bool stop_has_timed_out; /* fsd_workload_stop() has killed it, or systemd has */
+	json_t *answers;	 /* of expensive calls in earlier proofs; NULL: none are kept */
+	json_t *memory;		 /* private to the kind */
 	char error
 		[FSD_ERRMSG_SIZE]; /* for root and the log: it may quote a client, and so a secret */
 	char public_error[FSD_PUBLIC_ERROR_SIZE]; /* the same failure, for every user and node */

@@ -176,10 +176,25 @@ static bool end_without_engine(struct proxy *p)
 	return p->observed.pid_count && !p->living;
 }
 
+static bool was_killed(const struct fsd_workload *w)
+{
+	bool is_killed = false;
+
+	FSD_EACH_MEMBER(member, w) {
+		is_killed |= member->stop_has_timed_out;
+		FSD_EACH(container, fsd_engine_containers(member))
+			is_killed |= fsd_number_at(container, "State.ExitCode") == FSD_KILLED_CODE;
+	}
+	return is_killed;
+}
+
 static int stop(struct proxy *p)
 {
+	const uint64_t slow_ms = rlog_clock_ms() + FSD_SLOW_STOP_MS;
 	int rv = fsd_workload_stop(p->w);
 
+	p->board->stop_has_timed_out =
+		!p->board->crashes && rlog_clock_ms() >= slow_ms && was_killed(p->w);
 	if (rv && p->w->kind->is_container && end_without_engine(p)) {
 		SAY('W', "%s was ended without its engine: %s", p->w->id, p->w->error);
 		rv = 0;
@@ -432,6 +447,7 @@ bool fsd_proxy_start(struct fsd_workload *w, struct fsd_proxy_board *board,
 	board->state = FSD_PROXY_STARTING;
 	board->instance = 0;
 	board->stop_is_planned = board->crashes = board->is_overdue = false;
+	board->stop_has_timed_out = false;
 	memset(&board->parts, 0, sizeof(board->parts));
 	board->progress_ms = rlog_clock_ms();
 	snprintf(board->cause, sizeof(board->cause), "its supervisor was killed");

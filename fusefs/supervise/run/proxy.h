@@ -29,6 +29,7 @@ struct fsd_proxy_board {
 	_Atomic bool was_restarted; /* nor has an order for one part */
 	struct fsd_parts_board parts;
 	bool is_overdue;		/* the last proxy exited because the start timed out */
+	bool stop_has_timed_out;	/* the last proxy's stop ended in a kill */
 	bool has_complained;		/* of a sweep that failed */
 	char cause[FSD_APP_CAUSE_SIZE]; /* why the last proxy exited */
 

@@ -267,6 +267,8 @@ static void report(struct run *r, enum fsd_application_state state)
 	json_object_del(r->prover.fact, "part");
 	json_object_set_new(r->prover.fact, "part", part_fact(r));
 	json_object_set_new(r->prover.fact, "has_failed", json_boolean(r->has_failed));
+	json_object_set_new(r->prover.fact, "stop_timed_out",
+			    json_boolean(r->board && r->board->stop_has_timed_out));
 	sent = r->report;
 	if (is_paused(r))
 		snprintf(sent.cause, sizeof(sent.cause), FSD_TEXT_OPERATOR_STOP);

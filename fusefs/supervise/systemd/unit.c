@@ -390,8 +390,19 @@ static int start_part(struct fsd_workload *w, const char *name)
 	return run_on_units(w, FSD_CALL("systemctl", "start", "--no-block"), is_job(w));
 }
 
+/* Has systemd killed the stopped service, or has the engine killed the container that it stands for? */
+static bool was_killed(struct fsd_workload *w)
+{
+	json_auto_t *found = NULL;
+
+	return !fsd_unit_show(w, "Result,ExecMainStatus", FSD_STRV(w->service), &found) &&
+	       (fsd_says_at(json_array_get(found, 0), "Result", "timeout") ||
+		fsd_number_at(json_array_get(found, 0), "ExecMainStatus") == FSD_KILLED_CODE);
+}
+
 static int stop(struct fsd_workload *w)
 {
+	const uint64_t slow_ms = rlog_clock_ms() + FSD_SLOW_STOP_MS;
 	AUTO_STRV const char **words = fsd_strv_concat(FSD_STRV("systemctl", "stop"), w->wanted);
 	const bool was_supervised = is_supervised(w);
 	int rv;
@@ -403,6 +414,8 @@ static int stop(struct fsd_workload *w)
 			  (struct fsd_call){.words = words,
 					    .limit_ms = w->grace_ms ? w->grace_ms : FSD_STOP_MS},
 			  0);
+	w->stop_has_timed_out =
+		!rv && was_supervised && rlog_clock_ms() >= slow_ms && was_killed(w);
 	if (!rv) /* many programs answer SIGTERM with a code that leaves their unit failed */
 		reset_failed(w);
 	if (was_supervised)

@@ -1,6 +1,9 @@
 """The checks and the tour say "ready" only while a client is served, by the way that it takes."""
 
 import json
+import re
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from conditions import provokes
@@ -11,7 +14,8 @@ ADDRESS, SECRET = "10.0.0.100", "swordfish"
 URL = f"'http://user:{SECRET}@app.test:{{}}/uploads/one?{SECRET}'"
 STATED_SECONDS = 90  # from a lasting failure to its condition
 # Listens on loopback, and passes each request to the first machine that answers. With /srv/cached, it needs none.
-BALANCER = """import http.server, os, urllib.request
+# With /srv/slow, it then answers only after more than the eight seconds of a usual request.
+BALANCER = """import http.server, os, time, urllib.request
 class Balancer(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         status = 200 if os.path.exists("/srv/cached") else 502
@@ -21,6 +25,8 @@ class Balancer(http.server.BaseHTTPRequestHandler):
                 break
             except OSError:
                 pass
+        else:
+            time.sleep(9 * os.path.exists("/srv/slow"))
         self.send_response(status)
         self.end_headers()
 http.server.ThreadingHTTPServer(("127.0.0.1", 81), Balancer).serve_forever()
@@ -75,7 +81,7 @@ def tour(app, options=""):
 def test_url_counts_once_it_has_answered_and_then_raises_a_condition(first, machines):
     def await_outcome(state, by_name):
         ask_again(standby)
-        wait(state, lambda: {"state": state, "by_name": by_name}.items() <= (first.status()["url"] or {}).items())
+        await_url(first, state=state, by_name=by_name)
         return first.machine.run(f"dqlitefs status {first.quoted}").out
 
     first.machine.sh(f"mv {first.quoted}/uploads/one {first.quoted}/kept")
@@ -94,23 +100,81 @@ def test_url_counts_once_it_has_answered_and_then_raises_a_condition(first, mach
     wait("maintenance ends it", lambda: not message(first, "url-down"))
 
 
+def await_url(app, **fields):
+    wait(f"the URL's outcome has {fields}", lambda: fields.items() <= (app.status()["url"] or {}).items())
+
+
+def answer_on_loopback(standby):
+    standby.machine.sh("""mkdir -p /srv/old/uploads; touch /srv/old/uploads/one
+        systemd-run --unit app0 --collect busybox httpd -f -p 127.0.1.1:8080 -h /srv/old""")
+    wait("it listens", lambda: not standby.machine.run("busybox wget -qO- 127.0.1.1:8080/uploads/one").code)
+    point_name([standby.machine], "127.0.1.1")
+    ask_again(standby)
+
+
+def test_answer_from_a_standbys_own_loopback_does_not_count(first, machines):
+    answer_on_loopback(form(first, machines, f"--url {URL.format(8080)}"))
+    wait("it says why", lambda: "loopback address" in str(first.status()["url"]))
+    assert first.status()["url"]["state"] == "not-checked"
+
+
+@pytest.mark.soak
+def test_standby_whose_name_is_loopback_hides_no_failure_of_the_name(first, machines):
+    point_name(machines, ADDRESS)
+    standby = form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
+    await_url(first, state="answers", by_name=True)
+    point_name(machines, "10.0.0.9")
+    answer_on_loopback(standby)
+    until("the condition holds", lambda: message(first, "url-down"), STATED_SECONDS, 1)
+
+
+@pytest.mark.parametrize("ttl", [20, pytest.param(60, marks=pytest.mark.soak)])
+def test_drill_waits_for_a_name_that_follows_late_and_prints_that_outage(first, machines, ttl):
+    point_name(machines, "10.0.0.1")
+    standby = form(first, machines, f"--url {URL.format(8080)}")
+    wait("it listens", lambda: not first.machine.run("busybox wget -qO- app.test:8080/uploads/one").code)
+    with ThreadPoolExecutor(1) as thread:
+        drill = thread.submit(first.machine.sh, f"dqlitefs drill {first.quoted} --to m2")
+        wait("it has moved", standby.pid)
+        time.sleep(ttl)
+        point_name(machines, "10.0.0.2")
+    said = drill.result()
+    assert "checked: that the URL answers by its name" in said
+    assert float(re.search(r"by the URL's name, clients got no answer for ([\d.]+) s", said)[1]) >= ttl, said
+
+
+def test_tour_says_where_a_stop_has_timed_out(first, machines):
+    folder = f"/etc/systemd/system/{first.name}.service.d"
+    first.machine.sh(f"mkdir {folder}; cat >{folder}/stop.conf", "[Service]\nTimeoutStopSec=2\n")
+    first.machine.sh("systemctl daemon-reload")
+    deaf = "test $(cat /etc/hostname) != m1 || trap '' TERM"
+    form(first, machines, script=f"{deaf}\nbusybox httpd -p 8080 -h {{}}\n{SCRIPT}")
+    result = first.machine.run(f"dqlitefs drill {first.quoted} --all --json")
+    visits = json.loads(result.out)["visits"]
+    assert [visit["stop_timed_out"] for visit in visits] == [True] + [False] * (len(machines) - 1), result
+    assert re.findall(r"the stop on \S+ \((\w+)\) timed out", result.err) == ["m1"] and result.code == 0, result
+
+
 def test_tour_notes_whether_the_name_follows(first, machines):
     form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
     for address, name in (None, "silent"), ("10.0.0.1", "stays"), (ADDRESS, "follows"):
         point_name(machines, address)
-        assert tour(first, "--timeout 8")["result"] == "passed"
+        answer = tour(first, "--timeout 8")
+        assert answer["result"] == "passed"
+        assert all(bool(visit["name_down_ms"]) == (name == "follows") for visit in answer["visits"]), answer
         assert first.status()["tour"]["last"]["name"] == name
 
 
 def test_tour_passes_through_a_balancer_but_not_through_a_cache(first, machines):
     first.machine.write("/srv/balancer.py", BALANCER)
-    first.machine.sh("touch /srv/cached; systemd-run --unit app0 --collect python3 /srv/balancer.py")
+    first.machine.sh("touch /srv/cached /srv/slow; systemd-run --unit app0 --collect python3 /srv/balancer.py")
     point_name(machines, "127.0.0.1")
     form(first, machines, f"--url {URL.format(81)}")
-    cached = tour(first, "--timeout 8")
-    assert (cached["result"], cached["visits"]) == ("failed", []) and "a cache" in cached["reason"], cached
-    first.machine.sh("rm /srv/cached")
-    wait("it runs again", lambda: first.status()["application_state"] == "running")
+    for kind in ("slow", "cached"):
+        cached = tour(first, "--timeout 8")
+        assert (cached["result"], cached["visits"]) == ("failed", []) and "a cache" in cached["reason"], cached
+        first.machine.sh(f"rm /srv/{kind}")
+        wait("it runs again", lambda: first.status()["application_state"] == "running")
     passed = tour(first, "--timeout 8")
     assert passed["result"] == "passed" and all(visit["reached"] for visit in passed["visits"]), passed
 
