@@ -426,6 +426,7 @@ fusefs_sources = files(
   'supervise/last_lines.c',
   'supervise/listeners.c',
   'supervise/run/address_report.c',
+  'supervise/run/claim.c',
   'supervise/run/handles.c',
   'supervise/run/health.c',
   'supervise/run/parts.c',

@@ -4,6 +4,7 @@
 
 #include <net/if.h>
 #include <netinet/in.h>
+#include <stdbool.h>
 
 #define FSD_ADDRESSES_MAX 16 /* of one holder */
 
@@ -15,6 +16,8 @@ struct fsd_floating {
 	} ip;			     /* without a port */
 	char text[INET6_ADDRSTRLEN]; /* as inet_ntop(3) prints it */
 	char device[IF_NAMESIZE];
+	/* A provider's network decides where it leads, so it may lie behind a router, and ARP does not tell who has it. */
+	bool is_routed;
 };
 
 #endif

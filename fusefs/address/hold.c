@@ -99,7 +99,7 @@ static void report_taken(const struct holder *h)
 	struct fsd_query query;
 
 	for (size_t i = 0; i < h->count && !fact; i++)
-		if (fsd_announcer_is_taken(h->announcer, i))
+		if (!h->placed[i].is_routed && fsd_announcer_is_taken(h->announcer, i))
 			fact = json_pack("{s:s}", "address", h->placed[i].text);
 	if (!fact || !mountpoint)
 		return;

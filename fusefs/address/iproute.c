@@ -132,9 +132,11 @@ int fsd_iproute_find(const struct fsd_floating *a, char device[IF_NAMESIZE])
 
 	if (rv || !own[0])
 		return rv;
-	fsd_complain("%s is this machine's own address, on %s: choose a free address of that "
-		     "network, which no machine has in its configuration",
-		     a->text, own);
+	fsd_complain(
+		"%s is this machine's own address, on %s: %s", a->text, own,
+		a->is_routed
+			? "if it is the one that the provider moves, take it from the machine and out of its network configuration, because dqlitefs adds it on the leader"
+			: "choose a free address of that network, which no machine has in its configuration");
 	return -EEXIST;
 }
 
@@ -157,11 +159,14 @@ int fsd_iproute_segment(const struct fsd_floating *a, char device[IF_NAMESIZE])
 	if (fsd_says_at(route, "type", "local") && !fsd_iproute_find(a, device) && device[0])
 		return 0;
 	copy_device(route, "dev", device);
-	if (device[0] && !json_object_get(route, "gateway") && !json_object_get(route, "via"))
+	if (device[0] && (a->is_routed ||
+			  (!json_object_get(route, "gateway") && !json_object_get(route, "via"))))
 		return 0;
-	fsd_complain("%s lies in none of this machine's networks: choose a free address of the "
-		     "nodes' network",
-		     a->text);
+	fsd_complain(
+		"%s lies in none of this machine's networks: %s", a->text,
+		a->is_routed
+			? "give the machine a default route for that kind of address"
+			: "choose a free address of the nodes' network; one that a provider routes needs 'setup --claim'");
 	return -ENETUNREACH;
 }
 

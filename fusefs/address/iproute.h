@@ -24,7 +24,7 @@ int fsd_iproute_find(const struct fsd_floating *a, char device[IF_NAMESIZE]);
 /* Does this machine have the address as a floating one? False if ip cannot tell. Prints nothing. */
 bool fsd_iproute_is_floating(const struct fsd_floating *a);
 
-/* `device` gets the device that reaches the address without a router. -ENETUNREACH: there is none. */
+/* `device` gets the device that reaches the address, without a router unless it is a routed one. -ENETUNREACH: there is none. */
 int fsd_iproute_segment(const struct fsd_floating *a, char device[IF_NAMESIZE]);
 
 /* Adds the address to its device, or renews its lifetime. It is usable at once. If the device has got an IPv4 address of its own

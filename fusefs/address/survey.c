@@ -63,7 +63,7 @@ static int open_netlink(void)
 	return socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_ROUTE);
 }
 
-/* Sets the device that reaches the address without a router, if there is one. See rtnetlink(7). */
+/* Sets the device that reaches the address, if there is one; without a router unless the address is routed. See rtnetlink(7). */
 static bool find_route(struct fsd_floating *a)
 {
 	AUTO_CLOSE const int fd = open_netlink();
@@ -87,7 +87,7 @@ static bool find_route(struct fsd_floating *a)
 	if (m.head.nlmsg_type != RTM_NEWROUTE || m.route.rtm_type != RTN_UNICAST)
 		return false;
 	for (struct rtattr *at = m.attributes; RTA_OK(at, left); at = RTA_NEXT(at, left)) {
-		if (at->rta_type == RTA_GATEWAY || at->rta_type == RTA_VIA)
+		if (!a->is_routed && (at->rta_type == RTA_GATEWAY || at->rta_type == RTA_VIA))
 			return false;
 		if (at->rta_type == RTA_OIF)
 			memcpy(&index, RTA_DATA(at), sizeof(index));

@@ -19,6 +19,7 @@ struct given {
 	size_t count;
 	const char *device, *config;
 	enum action action;
+	bool are_routed;
 };
 
 static bool take_address(struct given *g, const char *text)
@@ -70,6 +71,9 @@ static bool take_option(struct given *g, int option, char *value)
 	case FSD_OPT_DEVICE:
 		g->device = value;
 		return true;
+	case FSD_OPT_ROUTED:
+		g->are_routed = true;
+		return true;
 	case FSD_OPT_CONFIG:
 		g->config = value;
 		return true;
@@ -89,9 +93,9 @@ static bool take_option(struct given *g, int option, char *value)
 
 static bool take_line(void *arg, int option, char *value)
 {
-	if (option == FSD_OPT_ADDRESS || option == FSD_OPT_DEVICE)
+	if (option == FSD_OPT_ADDRESS || option == FSD_OPT_DEVICE || option == FSD_OPT_ROUTED)
 		return take_option(arg, option, value);
-	fsd_complain("this file takes only 'address' and 'device'");
+	fsd_complain("this file takes only 'address' and 'device', and a line 'routed'");
 	return false;
 }
 
@@ -121,6 +125,7 @@ static size_t place_file(const char *path, struct fsd_floating out[FSD_ADDRESSES
 		return 0;
 	for (size_t i = 0; i < g.count; i++) {
 		out[i] = g.addresses[i];
+		out[i].is_routed = g.are_routed;
 		if (fsd_address_place(&out[i], g.device))
 			return 0;
 	}
@@ -174,10 +179,12 @@ static bool parse(int argc, char **argv, struct given *g)
 	for (int i = optind; i < argc; i++)
 		if (!take_addresses(g, argv[i]))
 			return false;
-	if (g->config)
-		return take_file(g);
+	if (g->config && !take_file(g))
+		return false;
 	if (!g->count)
 		fsd_complain("address needs an ADDRESS: see 'dqlitefs help address'");
+	for (size_t i = 0; i < g->count; i++)
+		g->addresses[i].is_routed = g->are_routed;
 	return g->count;
 }
 
@@ -228,7 +235,7 @@ int fsd_cmd_address(int argc, char **argv)
 		return fsd_address_hold(g.addresses, g.count, g.device) ? FSD_EXIT_FAILED : 0;
 	for (struct fsd_floating *a = g.addresses; !rv && a < g.addresses + g.count; a++) {
 		rv = fsd_address_place(a, g.device);
-		if (!rv && g.action == CHECK_UNUSED)
+		if (!rv && g.action == CHECK_UNUSED && !a->is_routed)
 			rv = fsd_address_check(a->text, a->device, true);
 		if (!rv)
 			printf("%s can be held on %s\n", a->text, a->device);

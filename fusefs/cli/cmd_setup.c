@@ -216,7 +216,7 @@ static bool take_setting(struct fsd_plan *given, int option, const char *typed)
 	if (!fsd_plan_is_text(value)) {
 		fsd_complain(
 			"--%s %s has a control character, or is no UTF-8: give one line of text",
-			name, value);
+			name, key == FSD_PLAN_CLAIM ? "COMMAND" : value);
 		return false;
 	}
 	if (key == FSD_PLAN_DATA)

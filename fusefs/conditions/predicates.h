@@ -19,6 +19,7 @@ void fsd_find_restore_unfinished(struct fsd_inquiry *q);
 void fsd_find_application_failed(struct fsd_inquiry *q);
 void fsd_find_part_down(struct fsd_inquiry *q);
 void fsd_find_url_down(struct fsd_inquiry *q);
+void fsd_find_claim_failed(struct fsd_inquiry *q);
 void fsd_find_run_missing(struct fsd_inquiry *q);
 void fsd_find_no_standby(struct fsd_inquiry *q);
 

@@ -549,6 +549,16 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "a unit or container of the application is down, while the rest runs",
 	 .remedy =
 		 "see its own log on that machine, and repair the cause; it is restarted meanwhile"},
+	{.name = "claim-failed",
+	 .find = fsd_find_claim_failed,
+	 .scope = FSD_OF_CLUSTER,
+	 .severity = FSD_CRITICAL,
+	 .effect = FSD_BLOCKS_FAILOVER,
+	 .check = FSD_CHECK_APPLICATION,
+	 .summary = "the command that brings clients to the leader fails",
+	 .remedy =
+		 "check the provider and the token, or give 'dqlitefs setup' another --claim; the leader keeps trying, and logs the command's output",
+	 .command = "journalctl -n 50 -u dqlitefs-run@{instance}"},
 	{.name = "url-down",
 	 .find = fsd_find_url_down,
 	 .scope = FSD_OF_CLUSTER,

@@ -1,4 +1,4 @@
-/* See url.h. Also has the predicate of `url-down`. */
+/* See url.h. Also has the predicates of `url-down` and `claim-failed`. */
 #include "conditions/url.h"
 
 #include "conditions/predicates.h"
@@ -41,4 +41,17 @@ void fsd_find_url_down(struct fsd_inquiry *q)
 			  fsd_text_at(outcome, "host"),
 			  fsd_flag_at(outcome, "by_name") ? "" : ", through the floating address",
 			  fsd_text_at(outcome, "cause"));
+}
+
+/* supervise/run/claim.h describes the fact. */
+void fsd_find_claim_failed(struct fsd_inquiry *q)
+{
+	const json_t *leader =
+		fsd_entry_about(fsd_at(q->status, "members"), fsd_at(q->status, "leader"));
+	const char *failure =
+		fsd_string_at(fsd_member_facts(q->status, leader, "claim"), "failure");
+
+	if (failure)
+		fsd_found(q, leader, "the --claim command %s on the leader %s", failure,
+			  fsd_text_at(leader, "address"));
 }

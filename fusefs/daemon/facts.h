@@ -14,7 +14,7 @@
 #include "mount/mount.h"
 
 #define FSD_FACT_BYTES 4000 /* of one topic's name and compact JSON */
-#define FSD_FACT_TOPICS 16
+#define FSD_FACT_TOPICS 20
 
 void fsd_facts_start(struct fsd *fs);
 void fsd_facts_stop(void);

@@ -83,6 +83,7 @@ enum fsd_key_trait {
 	ROW(HEALTH_START_PERIOD, "health-start-period", seconds_or_zero, COMMON, OR_EMPTY, SERVERS, OF_HEALTH) \
 	ROW(FAILOVER_AFTER, "failover-after", count, COMMON, VALUE) \
 	ROW(ADDRESS, "address", addresses, COMMON, OR_EMPTY, COMMAS, SERVERS) \
+	ROW(CLAIM, "claim", as_it_is, COMMON, OR_EMPTY, SERVERS, COMMAND) \
 	ROW(ARCHIVE, "archive", path, COMMON, OR_EMPTY, SERVERS, OF_ARCHIVE) \
 	ROW(ARCHIVE_COMMAND, "archive-command", as_it_is, COMMON, OR_EMPTY, SERVERS, COMMAND, OF_ARCHIVE) \
 	ROW(ARCHIVE_LIST, "archive-list", as_it_is, COMMON, OR_EMPTY, SERVERS, COMMAND, OF_ARCHIVE) \

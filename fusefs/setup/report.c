@@ -31,10 +31,19 @@ static bool is_detail(const struct fsd_job *job, enum fsd_plan_key key)
 	       (key == FSD_PLAN_ELECTION_TIMEOUT && !job->request->given.of[key]);
 }
 
+/* A line of the option's value, without what may be secret. */
+static const char *shown(enum fsd_plan_key key, const char *line)
+{
+	struct fsd_url url;
+
+	if (key == FSD_PLAN_URL && fsd_url_parse(line, &url))
+		return fsd_setup_text("%s", url.shown);
+	return key == FSD_PLAN_CLAIM ? "(not shown, because it may hold a token)" : line;
+}
+
 void fsd_report_plan(const struct fsd_job *job)
 {
 	const bool is_tiebreaker = fsd_job_is_tiebreaker(job);
-	struct fsd_url url;
 
 	FSD_EACH_STRING(path, fsd_places_replicated(job))
 		fsd_setup_say("%-16s %s", "directory", path);
@@ -52,9 +61,7 @@ void fsd_report_plan(const struct fsd_job *job)
 		if (is_detail(job, key) && !fsd_setup_is_verbose())
 			continue;
 		FSD_EACH_PART(line, job->plan.of[key], "\n")
-			fsd_setup_say("%-16s %s", fsd_plan_name(key),
-				      key == FSD_PLAN_URL && fsd_url_parse(line, &url) ? url.shown
-										       : line);
+			fsd_setup_say("%-16s %s", fsd_plan_name(key), shown(key, line));
 	}
 	fsd_archive_space_report(job);
 	if (job->downtime)
@@ -123,9 +130,10 @@ static const char *doubt_of(const struct fsd_job *job, const json_t *last)
 			"But the name in --url %s. %s, and repeat the tour:\n  %s --all",
 			fsd_says_at(last, "name", "stays") ? "has not followed it"
 							   : "does not answer from this machine",
-			job->plan.of[FSD_PLAN_ADDRESS]
-				? "Point it at the floating address"
-				: "Let it lead to the machine that runs the application, as through a balancer",
+			job->plan.of[FSD_PLAN_ADDRESS] ? "Point it at the floating address"
+			: job->plan.of[FSD_PLAN_CLAIM]
+				? "Check that --claim moves it, within a minute"
+				: "Let it lead to the machine that runs the application, by --claim or a balancer",
 			fsd_job_command(job, "drill"));
 	if (fsd_says_at(last, "reach", "proxy"))
 		return fsd_setup_text(
@@ -138,9 +146,12 @@ static const char *doubt_of(const struct fsd_job *job, const json_t *last)
 	return NULL;
 }
 
-/* Is the last tour older than the URL, or of a release that did not record what it has reached? */
+/* Is the last tour older than the URL or --claim, or of a release that did not record what it has reached? */
 static bool is_outdated(const struct fsd_job *job, const json_t *last)
 {
+	if (!job->tour &&
+	    !fsd_plan_says(&job->plan, FSD_PLAN_CLAIM, job->record.of[FSD_PLAN_CLAIM]))
+		return true;
 	if (!job->plan.of[FSD_PLAN_URL])
 		return !fsd_string_at(last, "reach");
 	return !fsd_says_at(last, "reach", "url") || !fsd_string_at(last, "name") ||
@@ -312,8 +323,13 @@ static void report_application_commands(const struct fsd_job *job)
 			      option(job, NULL, FSD_PLAN_ENGINE),
 			      of[FSD_PLAN_SERVICE] ? " -- COMMAND" : "");
 	if (of[FSD_PLAN_ADDRESS])
-		fsd_setup_say("  dqlitefs run %s --on-leader --settle 0 -- dqlitefs address %s",
-			      directory, fsd_setup_word(of[FSD_PLAN_ADDRESS]));
+		fsd_setup_say("  dqlitefs run %s --on-leader --settle 0 -- dqlitefs address %s%s",
+			      directory, fsd_setup_word(of[FSD_PLAN_ADDRESS]),
+			      of[FSD_PLAN_CLAIM] ? " --routed" : "");
+	if (of[FSD_PLAN_CLAIM])
+		fsd_setup_say(
+			"  dqlitefs run %s --on-leader --settle 0 -- sh -c 'while :; do CLAIM_COMMAND; sleep 15; done'",
+			directory);
 	if (of[FSD_PLAN_ARCHIVE])
 		fsd_setup_say("  dqlitefs archive %s %s%s%s%s%s", directory,
 			      fsd_setup_word(of[FSD_PLAN_ARCHIVE]),

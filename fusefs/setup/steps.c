@@ -242,6 +242,7 @@ bool fsd_steps_build(struct fsd_job *job)
 {
 	static fsd_step_fn *const steps[] = {
 		/* while the application still runs */
+		fsd_setup_application_try_claim,
 		record_if_new,
 		write_secret,
 		fsd_setup_volumes_create,

@@ -51,8 +51,8 @@ def users_of_fossil(machine):
     return set(processes_of_fossil(machine).values())
 
 
-def has_address(machine):
-    return f" {ADDRESS}/" in machine.sh("ip address")
+def has_address(machine, address=ADDRESS):
+    return f" {address}/" in machine.sh("ip address")
 
 
 def reboot(machines):

@@ -119,9 +119,10 @@ class App:
 
 
 @contextlib.contextmanager
-def machines_for_setup(directory):
+def machines_for_setup(directory, system=None):
     """Two booted machines with dqlitefs and the application's user; three in the soak."""
-    with booted_machines(directory, Borrowed(), 3 if os.environ.get("DQLITEFS_SOAK") == "1" else 2) as machines:
+    count = 3 if os.environ.get("DQLITEFS_SOAK") == "1" else 2
+    with booted_machines(directory, system or Borrowed(), count) as machines:
         install(directory / "usr")
         for machine in machines:
             run(["cp", "-a", directory / "usr", machine.root / "root"])

@@ -111,6 +111,8 @@ json_t *fsd_drill_call(struct fsd_drill *d, json_t *call, const char *filter, co
 bool fsd_drill_refresh(struct fsd_drill *d);
 /* As fsd_drill_refresh(), but also asks the members, adds the "quorum", and judges the conditions. */
 bool fsd_drill_survey(struct fsd_drill *d);
+/* Has `setup` given this machine a --claim command? */
+bool fsd_drill_has_claim(const struct fsd_drill *d);
 
 /* Has all members repeat their proofs, and waits for that of `node`, or with NULL for all. Then refreshes the status. */
 bool fsd_drill_renew_proofs(struct fsd_drill *d, const json_t *node);
@@ -154,8 +156,8 @@ bool fsd_drill_can_crash(struct fsd_drill *d);
 /* Stops or kills the application, and hands leadership over. */
 bool fsd_drill_transfer(struct fsd_drill *d);
 
-/* Waits until the application runs on the target and nowhere else, and until the floating addresses have followed. In a tour,
- * the first failure there ends the wait. */
+/* Waits until the application runs on the target and nowhere else, the floating addresses have followed, and --claim has
+ * succeeded. In a tour, the first failure there ends the wait. */
 bool fsd_drill_await_arrival(struct fsd_drill *d);
 
 /* By the latest status: does the application run on the target, without a failure since the move began? */

@@ -9,12 +9,14 @@
 #include "cli/drill/drill.h"
 #include "node/application.h"
 #include "scope.h"
+#include "supervise/run/claim.h"
 
 #define QUICK_LOOK_MS 10
 #define SLOW_FROM_MS 5000
 /* By then the previous holder has let an address go. */
 #define RELEASED_MS (FSD_ADDRESS_LINGER_MS + 1000)
 #define ADDRESS_MS 10000 /* for the next one to take it */
+#define CLAIM_MS (2 * (uint64_t)FSD_CLAIM_TIMEOUT_MS)
 /* Many an application opens its port first, and then ends because it lacks a dependency. */
 #define STAY_MS 2000
 
@@ -263,6 +265,17 @@ static bool is_holder_ambiguous(const struct fsd_drill *d)
 	       fsd_drill_elapsed_ms(d) < fsd_number_of(m->down_ms) + RELEASED_MS;
 }
 
+/* As fsd_address_locate(). For a routed address, the report of the target's holder counts. */
+static int locate(const struct fsd_drill *d, const struct fsd_floating *a, enum fsd_holder *out)
+{
+	const json_t *report = fsd_member_facts(d->status, d->move.to, "address");
+
+	if (!a->is_routed || fsd_is_same_node(d->status, d->move.to))
+		return fsd_address_locate(a, out);
+	*out = fsd_flag_at(report, "held") ? FSD_HELD_ELSEWHERE : FSD_HELD_NOWHERE;
+	return 0;
+}
+
 static bool await_address(struct fsd_drill *d, const struct fsd_floating *a, uint64_t limit_ms)
 {
 	const uint64_t until_ms = MIN(fsd_number_of(d->move.down_ms) + ADDRESS_MS, limit_ms);
@@ -276,7 +289,7 @@ static bool await_address(struct fsd_drill *d, const struct fsd_floating *a, uin
 			return false;
 	do {
 		is_last = fsd_drill_elapsed_ms(d) >= until_ms;
-		if (fsd_address_locate(a, &holder)) {
+		if (locate(d, a, &holder)) {
 			fsd_drill_explain(d, "the floating address %s could not be checked",
 					  a->text);
 			return false;
@@ -293,6 +306,29 @@ static bool await_address(struct fsd_drill *d, const struct fsd_floating *a, uin
 	return false;
 }
 
+/* Waits until the --claim command has succeeded on the target (supervise/run/claim.h). */
+static bool await_claim(struct fsd_drill *d)
+{
+	const uint64_t until_ms = rlog_clock_ms() + CLAIM_MS;
+	const json_t *fact;
+
+	for (;;) {
+		fact = fsd_member_facts(d->status, d->move.to, "claim");
+		if (fsd_flag_at(fact, "succeeded"))
+			return true;
+		if (fsd_string_at(fact, "failure") || rlog_clock_ms() >= until_ms)
+			break;
+		if (!pause_and_refresh(d) || (d->is_tour && !fsd_drill_still_runs(d)))
+			return false;
+	}
+	fsd_drill_explain(d, "the --claim command %s on %s",
+			  fsd_string_at(fact, "failure") ? fsd_text_at(fact, "failure")
+							 : "has reported no success",
+			  FSD_DRILL_LABEL(d, d->move.to));
+	fsd_drill_explain_output(d);
+	return false;
+}
+
 bool fsd_drill_await_arrival(struct fsd_drill *d)
 {
 	uint64_t limit_ms = d->timeout_ms + (d->has_timeout ? 0 : fsd_drill_elapsed_ms(d));
@@ -302,5 +338,5 @@ bool fsd_drill_await_arrival(struct fsd_drill *d)
 	for (size_t i = 0; i < d->address_count; i++)
 		if (!await_address(d, &d->addresses[i], limit_ms))
 			return false;
-	return true;
+	return !fsd_drill_has_claim(d) || await_claim(d);
 }

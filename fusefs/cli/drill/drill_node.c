@@ -248,3 +248,8 @@ void fsd_drill_end_lease(struct fsd_drill *d)
 						    lease_call(d->lease, 0), "wait_ms", CALL_MS)));
 	d->lease = 0;
 }
+
+bool fsd_drill_has_claim(const struct fsd_drill *d)
+{
+	return fsd_flag_at(fsd_member_facts(d->status, d->status, "options"), "claim");
+}

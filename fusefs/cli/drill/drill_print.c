@@ -134,6 +134,8 @@ static void say_checks(const struct fsd_drill *d, bool is_reached)
 			: d->name == FSD_NAME_STAYS
 				? "NOT REACHED by the URL's name: it does not follow the application"
 				: "not checked: that the URL's name leads there, as it does not answer from this machine");
+	if (fsd_drill_has_claim(d))
+		fsd_drill_say(d, "checked: that the --claim command succeeds there");
 	if (!d->address_count && d->name < FSD_NAME_FOLLOWS)
 		fsd_drill_say(
 			d,

@@ -20,6 +20,7 @@
 #define HEALTHY_MS 10000 /* for a healthy application to open its other ports */
 #define PROXY_MS 15000	 /* nginx shuns a server for ten seconds after it was down */
 #define NAME_MS (60000 + PROXY_MS) /* a DNS record with a TTL of a minute, and time to change it */
+#define ROUTING_MS 45000
 #define HURRIED "it gets only %d s to answer, unless drill has --timeout"
 
 /* The host through which clients get to the target on `member`. Returns a borrowed text, or `out`. */
@@ -131,6 +132,9 @@ static const char *why_missed(const struct fsd_drill *d, const json_t *target, c
 
 	if (fsd_at(target, "cause"))
 		return fsd_text_at(target, "cause");
+	if (fsd_string_at(target, "floating") && fsd_drill_has_claim(d) &&
+	    listener_of(d, target, member) > ON_LOOPBACK)
+		return "check that --claim moves this address to the machine that runs it, and check the firewalls";
 	switch (listener_of(d, target, member)) {
 	case NOT_LISTENING:
 		return "the application does not listen on it";
@@ -391,7 +395,7 @@ static uint64_t longest_wait_ms(const struct fsd_drill *d)
 }
 
 /* How long to wait for a missed target. Clients are shut out meanwhile, so only a starting application gets much time. */
-static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
+static uint64_t direct_patience_ms(const struct fsd_drill *d, const json_t *target)
 {
 	const enum listener listener = listener_of(d, target, d->move.to);
 	const bool is_starting =
@@ -403,6 +407,14 @@ static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
 	    (fsd_number_at(target, "found") == FSD_REACH_BLOCKED && !d->unreached))
 		return NETWORK_MS;
 	return is_starting ? longest_wait_ms(d) : MIN(HEALTHY_MS, d->timeout_ms);
+}
+
+/* A provider may move its address well after the --claim command has returned. */
+static uint64_t patience_ms(const struct fsd_drill *d, const json_t *target)
+{
+	const bool is_routed = fsd_string_at(target, "floating") && fsd_drill_has_claim(d);
+
+	return MAX(direct_patience_ms(d, target), is_routed ? MIN(ROUTING_MS, d->timeout_ms) : 0);
 }
 
 /* How long to wait for the URL's name. If that is the only way, the application may also be starting. */

@@ -109,6 +109,7 @@ static json_t *report(const struct fsd *fs)
 				  json_object_get(record, "notify") != NULL);
 	json_object_set_new(topic, "drill", schedule_in(record));
 	json_object_set_new(topic, "url", json_boolean(json_object_get(record, "url")));
+	json_object_set_new(topic, "claim", json_boolean(json_object_get(record, "claim")));
 	json_object_set_new(topic, "reaches", reached_members(record));
 	fsd_machine_names_take(fsd_string_at(record, "machines"));
 	fsd_facts_put(NAME, topic, FSD_DAY_MS);

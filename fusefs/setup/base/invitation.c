@@ -9,7 +9,7 @@
 #include "scope.h"
 #include "setup/base/say.h"
 
-#define VERSION 3
+#define VERSION 4
 #define TEXT_MAX (256u << 10)
 #define LINE_LEN 64
 #define SUM_LEN 8
@@ -42,6 +42,8 @@ static const struct {
 
 static int version_of(const struct fsd_plan *plan)
 {
+	if (plan->of[FSD_PLAN_CLAIM])
+		return 4;
 	for (size_t i = 0; i < sizeof(of_version_3) / sizeof(of_version_3[0]); i++) {
 		const char *value = plan->of[of_version_3[i].key];
 

@@ -185,13 +185,16 @@ static bool check_address(struct fsd_job *job)
 {
 	/* Once the cluster has the address, its leader answers for it. */
 	const char *how = job->request->invitation || !is_new(job) ? "--check" : "--check=unused";
+	const bool is_routed = job->plan.of[FSD_PLAN_CLAIM];
+	const bool are_all_new = is_new(job) || (!is_routed && job->record.of[FSD_PLAN_CLAIM]);
 
-	if (fsd_job_is_tiebreaker(job) || !fsd_job_sets(job, FSD_PLAN_ADDRESS))
+	if (fsd_job_is_tiebreaker(job))
 		return true;
 	FSD_EACH_STRING(address, fsd_plan_list(&job->plan, FSD_PLAN_ADDRESS))
-		if ((is_new(job) || !fsd_plan_has(&job->record, FSD_PLAN_ADDRESS, address)) &&
+		if ((are_all_new || !fsd_plan_has(&job->record, FSD_PLAN_ADDRESS, address)) &&
 		    !fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
-				     FSD_STRV("dqlitefs", "address", how, "--", address)))
+				     FSD_STRV("dqlitefs", "address", how,
+					      is_routed ? "--routed" : "--", address)))
 			return false;
 	return true;
 }

@@ -190,9 +190,12 @@ static bool fits_together(const struct fsd_job *job)
 	if (of[FSD_PLAN_FAILOVER_AFTER] && !fsd_job_is_single(job))
 		return fsd_setup_fail("with --mode=all the application runs everywhere: remove "
 				      "--failover-after");
-	if ((of[FSD_PLAN_DRILL] || of[FSD_PLAN_URL]) && !fsd_job_is_single(job))
+	if ((of[FSD_PLAN_DRILL] || of[FSD_PLAN_URL] || of[FSD_PLAN_CLAIM]) &&
+	    !fsd_job_is_single(job))
 		return fsd_setup_fail("with --mode=all no application moves: remove --%s",
-				      of[FSD_PLAN_DRILL] ? "drill" : "url");
+				      of[FSD_PLAN_DRILL] ? "drill"
+				      : of[FSD_PLAN_URL] ? "url"
+							 : "claim");
 	FSD_EACH_KEY(key, FSD_KEY_OF_HEALTH)
 		if (of[key] && !of[FSD_PLAN_HEALTH])
 			return fsd_setup_fail("--%s has no effect by itself: add --health COMMAND",

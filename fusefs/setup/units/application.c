@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "client/cli.h"
+#include "conditions/inquiry.h"
 #include "node/child.h"
 #include "node/escape.h"
 #include "node/parse.h"
@@ -22,6 +23,7 @@
 #include "supervise/containers/binds.h"
 #include "supervise/containers/engine.h"
 #include "supervise/group.h"
+#include "supervise/run/claim.h"
 #include "supervise/run/health.h"
 
 /* Runs its arguments in the directory and with the variables that systemd gives to `run`. systemctl quotes those for bash. */
@@ -365,29 +367,61 @@ const char *fsd_setup_application_early_end(struct fsd_job *job)
 	return fsd_setup_text("%s", observed.cause[0] ? observed.cause : "it has stopped");
 }
 
+/* Runs a command as `run` would. Returns NULL after a success. Otherwise prints its output, and completes "the command ...". */
+static const char *try_as_in_unit(const char *const *command, const char *input,
+				  uint64_t timeout_ms)
+{
+	AUTO_STRV const char **words =
+		fsd_strv_concat(FSD_STRV("env", "-i", "bash", "-c", AS_IN_UNIT, "bash"), command);
+	FSD_AUTO_CHILD struct fsd_child child = {.argv = words,
+						 .input = input,
+						 .errors_fd = STDOUT_FILENO,
+						 .timeout_ms = timeout_ms,
+						 .death_signal = SIGKILL,
+						 .has_own_session = true};
+	int rv = fsd_child_start(&child);
+
+	fsd_interrupt_tie(child.pid);
+	if (!rv)
+		rv = fsd_child_wait(&child);
+	fsd_interrupt_tie(0);
+	if (!rv)
+		return NULL;
+	fputs(child.output, stderr);
+	return fsd_setup_text("%s", child.failure);
+}
+
 bool fsd_setup_application_is_healthy(const struct fsd_job *job)
 {
 	const char *timeout = job->plan.of[FSD_PLAN_HEALTH_TIMEOUT], *why;
 	AUTO_STRV const char **check = fsd_run_health_parse(job->plan.of[FSD_PLAN_HEALTH]);
-	AUTO_STRV const char **words =
-		fsd_strv_concat(FSD_STRV("env", "-i", "bash", "-c", AS_IN_UNIT, "bash"), check);
-	FSD_AUTO_CHILD struct fsd_child child = {.argv = words,
-						 .errors_fd = STDOUT_FILENO,
-						 .death_signal = SIGKILL,
-						 .has_own_session = true};
+	uint64_t timeout_ms;
 	bool is_healthy;
 
-	if (!timeout || fsd_duration_parse(timeout, FSD_SECOND_MS, &child.timeout_ms, &why) ||
-	    !child.timeout_ms)
-		child.timeout_ms = FSD_HEALTH_TIMEOUT_MS;
-	is_healthy = check && !fsd_child_start(&child);
-	fsd_interrupt_tie(child.pid);
-	is_healthy = is_healthy && !fsd_child_wait(&child);
-	fsd_interrupt_tie(0);
-	if (check && !is_healthy)
-		fputs(child.output, stderr);
+	if (!timeout || fsd_duration_parse(timeout, FSD_SECOND_MS, &timeout_ms, &why) ||
+	    !timeout_ms)
+		timeout_ms = FSD_HEALTH_TIMEOUT_MS;
+	is_healthy = check && !try_as_in_unit(check, NULL, timeout_ms);
 	fsd_result_blame(is_healthy ? NULL : FSD_REASON_HEALTH);
 	return is_healthy;
+}
+
+bool fsd_setup_application_try_claim(struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_sets(job, FSD_PLAN_CLAIM) ? fsd_job_status(job) : NULL;
+	const bool leads = status ? fsd_is_same_node(status, fsd_at(status, "leader"))
+				  : job->stage == FSD_STAGE_PLANNED && !job->plan.of[FSD_PLAN_JOIN];
+	const char *failure;
+
+	if (!fsd_job_sets(job, FSD_PLAN_CLAIM) || !leads || fsd_job_is_tiebreaker(job) ||
+	    !fsd_job_announce(job, "run the --claim command, which brings the clients here"))
+		return true;
+	failure =
+		try_as_in_unit(FSD_CLAIM_WORDS, job->plan.of[FSD_PLAN_CLAIM], FSD_CLAIM_TIMEOUT_MS);
+	return !failure ||
+	       fsd_setup_fail(
+		       "the --claim command %s. It must succeed within %d s, in / and without your shell's variables, also if the clients are here already",
+		       failure, FSD_CLAIM_TIMEOUT_MS / 1000);
 }
 
 static bool change(struct fsd_job *job, int (*how)(struct fsd_workload *w))

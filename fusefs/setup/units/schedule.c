@@ -74,6 +74,8 @@ bool fsd_schedule_check(struct fsd_job *job)
 {
 	if (fsd_job_sets(job, FSD_PLAN_URL) && !check_url(job))
 		return false;
+	if (fsd_job_sets(job, FSD_PLAN_CLAIM) && !all_nodes_know(job, "claim"))
+		return false;
 	if (!fsd_job_sets(job, FSD_PLAN_DRILL))
 		return true;
 	return longest_pause_s(job->plan.of[FSD_PLAN_DRILL]) && all_nodes_know(job, "drill");

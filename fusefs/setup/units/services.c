@@ -71,7 +71,10 @@ static const char *list_lines(const struct fsd_job *job, enum fsd_plan_key key)
 
 static const char *address_lines(const struct fsd_job *job)
 {
-	return job->plan.of[FSD_PLAN_ADDRESS] ? list_lines(job, FSD_PLAN_ADDRESS) : NULL;
+	if (!job->plan.of[FSD_PLAN_ADDRESS])
+		return NULL;
+	return fsd_setup_text("%s%s", list_lines(job, FSD_PLAN_ADDRESS),
+			      job->plan.of[FSD_PLAN_CLAIM] ? "routed\n" : "");
 }
 
 /* The configuration of `run`. needs-setup keeps out release 0.5.0, which would start the application without the binds. */

@@ -169,6 +169,7 @@ static void collect(struct fsd_run_processes *p)
 					      : pid == p->sweep.pid   ? &p->sweep
 					      : pid == p->proof.pid   ? &p->proof
 					      : pid == p->request.pid ? &p->request
+					      : pid == p->claim.pid   ? &p->claim
 								      : &p->command;
 
 		if (pid != child->pid)

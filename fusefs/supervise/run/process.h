@@ -16,7 +16,7 @@ struct fsd_run_child {
 };
 
 struct fsd_run_processes {
-	struct fsd_run_child command, check, sweep, proof, request;
+	struct fsd_run_child command, check, sweep, proof, request, claim;
 	char directory[PATH_MAX]; /* where they start, or "" */
 	int stop_signal;     /* `run` is to end, and to stop the command with this signal; or 0 */
 	bool mutes_check;    /* the next check has no standard error */

@@ -33,6 +33,7 @@
 #include "node/log.h"
 #include "placement/turn.h"
 #include "supervise/family.h"
+#include "supervise/run/claim.h"
 #include "supervise/run/handles.h"
 #include "supervise/run/place.h"
 #include "supervise/run/prover.h"
@@ -108,6 +109,7 @@ struct run {
 	struct fsd_sweeps sweeps;
 	struct fsd_prover prover;
 	struct fsd_url_watch url_watch;
+	struct fsd_claim claim;
 	bool has_failed; /* and has not run since */
 	uint64_t proved_instance;
 	uint64_t instance; /* of the workload, to which `health` refers */
@@ -345,6 +347,7 @@ static void watch_stop(void *arg)
 static int end_processes(struct run *r)
 {
 	r->fence = (struct fsd_run_fence){0};
+	fsd_claim_end(&r->claim, &r->processes.claim);
 	if (r->board)
 		return fsd_proxy_stop(r->options->workload, r->board, &r->processes, watch_stop, r);
 	return fsd_run_stop(&r->processes, must_fence, r);
@@ -720,6 +723,18 @@ static void await_event(struct run *r)
 		fsd_run_sleep(&r->processes, MIN(wait_ms(r), due_ms - now_ms), alarm_fd);
 }
 
+/* The leader of an application brings the clients to itself, and each standby tries their way. */
+static void look_after_clients(struct run *r)
+{
+	const char *mountpoint = r->node.query.mount.mountpoint;
+	const bool moves = r->prover.board && r->options->on_leader;
+
+	if (moves && r->board && r->seen == FSD_RUN_LEADER && has_instance(r))
+		fsd_claim_advance(&r->claim, &r->processes.claim, mountpoint);
+	fsd_url_watch_advance(&r->url_watch, &r->processes.request, mountpoint,
+			      moves && r->seen == FSD_RUN_FOLLOWER);
+}
+
 /* The main loop. It reports first: if the reply no longer announces a handover, the role read next shows its outcome. */
 static int supervise(struct run *r)
 {
@@ -741,10 +756,7 @@ static int supervise(struct run *r)
 		follow_node(r);
 		sweep_if_due(r);
 		prove_if_due(r);
-		fsd_url_watch_advance(&r->url_watch, &r->processes.request,
-				      r->node.query.mount.mountpoint,
-				      r->prover.board && r->options->on_leader &&
-					      r->seen == FSD_RUN_FOLLOWER);
+		look_after_clients(r);
 		await_event(r);
 		if (command->group && !command->pid && !survives_exit(r)) {
 			SAY('I', "%s has ended with code %d", r->name, command->code);

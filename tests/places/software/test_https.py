@@ -2,9 +2,12 @@
 
 import json
 import re
+import shlex
+import time
 from contextlib import contextmanager
 
 import fossil_site
+import provider
 import pytest
 import web_servers
 from acme_server import NAME, running_authority
@@ -45,12 +48,14 @@ class Site:
     def __init__(self, machines, authority, application, front):
         self.machines, self.authority, self.application, self.front = machines, authority, application, front
         self.directory = f"/var/lib/{application}"
+        self.address, self.claim = ADDRESS, ""  # the values of these options of setup
 
     def follow(self, heading, block=0):
         """Runs a block of the guide's commands on the first machine, and returns their output."""
         section = (TOP / "docs/https.md").read_text().split(f"\n## {heading}\n")[1]
         script = re.findall(r"```sh\n(.*?)```", section, re.S)[block].replace("app.example.org", NAME)
         script = re.sub(r"(/var/lib/|--service )app\b", rf"\1{self.application}", script)
+        script = script.replace(ADDRESS, self.address + (f" --claim {shlex.quote(self.claim)}" if self.claim else ""))
         printed = slowly(self.machines[0], f"exec 2>&1\n{script}")
         print(printed, flush=True)
         return printed
@@ -69,7 +74,7 @@ class Site:
         for machine in self.machines:
             wait("all is well", lambda m=machine: m.sh(f"dqlitefs status {self.directory} --check=strict"))
             assert not machine.sh("systemctl list-units --failed --no-legend 'certbot*' 'nginx*' 'caddy*' 'dqlitefs*'")
-        (leader,) = filter(has_address, self.machines)
+        (leader,) = (machine for machine in self.machines if has_address(machine, self.address))
         return leader
 
     def renew(self):
@@ -126,6 +131,13 @@ def test_existing_cluster_gets_https_and_the_next_leader_serves_a_renewed_certif
                 standby.sh(INSTALL_CERTBOT)
 
 
+def start_ntfy(site):
+    for machine in site.machines:
+        machine.sh(f"install -d -o _ntfy -g _ntfy -m 700 {site.directory}")
+    site.machines[0].sh("cat >/etc/ntfy/server.yml; systemctl enable --now ntfy", NTFY)
+    site.get_certificate()
+
+
 def edit_configuration(site):
     site.leader().sh(f"""echo 'disallowed-topics: [edited]' >>/etc/ntfy/server.yml; systemctl restart ntfy
         dqlitefs app sync {site.directory}""")
@@ -157,10 +169,7 @@ def test_packaged_site_lives_through_daily_work_and_a_power_cut_after_each(direc
         prepared_site(directory, machines, "ntfy", front) as site,
     ):
         curl, posted = site.authority.curl, []
-        for machine in machines:
-            machine.sh(f"install -d -o _ntfy -g _ntfy -m 700 {site.directory}")
-        machines[0].sh("cat >/etc/ntfy/server.yml; systemctl enable --now ntfy", NTFY)
-        site.get_certificate()
+        start_ntfy(site)
         site.follow(front, 1)
         assert "checked: that it answers the URL" in site.follow("Try every machine")
         site.authority.point_at(ADDRESS)
@@ -177,3 +186,32 @@ def test_packaged_site_lives_through_daily_work_and_a_power_cut_after_each(direc
                 assert ("edited" in curl(f"{URL}/config.js")) == ("edit_configuration" in posted)
         site.leader()
         assert not any(alarms := [machine.run("cat /root/alarms").out for machine in machines]), "\n".join(alarms)
+
+
+@pytest.mark.soak
+def test_packaged_site_on_routed_machines_survives_a_renewal_and_a_power_cut_of_each(directory):
+    """Prints each outage for a client that abandons a connection attempt after half a second."""
+    with (
+        machines_with_journals(directory, web_servers.installed()) as machines,
+        provider.rented(machines),
+        prepared_site(directory, machines, "ntfy", CADDY) as site,
+    ):
+        curl, site.address, site.claim = site.authority.curl, provider.ADDRESS, provider.ASSIGN
+        start_ntfy(site)
+        site.follow(CADDY, 1)
+        site.authority.point_at(site.address)
+        assert "checked: that the URL answers by its name" in site.follow("Try every machine")
+        assert "Any one machine may fail now" in machines[0].sh(f"dqlitefs setup {site.directory}")
+        certificate = site.renew()
+        for count, machine in enumerate(machines, 1):
+            if site.leader() is not machine:
+                site.leader().sh(f"dqlitefs drill {site.directory} --to {machine.name}")
+            curl("-d", machine.name, f"{URL}/news")
+            assert site.leader() is machine
+            cut_at = time.monotonic()
+            machine.cut_power()
+            news = wait("another machine answers", lambda: curl("--connect-timeout", 0.5, f"{URL}/news/raw?poll=1"))
+            print(f"the cut of {machine} has cost {time.monotonic() - cut_at:.1f} s", flush=True)
+            assert news.split() == [each.name for each in machines[:count]] and site.certificate() == certificate
+            machine.boot()
+        site.leader()

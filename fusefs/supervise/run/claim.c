@@ -1,0 +1,162 @@
+/* See claim.h. */
+#include "supervise/run/claim.h"
+
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <unistd.h>
+#include "client/facts.h"
+#include "client/units.h"
+#include "conditions/inquiry.h"
+#include "conditions/url.h"
+#include "node/child.h"
+#include "node/log.h"
+#include "node/values.h"
+#include "raftlog.h"
+
+#define LOOK_MS 5000 /* also the shortest pause after a success */
+#define RETRY_MS 1000
+#define PAUSE_MS 15000 /* 240 calls an hour stay far below the providers' rate limits */
+#define UNSETTLED_MS 180000
+#define ROUTINE_MS 3600000
+#define LASTING_MS 10000
+#define PATIENCE_MS 2000
+#define VALID_MS (FSD_CLAIM_TIMEOUT_MS + 3 * LOOK_MS)
+
+/* The calls of one command for one instance. Times are by rlog_clock_ms(). */
+struct calls {
+	uint64_t begun_ms, ended_ms; /* of the first call, and of the last; 0: there was none */
+	uint64_t failing_since_ms;   /* 0: the last call has succeeded */
+	uint64_t retry_ms;	     /* the pause after the last failure */
+	char failure[64];
+};
+
+/* Returns the recorded command as a new string, or NULL. */
+static json_t *read_command(const char *mountpoint)
+{
+	json_auto_t *record = fsd_units_record(mountpoint);
+
+	return fsd_string_at(record, "claim") ? json_incref(fsd_at(record, "claim")) : NULL;
+}
+
+static uint64_t due_ms(const struct calls *c, bool url_fails)
+{
+	const uint64_t age_ms = c->ended_ms - c->begun_ms;
+
+	if (c->failing_since_ms)
+		return c->ended_ms + c->retry_ms;
+	if (age_ms < UNSETTLED_MS || url_fails)
+		return c->ended_ms + MIN(MAX(age_ms, LOOK_MS), PAUSE_MS);
+	return c->ended_ms + ROUTINE_MS;
+}
+
+/* Makes one call, unless `stop_fd` ends it. Logs only a change, with the beginning of the command's output. */
+static void call(struct calls *c, const char *command, int stop_fd)
+{
+	FSD_AUTO_CHILD struct fsd_child child = {.argv = FSD_CLAIM_WORDS,
+						 .input = command,
+						 .errors_fd = STDOUT_FILENO,
+						 .timeout_ms = FSD_CLAIM_TIMEOUT_MS,
+						 .cancel_fd = stop_fd,
+						 .death_signal = SIGKILL,
+						 .has_own_session = true};
+	const uint64_t begun_ms = rlog_clock_ms();
+	const int rv = fsd_child_run(&child);
+
+	if (rv == -ECANCELED)
+		return;
+	if (rv && strcmp(c->failure, child.failure) != 0)
+		fsd_log('W', "dqlitefs: the --claim command %s, and is tried again: %.1000s",
+			child.failure, child.output);
+	else if (!rv && (!c->ended_ms || c->failing_since_ms))
+		fsd_log('I', "dqlitefs: the --claim command has succeeded");
+	snprintf(c->failure, sizeof(c->failure), "%s", child.failure);
+	c->retry_ms = c->failing_since_ms ? MIN(2 * c->retry_ms, PAUSE_MS) : RETRY_MS;
+	if (!rv || !c->failing_since_ms)
+		c->failing_since_ms = rv ? begun_ms : 0;
+	if (!c->ended_ms)
+		c->begun_ms = begun_ms;
+	c->ended_ms = rlog_clock_ms();
+}
+
+static void report(const struct calls *c, struct fsd_query *query)
+{
+	const bool is_lasting =
+		c->failing_since_ms && c->ended_ms - c->failing_since_ms >= LASTING_MS;
+	json_auto_t *fact =
+		json_pack("{s:b, s:s?}", "succeeded", c->ended_ms && !c->failing_since_ms,
+			  "failure", is_lasting ? c->failure : NULL);
+
+	fsd_facts_report(query, "claim", fact, VALID_MS);
+}
+
+/* The time until the next call, by the node's status. A node that is silent or has lost the leadership gets none. */
+static uint64_t time_to_call_ms(const struct calls *c, struct fsd_query *query)
+{
+	json_auto_t *status = fsd_query_is_mounted(query)
+				      ? fsd_query_ask(query, fsd_client_brief_status())
+				      : NULL;
+	const uint64_t at_ms = due_ms(c, fsd_says_at(fsd_url_outcome(status), "state", "fails"));
+
+	if (!status || !fsd_is_same_node(status, fsd_at(status, "leader")))
+		return RETRY_MS;
+	return at_ms - MIN(at_ms, rlog_clock_ms());
+}
+
+/* The child. It ends with SIGTERM, or when `setup` has changed the command. */
+static void keep_claiming(const char *mountpoint, const json_t *command)
+{
+	struct pollfd stop = {.events = POLLIN};
+	struct calls calls = {0};
+	struct fsd_query query;
+	sigset_t signals;
+
+	prctl(PR_SET_NAME, "fsd-claim");
+	unsetenv("NOTIFY_SOCKET");
+	sigemptyset(&signals);
+	sigaddset(&signals, SIGTERM);
+	stop.fd = signalfd(-1, &signals, SFD_CLOEXEC);
+	if (stop.fd < 0)
+		return;
+	fsd_query_prepare(&query, mountpoint, PATIENCE_MS);
+	for (;;) {
+		const uint64_t wait_ms = calls.ended_ms ? time_to_call_ms(&calls, &query) : 0;
+		json_auto_t *recorded = NULL;
+
+		if (poll(&stop, 1, (int)MIN(wait_ms, LOOK_MS)))
+			break;
+		recorded = read_command(mountpoint);
+		if (!json_equal(recorded, command))
+			break;
+		if (!wait_ms)
+			call(&calls, json_string_value(command), stop.fd);
+		if (fsd_query_is_mounted(&query))
+			report(&calls, &query);
+	}
+	if (fsd_query_is_mounted(&query))
+		fsd_facts_report(&query, "claim", NULL, 0);
+}
+
+void fsd_claim_advance(struct fsd_claim *c, struct fsd_run_child *child, const char *mountpoint)
+{
+	json_auto_t *command = NULL;
+
+	if (child->pid || rlog_clock_ms() < c->due_ms)
+		return;
+	c->due_ms = rlog_clock_ms() + LOOK_MS;
+	command = read_command(mountpoint);
+	if (command && !fsd_run_fork(child)) {
+		keep_claiming(mountpoint, command);
+		_exit(0);
+	}
+}
+
+void fsd_claim_end(struct fsd_claim *c, const struct fsd_run_child *child)
+{
+	c->due_ms = 0;
+	if (child->pid)
+		kill(child->pid, SIGTERM);
+}

@@ -1,0 +1,185 @@
+"""`setup --claim` brings clients to the leader on machines that only a router connects. The guide's scripts are run."""
+
+import json
+import shlex
+import subprocess
+import threading
+import time
+
+import debian
+import pytest
+from conditions import provokes
+from provider import ADDRESS, ASSIGN, ROUTER, TOKEN, guide_blocks, rented
+from small_app import App, machines_for_setup, refused, stop_all, wait
+from systems import Borrowed, unpack_missing
+
+PAGE = ":8080/uploads/one"
+UNSETTLED_SECONDS = 180  # after a start, in which the leader repeats its call anyway
+KEY = 'key "app" { algorithm hmac-sha256; secret "c3dvcmRmaXNoIHN3b3JkZmlzaCBzd29yZGZpc2g="; };\n'
+NAMED = f"""{KEY}controls {{ }};
+options {{ listen-on {{ {ROUTER}; }}; listen-on-v6 {{ none; }}; recursion no; notify no; dnssec-validation no;
+    pid-file none; session-keyfile none; }};
+zone "example.org" {{ type primary; file "zone"; allow-update {{ key app; }}; }};
+"""
+ZONE = f"$TTL 30\n@ SOA ns1 ops 1 60 60 600 30\n@ NS ns1\nns1 A {ROUTER}\napp A 10.0.0.1\n"
+
+
+def programs():
+    """The /usr with BIND, nsupdate and jq."""
+    names = ("bind9", "bind9-dnsutils", "jq")
+    return debian.cached("machine-bind-jq", lambda root, scratch: unpack_missing(root, scratch, *names)) / "usr"
+
+
+@pytest.fixture(scope="module")
+def machines(module_directory):
+    system = Borrowed()
+    system.layers.append(programs())
+    with machines_for_setup(module_directory, system) as machines:
+        yield machines
+
+
+@pytest.fixture(scope="module")
+def provider(machines):
+    with rented(machines) as provider:
+        yield provider
+
+
+@pytest.fixture
+def first(machines, provider):
+    provider.state, provider.server, provider.callers = "works", None, []
+    app = App(machines[0])
+    app.listen(8080)
+    yield app.start_with_data()
+    stop_all(machines)
+
+
+def install_script(machines, heading):
+    """Returns the options of `setup` that the guide gives with that script, if it has a block with them."""
+    script, *options = guide_blocks(heading)
+    for machine in machines:
+        machine.sh("install -D /dev/stdin /usr/local/sbin/claim", script)
+    return "".join(options).strip()
+
+
+def form(first, machines, options):
+    """Returns the application on the second machine."""
+    printed = first.set_up(f"--listen 10.0.0.1 {options} 2>&1")
+    standbys = [App(machine, like=first) for machine in machines[1:]]
+    for standby in standbys:
+        standby.listen(8080)
+        result = standby.join(first)
+        assert not result.code and TOKEN not in printed + result.out + result.err, result
+    return standbys[0]
+
+
+def is_served(app):
+    return not app.machine.segment.run(f"curl -fsS --noproxy '*' -m 2 http://{ADDRESS}{PAGE}").code
+
+
+def conditions(app):
+    return {condition["name"]: condition["message"] for condition in app.status()["conditions"]}
+
+
+def tour(app):
+    return json.loads(app.machine.run(f"dqlitefs drill {app.quoted} --all --json").out)
+
+
+@pytest.mark.parametrize("heading", ["Hetzner Cloud", "DigitalOcean"])
+def test_script_of_the_guide_moves_the_address_and_fails_with_a_wrong_token(machines, provider, heading):
+    command = shlex.split(install_script(machines, heading))[-1]
+    for machine in machines[1], machines[1], machines[0]:
+        machine.sh(command)
+        assert provider.server == machine.number
+    assert machines[0].run(command.replace(TOKEN, "expired")).code
+
+
+def test_setup_refuses_before_the_outage(first, provider):
+    before = first.machine_state()
+    refused(first.setup(f"--service {first.name} --address {ADDRESS}"), "needs 'setup --claim'")
+    options = f"--service {first.name} --address {ADDRESS} --claim {shlex.quote(ASSIGN)}"
+    assert TOKEN not in first.must(f"{options} --dry-run --verbose 2>&1") and provider.server is None
+    provider.state = "fails"
+    result = first.setup(options)
+    refused(result, "the --claim command exited with 22")
+    assert "503" in result.err and TOKEN not in result.out + result.err
+    assert first.machine_state() == before
+
+
+def test_tour_follows_a_routed_address_and_finds_a_machine_that_cannot_claim_it(first, machines, provider):
+    options = install_script(machines, "Hetzner Cloud")
+    standby = form(first, machines, f"{options} --url http://{ADDRESS}{PAGE}")
+    passed = tour(first)
+    assert passed["result"] == "passed" and all(visit["reached"] for visit in passed["visits"]), passed
+    assert set(provider.callers) == {machine.number for machine in machines}
+    assert provider.server == 1 and is_served(first)
+    refused(standby.setup("--claim ''"), "needs 'setup --claim'")
+
+    standby.machine.sh("rm /usr/local/sbin/claim")
+    failed = tour(first)
+    assert failed["result"] == "failed" and "the --claim command exited with 127" in json.dumps(failed), failed
+    assert is_served(first) and "address-taken" not in conditions(first)
+
+
+@provokes("claim-failed")
+def test_call_that_fails_or_hangs_is_a_condition_and_stops_nothing(first, machines, provider):
+    standby = form(first, machines, install_script(machines, "Hetzner Cloud"))
+    pid = first.pid()
+    for provider.state, words in ("fails", "exited with 22"), ("hangs", "within 20 s"):
+        wait(words, lambda words=words: words in conditions(standby).get("claim-failed", ""))
+        assert first.pid() == pid and is_served(first)
+    wait("a call is under way", lambda: "curl" in first.machine.sh("ps -ef"))
+    everything = f"ps -efww; journalctl; dqlitefs status --json {first.quoted}; curl -fsS http://10.0.0.1:7080/metrics"
+    assert TOKEN not in first.machine.sh(everything)
+    first.machine.sh(f"dqlitefs app stop {first.quoted}")
+    wait("the stop ends the call", lambda: "curl" not in first.machine.sh("ps -ef"))
+    provider.state = "works"
+    first.machine.sh(f"dqlitefs app start {first.quoted}")
+    wait("a call succeeds", lambda: first.status()["facts"][first.status()["node"]]["claim"]["succeeded"])
+    assert "claim-failed" not in conditions(first)
+
+
+def test_leader_takes_back_what_a_late_call_of_the_previous_one_has_moved(first, machines, provider):
+    standby = form(first, machines, f"--address {ADDRESS} --claim {shlex.quote(ASSIGN)}")
+    late = provider.held_back[1] = threading.Event()
+    wait("the leader's call is on its way", lambda: not provider.held_back)
+    first.machine.sh(f"dqlitefs transfer {first.quoted} --to {standby.status()['address']}")
+    wait("the new leader serves", lambda: provider.server == 2 and is_served(first))
+    provider.callers.clear()
+    provider.assigned.clear()
+    late.set()
+    wait("the late call has had its effect", lambda: 1 in provider.assigned)
+    wait("the leader has the clients again", lambda: provider.server == 2)
+    assert is_served(first) and set(provider.callers) == {2}
+
+
+@pytest.mark.soak
+def test_settled_leader_calls_only_while_the_url_fails(first, machines, provider):
+    form(first, machines, f"--address {ADDRESS} --claim {shlex.quote(ASSIGN)} --url http://{ADDRESS}{PAGE}")
+    time.sleep(UNSETTLED_SECONDS + 20)
+    provider.callers.clear()
+    time.sleep(40)
+    assert not provider.callers
+    provider.assign(2)
+    wait("the leader has the clients again", lambda: provider.server == 1 and is_served(first))
+
+
+def test_tour_follows_a_record_that_nsupdate_moves(first, machines, directory):
+    (directory / "named.conf").write_text(NAMED)
+    (directory / "zone").write_text(ZONE)
+    libraries = f"LD_LIBRARY_PATH={next(programs().glob('lib/*-linux-gnu'))}"
+    words = ["setpriv", "--pdeathsig=KILL", *machines[0].segment.inside(), "env", libraries, programs() / "sbin/named"]
+    install_script(machines, "A DNS record")
+    for machine in machines:
+        machine.write("/etc/resolv.conf", f"nameserver {ROUTER}\n")
+        machine.sh("install -Dm600 /dev/stdin /etc/dqlitefs/dns.key", KEY)
+    with subprocess.Popen([*words, "-g", "-n1", "-c", "named.conf"], cwd=directory) as named:
+        try:
+            wait("BIND answers", lambda: first.machine.sh("getent hosts app.example.org"))
+            form(first, machines, f"--claim /usr/local/sbin/claim --url http://app.example.org{PAGE}")
+            passed = tour(first)
+            assert passed["result"] == "passed" and first.status()["tour"]["last"]["name"] == "follows", passed
+            first.machine.sh(f"dqlitefs drill {first.quoted}")
+            leader = first.status()["leader"]["address"].partition(":")[0]
+            assert first.machine.sh("getent hosts app.example.org").split()[0] == leader != "10.0.0.1"
+        finally:
+            named.kill()
