@@ -99,7 +99,8 @@ static int copy(const char *path, struct bytes content, bool *written, struct co
 		return fd;
 	process_defer_kill(span); /* a killed copier could not clean up */
 	if (span)
-		*span = (struct copy_span){process_node()->life, SIM_NEVER, SIM_NEVER};
+		*span = (struct copy_span){process_node()->life, SIM_NEVER, SIM_NEVER,
+					   process_node()->first_commits};
 	rv = write_pieces(fd, content, 0, span);
 	if (written)
 		*written = !rv;

@@ -65,20 +65,23 @@ static bool is_revoked_by_import(struct connection *c)
 	return access == 1 && has_moved(c, 0);
 }
 
-/* A connection to an empty file reads the unfinished copy that its node then writes into it, as on a local disk
- * (docs/reference/sqlite.md). The call in question began after `since`. */
-static bool meets_unfinished_copy(const struct connection *c, uint64_t since)
+/* A connection reads the unfinished copy that its node writes into a new file, as on a local disk (docs/reference/sqlite.md): if it
+ * has opened the empty file, or if the copy's beginning may be committed. The call in question began after `since`. */
+static bool meets_unfinished_copy(struct connection *c, uint64_t since)
 {
 	const struct sim_node *node = process_node();
 
 	for (unsigned i = 0; i < count_of(c); i++) {
 		const struct copy_span *copy = &c->databases[i]->fillings[node->index];
 
-		if (copy->life == node->life && c->opened_at < copy->first_at &&
-		    since < copy->last_at)
-			return true;
+		if (copy->life == node->life && since < copy->last_at &&
+		    (c->opened_at < copy->first_at || copy->first_commits != node->first_commits)) {
+			sim_count(
+				"known limit: a connection met an unfinished copy into a new file");
+			c->has_met_copy = true;
+		}
 	}
-	return false;
+	return c->has_met_copy;
 }
 
 static int judge(struct connection *c, const char *sql, int rc)
@@ -92,10 +95,8 @@ static int judge(struct connection *c, const char *sql, int rc)
 	if ((rc == SQLITE_CORRUPT || rc == SQLITE_NOTADB || rc == SQLITE_ERROR) &&
 	    may_mix_databases(c))
 		return SQLITE_IOERR;
-	if (rc == SQLITE_CORRUPT && meets_unfinished_copy(c, since)) {
-		sim_count("known limit: a connection to an empty file met an unfinished copy");
+	if (rc == SQLITE_CORRUPT && meets_unfinished_copy(c, since))
 		return SQLITE_IOERR;
-	}
 	/* After a failed first write, SQLite takes its empty page for the equal one of another connection, also on a local disk. */
 	if (rc == SQLITE_NOTADB && c->has_lost_pragma) {
 		sim_count(
@@ -258,6 +259,7 @@ int connection_open(struct connection *c)
 		  c->only_reads ? "reading" : mode_words[c->mode], c->synchronous,
 		  c->is_exclusive ? ", exclusive" : "");
 	c->opened_at = history_now();
+	c->has_met_copy = false;
 	rc = open_main(c);
 	if (rc)
 		return rc;
@@ -314,6 +316,7 @@ static bool row_is_right(const struct version *v, int key, sqlite3_stmt *s)
 static int check_rows(struct connection *c, unsigned i, const struct version *v)
 {
 	const char *path = c->databases[i]->timeline.path;
+	const uint64_t since = c->returned_at;
 	int missing = 0;
 	sqlite3_stmt *s;
 	int rc = prepare(c, &s, "SELECT key, value FROM %s.item", schemas[i]);
@@ -322,10 +325,15 @@ static int check_rows(struct connection *c, unsigned i, const struct version *v)
 		return rc;
 	for (unsigned key = 0; key < ROWS; key++)
 		missing += v->rows[key].writer != 0;
-	for (; (rc = step(c, s)) == SQLITE_ROW; missing--)
-		if (!row_is_right(v, sqlite3_column_int(s, 0), s))
+	for (; (rc = step(c, s)) == SQLITE_ROW; missing--) {
+		if (row_is_right(v, sqlite3_column_int(s, 0), s))
+			continue;
+		if (!meets_unfinished_copy(c, since))
 			sim_finding("%s is torn on node %u: row %d is not that of version %u", path,
 				    process_node()->index, sqlite3_column_int(s, 0), v->id);
+		rc = SQLITE_IOERR;
+		break;
+	}
 	sqlite3_finalize(s);
 	if (rc == SQLITE_DONE && missing)
 		sim_finding("%s is torn on node %u: %d rows of version %u are missing", path,

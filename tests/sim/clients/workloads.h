@@ -82,6 +82,7 @@ int copy_file(const char *path, struct bytes content, bool *written);
 struct copy_span {
 	unsigned life; /* of the node; 0: there was no copy */
 	uint64_t first_at, last_at;
+	unsigned first_commits; /* of the node, at the open */
 };
 
 /* As copy_file(), but after a failed write it empties the file. A new file would keep the part, as on a local disk. Keeps `*span`

@@ -112,7 +112,7 @@ static void check_order(unsigned node, uint64_t index)
 				    index, i);
 }
 
-static void trace_entry(uint64_t index, uint64_t term, const struct rlog_buf *buf)
+static void note_entry(uint64_t index, uint64_t term, const struct rlog_buf *buf)
 {
 	static const char *const kinds[] = {"CREATE", "UNLINK",	 "SETATTR", "PAGES",
 					    "COMMIT", "DISCARD", "GROUP",   "MKDIR",
@@ -121,6 +121,7 @@ static void trace_entry(uint64_t index, uint64_t term, const struct rlog_buf *bu
 
 	if (wrep_describe(buf, &d))
 		return;
+	sim_machine()->node->first_commits += d.kind == WREP_DESCRIBES_COMMIT && !d.base_version;
 	sim_trace("delivers %" PRIu64 " term=%" PRIu64 " %s id=%" PRIu64 " base=%" PRIu64
 		  " pages=%u %s %s",
 		  index, term, d.kind < sizeof kinds / sizeof *kinds ? kinds[d.kind] : "?", d.db_id,
@@ -134,8 +135,7 @@ static int on_deliver(void *ctx, uint64_t index, uint64_t term, struct rlog_buf 
 	const unsigned node = sim_machine()->node->index;
 	int rv;
 
-	if (sim_tracing)
-		trace_entry(index, term, buf);
+	note_entry(index, term, buf);
 	sim_witness_read(&(struct rlog_kept){index, term, buf->data, buf->len});
 	check_order(node, index);
 	sim_settings_committed(index, buf);

@@ -138,7 +138,8 @@ struct sim_node {
 	uint64_t full_since, failed_since, flipped_since;
 	/* The first life in which a snapshot transfer skipped a file that was damaged on the leader; 0: none. Reset by a wipe. */
 	unsigned skipped_life;
-	void *clients; /* theirs */
+	unsigned first_commits; /* how many first commits of a file it has been given */
+	void *clients;		/* theirs */
 };
 
 extern struct sim_node sim_nodes[SIM_NODES_MAX];
