@@ -135,6 +135,11 @@ static const char *doubt_of(const struct fsd_job *job, const json_t *last)
 				? "Check that --claim moves it, within a minute"
 				: "Let it lead to the machine that runs the application, by --claim or a balancer",
 			fsd_job_command(job, "drill"));
+	if (job->plan.of[FSD_PLAN_CLAIM] && !job->plan.of[FSD_PLAN_ADDRESS] &&
+	    !job->plan.of[FSD_PLAN_URL])
+		return fsd_setup_text(
+			"The tour has not checked that --claim brings the clients: give '%s' a --url.",
+			fsd_job_command(job, "setup"));
 	if (fsd_says_at(last, "reach", "proxy"))
 		return fsd_setup_text(
 			"The tour has not checked that the site answers with a valid certificate: give '%s' a --url.",
@@ -149,8 +154,11 @@ static const char *doubt_of(const struct fsd_job *job, const json_t *last)
 /* Is the last tour older than the URL or --claim, or of a release that did not record what it has reached? */
 static bool is_outdated(const struct fsd_job *job, const json_t *last)
 {
-	if (!job->tour &&
-	    !fsd_plan_says(&job->plan, FSD_PLAN_CLAIM, job->record.of[FSD_PLAN_CLAIM]))
+	const char *revision =
+		job->plan.of[FSD_PLAN_REVISION]; /* the Unix time of the last change */
+
+	if (job->plan.of[FSD_PLAN_CLAIM] && !job->tour && revision &&
+	    fsd_number_at(last, "at") < strtoull(revision, NULL, 10))
 		return true;
 	if (!job->plan.of[FSD_PLAN_URL])
 		return !fsd_string_at(last, "reach");

@@ -26,7 +26,7 @@ ASSIGN = f"""curl -fsS -H 'Authorization: Bearer {TOKEN}' {API}/v1/floating_ips/
 def guide_blocks(heading):
     """The blocks of shell code under a heading of the guide, with the mock in place of the provider."""
     section = (TOP / "docs/rented-servers.md").read_text().split(f"# {heading}\n")[1].split("\n##")[0]
-    section = re.sub(r"http://169\.254\.169\.254|https://api\.[\w.]+", API, section).replace("your-token", TOKEN)
+    section = re.sub(r"http://169\.254\.169\.254|https://api\.[\w.]+", API, section).replace("YOUR_TOKEN", TOKEN)
     return re.findall(r"```sh\n(.*?)```", section, re.S)
 
 
@@ -38,7 +38,7 @@ class Provider:
         self.callers = []  # the machine of each call of the API
         self.assigned = []  # each value of `server`
         self.held_back = {}  # for a machine, an event that its next assignment awaits
-        self.ended = threading.Event()
+        self.hanging, self.ended = 0, threading.Event()
 
     def assign(self, number):
         assert not self.segment.run(f"ip route replace {ADDRESS} via 10.0.0.{number}").code
@@ -51,6 +51,7 @@ class Provider:
             return 200, caller
         self.callers.append(caller)
         if self.state == "hangs":
+            self.hanging += 1
             self.ended.wait()
         if self.state != "works" or not is_authorized:
             return 503 if is_authorized else 401, {}

@@ -13,6 +13,7 @@ enum verdict { READY, NOT_YET, NOT_READY };
 static enum verdict judge_application(struct fsd_drill *d)
 {
 	const json_t *leader = fsd_drill_leader(d);
+	const json_t *claim_failure = fsd_conditions_find(d->status, "claim-failed", NULL);
 	const bool lacks_report =
 		!fsd_drill_report(d, leader) || fsd_drill_is_in_state(d, leader, "stopped");
 	char line[FSD_SHOWN_SIZE], other[FSD_SHOWN_SIZE];
@@ -40,6 +41,9 @@ static enum verdict judge_application(struct fsd_drill *d)
 				  fsd_client_text(fsd_member_down_part(d->status, leader), "name",
 						  line),
 				  FSD_DRILL_LABEL(d, leader));
+	} else if (claim_failure) {
+		fsd_drill_explain(d, "%s, so clients would not follow a move",
+				  fsd_client_text(claim_failure, "message", line));
 	} else {
 		return READY;
 	}

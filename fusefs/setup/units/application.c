@@ -414,6 +414,7 @@ bool fsd_setup_application_try_claim(struct fsd_job *job)
 	const char *failure;
 
 	if (!fsd_job_sets(job, FSD_PLAN_CLAIM) || !leads || fsd_job_is_tiebreaker(job) ||
+	    job->is_rolling_back || job->request->invitation ||
 	    !fsd_job_announce(job, "run the --claim command, which brings the clients here"))
 		return true;
 	failure =

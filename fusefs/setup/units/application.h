@@ -39,7 +39,8 @@ void fsd_setup_application_resume_member(struct fsd_job *job, struct fsd_workloa
 /* Runs the plan's health command once, as `dqlitefs run` would. Its output appears on stderr if it fails. */
 bool fsd_setup_application_is_healthy(const struct fsd_job *job);
 
-/* A step: runs a new --claim command once in the same way, but only on the leader or on the first machine of a new cluster. */
+/* A step: runs a --claim command that the operator has just typed, once and in the same way. It does so only on the leader, or on the
+ * first machine of a new cluster. */
 bool fsd_setup_application_try_claim(struct fsd_job *job);
 
 fsd_step_fn fsd_setup_application_hold, fsd_setup_application_stop;

@@ -77,16 +77,20 @@ static const char *address_lines(const struct fsd_job *job)
 			      job->plan.of[FSD_PLAN_CLAIM] ? "routed\n" : "");
 }
 
-/* The configuration of `run`. needs-setup keeps out release 0.5.0, which would start the application without the binds. */
+/* The configuration of `run`. needs-setup keeps out release 0.5.0, which would start the application without the binds.
+ * The comment about --claim makes setup restart `run`, which may still be of release 0.8.0. */
 static const char *run_lines(const struct fsd_job *job)
 {
-	return fsd_setup_text("%s%s%s%s%s%s%s%s%s", list_lines(job, FSD_PLAN_SERVICE),
+	return fsd_setup_text("%s%s%s%s%s%s%s%s%s%s", list_lines(job, FSD_PLAN_SERVICE),
 			      list_lines(job, FSD_PLAN_CONTAINER),
 			      line(job, NULL, FSD_PLAN_COMPOSE), line(job, NULL, FSD_PLAN_ENGINE),
 			      option_lines(job, FSD_PLAN_TRAITS),
 			      fsd_job_is_single(job) ? "on-leader\n" : "",
 			      fsd_places_bindings(job)->path[0] ? "needs-setup\n" : "",
-			      line(job, NULL, FSD_PLAN_FAILOVER_AFTER), health_lines(job));
+			      line(job, NULL, FSD_PLAN_FAILOVER_AFTER), health_lines(job),
+			      job->plan.of[FSD_PLAN_CLAIM]
+				      ? "# It also runs the --claim of setup.\n"
+				      : "");
 }
 
 const char *fsd_service_archive_directory(const struct fsd_job *job)

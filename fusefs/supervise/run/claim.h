@@ -11,7 +11,7 @@
  * The command may hold a token, so no command line, fact or log line has it. The outcome is this node's fact "claim":
  *
  *   "succeeded"  the last call for this instance has succeeded
- *   "failure"    completes "the command ..." once the calls have failed for ten seconds; or null
+ *   "failure"    completes "the command ..." once the calls have failed for ten seconds or more; or null
  *
  * [main thread]
  */

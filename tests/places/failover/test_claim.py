@@ -14,6 +14,7 @@ from small_app import App, machines_for_setup, refused, stop_all, wait
 from systems import Borrowed, unpack_missing
 
 PAGE = ":8080/uploads/one"
+CURL_HTTP_ERROR = 22
 UNSETTLED_SECONDS = 180  # after a start, in which the leader repeats its call anyway
 KEY = 'key "app" { algorithm hmac-sha256; secret "c3dvcmRmaXNoIHN3b3JkZmlzaCBzd29yZGZpc2g="; };\n'
 NAMED = f"""{KEY}controls {{ }};
@@ -90,7 +91,7 @@ def test_script_of_the_guide_moves_the_address_and_fails_with_a_wrong_token(mach
     for machine in machines[1], machines[1], machines[0]:
         machine.sh(command)
         assert provider.server == machine.number
-    assert machines[0].run(command.replace(TOKEN, "expired")).code
+    assert machines[0].run(f"sed -i s/{TOKEN}/expired/ /usr/local/sbin/claim; {command}").code == CURL_HTTP_ERROR
 
 
 def test_setup_refuses_before_the_outage(first, provider):
@@ -112,7 +113,10 @@ def test_tour_follows_a_routed_address_and_finds_a_machine_that_cannot_claim_it(
     assert passed["result"] == "passed" and all(visit["reached"] for visit in passed["visits"]), passed
     assert set(provider.callers) == {machine.number for machine in machines}
     assert provider.server == 1 and is_served(first)
-    refused(standby.setup("--claim ''"), "needs 'setup --claim'")
+    refused(first.setup("--claim ''"), "so it needs --claim")
+    mistyped = first.setup("--claim false")
+    refused(mistyped, "the --claim command exited with 1")
+    assert "could not take" not in mistyped.err
 
     standby.machine.sh("rm /usr/local/sbin/claim")
     failed = tour(first)
@@ -122,20 +126,23 @@ def test_tour_follows_a_routed_address_and_finds_a_machine_that_cannot_claim_it(
 
 @provokes("claim-failed")
 def test_call_that_fails_or_hangs_is_a_condition_and_stops_nothing(first, machines, provider):
-    standby = form(first, machines, install_script(machines, "Hetzner Cloud"))
-    pid = first.pid()
-    for provider.state, words in ("fails", "exited with 22"), ("hangs", "within 20 s"):
-        wait(words, lambda words=words: words in conditions(standby).get("claim-failed", ""))
-        assert first.pid() == pid and is_served(first)
-    wait("a call is under way", lambda: "curl" in first.machine.sh("ps -ef"))
+    install_script(machines, "Hetzner Cloud")
+    standby = form(first, machines, f"--address {ADDRESS} --claim 'SECRET={TOKEN} /usr/local/sbin/claim 4711'")
+    provider.state = "hangs"
+    wait("a call hangs", lambda: provider.hanging)
     everything = f"ps -efww; journalctl; dqlitefs status --json {first.quoted}; curl -fsS http://10.0.0.1:7080/metrics"
     assert TOKEN not in first.machine.sh(everything)
     first.machine.sh(f"dqlitefs app stop {first.quoted}")
-    wait("the stop ends the call", lambda: "curl" not in first.machine.sh("ps -ef"))
-    provider.state = "works"
+    wait("the call has ended", lambda: "curl" not in first.machine.sh("ps -ef"))
+    assert "did not end within" not in first.machine.sh("journalctl"), "the stop has left the call to its time limit"
     first.machine.sh(f"dqlitefs app start {first.quoted}")
-    wait("a call succeeds", lambda: first.status()["facts"][first.status()["node"]]["claim"]["succeeded"])
-    assert "claim-failed" not in conditions(first)
+    pid = wait("the application runs", first.pid)
+    for provider.state, words in ("hangs", "within 20 s"), ("fails", "exited with 22"):
+        wait(words, lambda words=words: words in conditions(standby).get("claim-failed", ""))
+        assert first.pid() == pid and is_served(first)
+    assert "clients would not follow" in tour(first)["reason"] and first.pid() == pid
+    provider.state = "works"
+    wait("the condition ends", lambda: "claim-failed" not in conditions(first))
 
 
 def test_leader_takes_back_what_a_late_call_of_the_previous_one_has_moved(first, machines, provider):
