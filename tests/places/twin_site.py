@@ -17,6 +17,8 @@ from systems import Stock, unpack_missing
 PROGRAMS = {"nginx": "proxy", "fossil": "web", "site-worker": "worker", "site-mailer": "mailer", "site-job": "job"}
 CONFIGURATION = "/etc/nginx/nginx.conf"
 NO_MAIL, QUIT = "/srv/faults/no-mail", "/srv/faults/quit"
+URL = "http://site:8080/style.css"
+CLOSED = "/srv/faults/closed-site"  # the proxy then refuses the clients' name, but not the health check's
 
 NGINX = """pid {pid};
 error_log stderr crit;
@@ -29,6 +31,7 @@ http {{
     proxy_connect_timeout 500ms;  # as the client's: TCP's second try would hide a restart from some requests
     server {{
         listen 8080;
+        if (-e /srv/faults/closed-$host) {{ return 503; }}
         location / {{ set $web {web}; proxy_pass http://$web:8081; proxy_set_header Host $http_host; }}
     }}
 }}
@@ -76,7 +79,7 @@ services:
     <<: *common
     command: /usr/sbin/nginx -g "daemon off;"
     ports: ["8080:8080"]
-    volumes: ["/etc/nginx:/etc/nginx:ro"]
+    volumes: ["/etc/nginx:/etc/nginx:ro", "/srv/faults:/srv/faults"]
   worker:
     <<: *common
     command: /usr/bin/site-worker
@@ -156,7 +159,7 @@ class Compose:
     form = "compose"
     names = {"web": "app", "proxy": "proxy", "worker": "worker", "timer": "cron"}
     lasting = {"web", "proxy", "worker"}
-    options = ()
+    options = ("--leave", "/srv/faults")
     manager = f"docker compose -f {PROJECT}"
     reload = f"{manager} exec -T proxy /usr/sbin/nginx -s reload"
     start_all = upgrade = f"{manager} up -d"

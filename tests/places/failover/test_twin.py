@@ -4,6 +4,8 @@ steps, while a client writes to both.
 - The cluster is unanswered longer than the twin only by its moves, and moves only as often as the manual says.
 - No part runs on two machines. No step forces a move, so no overlap is excused.
 - `status` does not say "runs on no node" while the client is served.
+- The strict check does not say "OK" once the client has been unserved for 90 seconds.
+- `url-down` does not hold once the client has been served for 20 seconds.
 - After each step all parts run again, and no acknowledged write is missing.
 
 A seed repeats the choices of a history, but not its timing. Even seeds have no health check.
@@ -26,7 +28,7 @@ import twin_site
 from failovers import ADDRESS, Site, reboot, wait
 from fossil_site import DIRECTORY
 from sshd import allow_ssh
-from twin_site import CONFIGURATION, FORMS, NEW_LIBRARY, NO_MAIL, QUIT, instances
+from twin_site import CLOSED, CONFIGURATION, FORMS, NEW_LIBRARY, NO_MAIL, QUIT, URL, instances
 from visitors import Visitors
 
 # Times are in seconds.
@@ -34,6 +36,8 @@ INTERVAL = 0.5  # between two requests to one side, and between two looks at the
 MOVE = 5  # beyond the application's own stop and start: docs/reference/setup.md, "Patience", has the slowest move
 FIRST_CHECK = 1 + 5  # until a start is known to be healthy: --health-interval and --health-timeout in commands.md
 MAIL_OUTAGE = 25  # enough for three failures of the worker on each machine
+URL_ALARM, URL_ALL_CLEAR = 90, 20  # until `url-down` holds, and until it has ended: docs/monitoring.md
+STRICT = f"dqlitefs status {DIRECTORY} --check=strict"
 
 SEEDS = 8  # for each form
 SHORT = """stop_timer end_worker restart reload reboot_standby mistype_until_takeover fail_worker_and_restart""".split()
@@ -68,14 +72,20 @@ class Client(Visitors):
     def unanswered(self, start, end):
         return self.between(start, end).count(False) * INTERVAL
 
+    def silence(self):
+        """The time since the last acknowledgement."""
+        return time.monotonic() - self.acknowledged[-1][-1] if self.acknowledged else 0
+
 
 class Watch:
     """Keeps looking at the processes of the cluster's machines, and asks one machine after the other for `status`."""
 
-    def __init__(self, machines):
-        self.machines = machines
+    def __init__(self, machines, client):
+        self.machines, self.client = machines, client
         self.sights = []  # (when, {part: {(machine, when its instance began)}})
         self.alarms = []  # (when, machine) of each "runs on no node"
+        self.url_alarms = []  # likewise, of each `url-down`
+        self.verdicts = []  # (when, machine, exit code) of the strict check, while the client had long been unserved
         self.absent, self.asking, self.ended = None, threading.Lock(), threading.Event()
 
     def __enter__(self):
@@ -102,8 +112,20 @@ class Watch:
             if self.ended.wait(INTERVAL):
                 return
             with self.asking:
-                if machine is not self.absent and "runs on no node" in machine.run(f"dqlitefs status {DIRECTORY}").out:
-                    self.alarms.append((time.monotonic(), machine))
+                if machine is not self.absent:
+                    self.ask_one(machine)
+
+    def ask_one(self, machine):
+        began = time.monotonic()
+        status = machine.run(f"dqlitefs status {DIRECTORY}").out
+        if "runs on no node" in status:
+            self.alarms.append((time.monotonic(), machine))
+        if "url-down" in status:
+            self.url_alarms.append((began, machine))
+        if self.client.silence() >= URL_ALARM:
+            code = machine.run(STRICT).code
+            if self.client.silence() >= URL_ALARM:
+                self.verdicts.append((began, machine, code))
 
     @contextmanager
     def without(self, machine):
@@ -125,15 +147,22 @@ class Watch:
         pairs = itertools.pairwise(self.between(start, end))
         return {part for one, other in pairs for part in one if len(one[part] & other.get(part, set())) > 1}
 
-    def false_alarms(self, client, start, end):
+    def false_alarms(self, start, end):
         """While the site itself starts or stops, a request may be served before or after the application "runs"."""
 
         def is_false(when):
             around = self.between(when - FIRST_CHECK, when + FIRST_CHECK)
             is_steady = all(parts.get(part) == around[0].get(part) for parts in around for part in ("web", "proxy"))
-            return is_steady and all(client.between(when - 2 * INTERVAL, when + 2 * INTERVAL))
+            return is_steady and all(self.client.between(when - 2 * INTERVAL, when + 2 * INTERVAL))
 
         return [machine for when, machine in self.alarms if start <= when < end and is_false(when)]
+
+    def false_url_alarms(self, start, end):
+        alarms = [(when, machine) for when, machine in self.url_alarms if start <= when < end]
+        return {machine for when, machine in alarms if all(self.client.between(when - URL_ALL_CLEAR, when))}
+
+    def false_oks(self, start, end):
+        return {machine for when, machine, code in self.verdicts if start <= when < end and code == 0}
 
 
 class History:
@@ -153,7 +182,8 @@ class History:
         release = os.environ.get("DQLITEFS_TWIN_RELEASE")
         package = old_package.of(release) if release else lan.package()
         at_once(*(lambda machine=machine: machine.install(package) for machine in self.cluster))
-        site.run_setup(*self.form.options, *([] if seed % 2 else ["--health", ""]))
+        self._everywhere(lambda machine: machine.sh(f"echo {ADDRESS} site >>/etc/hosts"))
+        site.run_setup(*self.form.options, "--url", URL, *([] if seed % 2 else ["--health", ""]))
         self.serving = site.serving()
 
     def _everywhere(self, act):
@@ -276,6 +306,26 @@ class History:
         self._both(self._command("restart", "worker"), f"dqlitefs app start {DIRECTORY}")
         return moves
 
+    def shut_clients_out(self):
+        """All parts run and the health check passes, so only the URL shows it. Nothing else fails the strict check."""
+
+        def is_ok():
+            return "site answered" in self.serving.sh(f"{STRICT}; dqlitefs status {DIRECTORY}")
+
+        def have_all_judged():
+            return {machine for when, machine, _ in self.watch.verdicts[:] if when > began} == set(self.cluster)
+
+        wait("the strict check passes", is_ok)
+        began, gates = time.monotonic(), [machine.root / CLOSED[1:] for machine in self.machines]
+        for gate in gates:
+            gate.touch()
+        time.sleep(URL_ALARM)
+        wait("each machine has been asked", have_all_judged)
+        for gate in gates:
+            gate.unlink()
+        self.excused += 0.05 * URL_ALARM  # for so long, the two clients do not keep the same pace
+        self._expect("the strict check passes again", is_ok)
+
     def upgrade(self):
         """As docs/application-upgrades.md has it: the site is down during `app exec`, and needrestart comes after."""
         allow_ssh(self.cluster)
@@ -345,9 +395,9 @@ class History:
     def play(self, steps):
         """Returns the findings."""
         with ExitStack() as stack:
-            self.watch = stack.enter_context(Watch(self.cluster))
             hosts = (ADDRESS, self.twin.address)
             self.clients = [stack.enter_context(Client(self.twin.segment, host)) for host in hosts]
+            self.watch = stack.enter_context(Watch(self.cluster, self.clients[0]))
             self._await_whole()
             starts = [time.monotonic()]
             try:
@@ -364,15 +414,19 @@ class History:
         for step, period in zip(self.played, itertools.pairwise(starts), strict=False):
             for part in self.watch.doubles(*period):
                 self._find(f"the {part} ran on two machines", step)
-            if alarms := self.watch.false_alarms(self.clients[0], *period):
+            if alarms := self.watch.false_alarms(*period):
                 self._find(f"status said 'runs on no node' while the client was served, on {alarms}", step)
+            if alarms := self.watch.false_url_alarms(*period):
+                self._find(f"url-down held after the client was served for {URL_ALL_CLEAR} s, on {alarms}", step)
+            if oks := self.watch.false_oks(*period):
+                self._find(f"the strict check passed after the client was unserved for {URL_ALARM} s, on {oks}", step)
         return self.findings
 
 
-def check(directory, form, seed, steps, is_shuffled):
+def check(directory, form, seed, steps, is_shuffled, first=()):
     with lan.booted_machines(directory, FORMS[form].system(), 4) as machines:
         history = History(machines, form, seed)
-        findings = history.play(history.random.sample(steps, len(steps)) if is_shuffled else steps)
+        findings = history.play([*first, *(history.random.sample(steps, len(steps)) if is_shuffled else steps)])
         for machine in machines:
             units = "-u 'dqlitefs*' -u app -u nginx -u worker"
             print(f"=== {machine}\n{machine.is_on() and machine.run(f'journalctl -o short-precise {units}').out}")
@@ -387,4 +441,6 @@ def test_short_day_costs_the_cluster_only_its_moves(directory):
 @pytest.mark.parametrize("seed", range(1, SEEDS + 1))
 @pytest.mark.parametrize("form", FORMS)
 def test_everyday_steps_cost_the_cluster_only_its_moves(directory, form, seed):
-    check(directory, form, seed, LONG, is_shuffled=True)
+    """The longest step comes in one of each seed's two histories."""
+    first = ["shut_clients_out"] if (form == "units") == bool(seed % 2) else []
+    check(directory, form, seed, LONG, is_shuffled=True, first=first)
