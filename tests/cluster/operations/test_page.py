@@ -98,6 +98,14 @@ def test_overview_answers_first_and_text_stays_text(node):
 
 
 @needs_browser
+def test_member_of_which_a_new_leader_has_not_heard_is_not_the_whole_log_behind(node):
+    status = node.status() | {"leads": True, "commit_index": 500}
+    status["members"] = [status["members"][0] | {"match_index": index} for index in (498, 0)]
+    with opened(node.http) as tab:
+        assert shown_for(tab, status, "#members td:last-child") == ["2 entries", "unknown"]
+
+
+@needs_browser
 def test_page_fits_a_laptop_and_a_phone_and_overstates_no_condition(node):
     until("it leads", lambda: node.status()["leads"])
     status = node.status()
