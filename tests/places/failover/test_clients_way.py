@@ -143,18 +143,6 @@ def test_drill_waits_for_a_name_that_follows_late_and_prints_that_outage(first, 
     assert float(re.search(r"by the URL's name, clients got no answer for ([\d.]+) s", said)[1]) >= ttl, said
 
 
-def test_tour_says_where_a_stop_has_timed_out(first, machines):
-    folder = f"/etc/systemd/system/{first.name}.service.d"
-    first.machine.sh(f"mkdir {folder}; cat >{folder}/stop.conf", "[Service]\nTimeoutStopSec=2\n")
-    first.machine.sh("systemctl daemon-reload")
-    deaf = "test $(cat /etc/hostname) != m1 || trap '' TERM"
-    form(first, machines, script=f"{deaf}\nbusybox httpd -p 8080 -h {{}}\n{SCRIPT}")
-    result = first.machine.run(f"dqlitefs drill {first.quoted} --all --json")
-    visits = json.loads(result.out)["visits"]
-    assert [visit["stop_timed_out"] for visit in visits] == [True] + [False] * (len(machines) - 1), result
-    assert re.findall(r"the stop on \S+ \((\w+)\) timed out", result.err) == ["m1"] and result.code == 0, result
-
-
 def test_tour_notes_whether_the_name_follows(first, machines):
     form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
     for address, name in (None, "silent"), ("10.0.0.1", "stays"), (ADDRESS, "follows"):

@@ -6,6 +6,7 @@ of its own, and needs a cache on its machine.
 
 import json
 import os
+import re
 import shutil
 import subprocess
 
@@ -28,10 +29,11 @@ exec busybox httpd -f -p $LISTEN -h {DIRECTORY}
 """
 SETTINGS = "LISTEN=8080\n"
 CACHE = "[Service]\nExecStart=/usr/bin/busybox httpd -f -p 6379 -h /srv/site\n"
-UNIT = "[Service]\nEnvironment=CACHE=127.0.0.1\nExecStart=/bin/sh /srv/site/start\n"
+UNIT = "[Service]\nEnvironment=CACHE=127.0.0.1\nExecStart=/bin/sh /srv/site/start\nTimeoutStopSec=5\n"
 SERVICE = {
     "image": "localhost/site",
     "init": True,
+    "stop_grace_period": "5s",
     "ports": ["8080:8080"],
     "environment": ["CACHE=host", "PATH=/usr/bin"],
     "extra_hosts": ["host:host-gateway"],
@@ -116,6 +118,17 @@ def site(request, module_directory):
     system.layers.append(directory / "program")
     with lan.booted_machines(directory, system, 3 if SOAK else 2) as machines:
         yield Site(directory, machines, request.param)
+
+
+def test_tour_says_where_a_stop_has_timed_out(site):
+    site.standby.sh("echo \"trap '' TERM\" >>/srv/site/settings")
+    try:
+        result = site.home.run(f"{DRILL} --all --json")
+    finally:
+        site.standby.sh(RESTORE)
+    visits = json.loads(result.out)["visits"]
+    assert [visit["from_machine"] for visit in visits if visit["stop_timed_out"]] == ["m2"], result
+    assert re.findall(r"the stop on \S+ \((\w+)\) timed out", result.err) == ["m2"] and result.code == 0, result
 
 
 @pytest.mark.parametrize("name", FAULTS)
