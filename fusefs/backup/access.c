@@ -16,6 +16,7 @@
 #include "client/maintenance.h"
 #include "client/move.h"
 #include "format.h"
+#include "node/instance.h"
 #include "node/paths.h"
 
 #define PIN_MS 3000
@@ -68,7 +69,7 @@ int fsd_access_check(const struct fsd_mountinfo *mount, const char *what)
 	if (fsd_flag_at(status, "follow_writer.drained"))
 		fsd_complain("this node is drained, so it may not write: %s on the leader (%s), or "
 			     "run 'dqlitefs drain --undo %s' first",
-			     what, leader, FSD_SHELL_WORD(mount->mountpoint));
+			     what, leader, FSD_DIRECTORY_WORD(mount->mountpoint));
 	else if (!is_voter(status))
 		fsd_complain("only the leader may write, and this node is no voter: %s on the "
 			     "leader (%s)",
@@ -118,7 +119,7 @@ static int wait_until_leading(const struct fsd_access *a)
 	}
 	fsd_complain("this node has not become the leader: see 'dqlitefs status %s', and repeat "
 		     "the command",
-		     FSD_SHELL_WORD(a->mount->mountpoint));
+		     FSD_DIRECTORY_WORD(a->mount->mountpoint));
 	return -ETIMEDOUT;
 }
 
@@ -164,7 +165,7 @@ static void return_leadership(struct fsd_access *a)
 	if (!json_object_get(answer, "leader"))
 		fsd_complain("leadership has not gone back to %s: 'dqlitefs status %s' shows the "
 			     "leader",
-			     a->previous_leader, FSD_SHELL_WORD(a->mount->mountpoint));
+			     a->previous_leader, FSD_DIRECTORY_WORD(a->mount->mountpoint));
 }
 
 /* ---- maintenance --------------------------------------------------------------------------------- */
@@ -206,7 +207,7 @@ static void prepare_unfinished_line(const struct fsd_access *a)
 		 a->is_whole_restore
 			 ? "remove the cause, and repeat the restore with --force or --exact"
 			 : "repeat that command",
-		 fsd_shown(FSD_SHELL_WORD(a->mount->mountpoint), shown));
+		 fsd_shown(FSD_DIRECTORY_WORD(a->mount->mountpoint), shown));
 }
 
 /* Stops the application by turning maintenance on. 0, also if the cluster has no maintenance; or -errno after an error
@@ -245,13 +246,13 @@ static int resume_application(const struct fsd_access *a, enum fsd_access_outcom
 	if (rv)
 		fsd_complain("the application may still be stopped: start it with 'dqlitefs app "
 			     "start %s --force'",
-			     FSD_SHELL_WORD(mountpoint));
+			     FSD_DIRECTORY_WORD(mountpoint));
 	else if (stays)
 		print_unfinished();
 	else if (left & FSD_MAINTENANCE_OPERATOR)
 		fsd_complain("the application stays stopped, as it was: 'dqlitefs app start %s' "
 			     "starts it",
-			     FSD_SHELL_WORD(mountpoint));
+			     FSD_DIRECTORY_WORD(mountpoint));
 	return rv;
 }
 
@@ -266,7 +267,7 @@ static void tell_if_unfinished(const struct fsd_access *a)
 			"the application stays stopped, because an earlier restore or import did "
 			"not finish: if the files are complete now, start it with 'dqlitefs app "
 			"start %s --force'",
-			FSD_SHELL_WORD(a->mount->mountpoint));
+			FSD_DIRECTORY_WORD(a->mount->mountpoint));
 }
 
 int fsd_access_await_others(const struct fsd_mountinfo *mount)
@@ -282,7 +283,7 @@ int fsd_access_await_others(const struct fsd_mountinfo *mount)
 			fsd_complain("waiting for another restore or import to finish: if it was "
 				     "interrupted, repeat it, or accept the files as they are with "
 				     "'dqlitefs app start %s --force'",
-				     FSD_SHELL_WORD(mount->mountpoint));
+				     FSD_DIRECTORY_WORD(mount->mountpoint));
 		usleep(OTHERS_US);
 	}
 }

@@ -6,6 +6,7 @@
 #include "client/client.h"
 #include "conditions/inquiry.h"
 #include "conditions/prospects.h"
+#include "node/instance.h"
 #include "node/report_json.h"
 
 #define LOOK_US 50000
@@ -146,7 +147,7 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 	fsd_complain("the application is not up%s: %s; see: dqlitefs status %s",
 		     elsewhere ? " on another node" : "",
 		     now.running ? "it has only just started" : now.why,
-		     FSD_SHELL_WORD(q->mount.mountpoint));
+		     FSD_DIRECTORY_WORD(q->mount.mountpoint));
 	print_machines(status, q->mount.mountpoint);
 	return FSD_ARRIVAL_FAILED;
 }

@@ -16,8 +16,8 @@
 #include <limits.h>
 #include <stdbool.h>
 #include "node/bound_folder.h"
+#include "node/instance.h"
 
-#define FSD_COMMON_MOUNTS "/var/lib/dqlitefs.mounts"
 #define FSD_LAYOUT_DRAFT ".setup-draft" /* ends the name of an incomplete source */
 
 struct fsd_binding {

@@ -4,6 +4,7 @@
 #include "node/archive.h"
 #include "node/escape.h"
 #include "node/frozen_texts.h"
+#include "node/instance.h"
 #include "node/values.h"
 #include "scope.h"
 
@@ -19,7 +20,7 @@ static void add_stopped(struct fsd_inquiry *q, const json_t *archive, const char
 		return;
 	snprintf(remedy, sizeof(remedy),
 		 "start the archiver, or end this warning with: dqlitefs archive %s %s --forget",
-		 FSD_SHELL_WORD(q->mountpoint), FSD_SHELL_WORD(directory));
+		 FSD_DIRECTORY_WORD(q->mountpoint), FSD_SHELL_WORD(directory));
 	json_object_set_new(entry, "remedy", fsd_bytes_json(remedy));
 }
 

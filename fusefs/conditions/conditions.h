@@ -66,7 +66,8 @@ struct fsd_condition {
 	bool is_private; /* the message may name a file or a process, so other members get the summary */
 	const char *same_problem_as;  /* or NULL: a row that the notifiers treat as one with this */
 	const char *summary, *remedy; /* the remedy may have the placeholders of a command */
-	/* Or NULL. {dir} stands for the mount point, @{instance} for the instance of its units, and {node} for the member's ID. */
+	/* Or NULL. {dir} stands for FSD_DIRECTORY_WORD(), {mountpoint} for the mount point itself, @{instance} for the instance of
+	 * its units, and {node} for the member's ID. */
 	const char *command;
 };
 

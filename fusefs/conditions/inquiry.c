@@ -68,6 +68,8 @@ json_t *fsd_inquiry_expand(const struct fsd_inquiry *q, const json_t *entry, con
 		return json_null();
 	while (*command) {
 		if (skips(&command, "{dir}"))
+			fputs(fsd_directory_word(q->mountpoint, word), out);
+		else if (skips(&command, "{mountpoint}"))
 			fputs(fsd_shell_word(q->mountpoint, word), out);
 		else if (skips(&command, "@{instance}"))
 			fputs(at_instance ? at_instance : "@", out);

@@ -49,8 +49,8 @@ static void advise_copy(const struct fsd_inquiry *q, json_t *entry, const json_t
 		     "ssh root@%s cat " FSD_UNITS_ETC
 		     "/setup/%s.invitation | dqlitefs setup --join -",
 		     is_plain ? host : "MACHINE",
-		     strchr(instance, '\\') ? "\"'$(systemd-escape --path {dir})'\"" : instance) <
-	    (int)sizeof(command))
+		     strchr(instance, '\\') ? "\"'$(systemd-escape --path {mountpoint})'\""
+					    : instance) < (int)sizeof(command))
 		fsd_found_remedy(q, entry, q->row->remedy, command);
 }
 

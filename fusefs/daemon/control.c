@@ -89,6 +89,7 @@
 #include "node/contact.h"
 #include "node/escape.h"
 #include "node/frozen_texts.h"
+#include "node/instance.h"
 #include "node/json.h"
 #include "node/log.h"
 #include "node/split.h"
@@ -529,7 +530,7 @@ static json_t *transfer(struct fsd *fs, const json_t *request, const char *to, c
 		if (is_drained(fs, member))
 			return error_answer(
 				"%s is drained: run 'dqlitefs drain --undo %s' there first", to,
-				FSD_SHELL_WORD(fs->mountpoint));
+				FSD_DIRECTORY_WORD(fs->mountpoint));
 		if (!json_object_get(request, "stopping"))
 			refusal = fsd_move_refusal(fs, &status, member,
 						   fsd_number_at(request, "keep_ms"));

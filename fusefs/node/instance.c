@@ -4,6 +4,8 @@
 #include <ctype.h>
 #include <stdio.h>
 #include <string.h>
+#include "node/json.h"
+#include "node/paths.h"
 
 const char *fsd_units_instance(const char *path, char out[FSD_UNITS_INSTANCE_SIZE])
 {
@@ -32,4 +34,19 @@ char *fsd_units_word(const char *kind, const char *path)
 					      : asprintf(&word, "%s@%s", kind, instance);
 
 	return rv < 0 ? NULL : word;
+}
+
+const char *fsd_directory_word(const char *path, char out[FSD_SHELL_WORD_SIZE])
+{
+	json_auto_t *record = NULL;
+	char name[PATH_MAX];
+	const char *all;
+
+	if (fsd_path_within(path, FSD_COMMON_MOUNTS) &&
+	    snprintf(name, sizeof(name), FSD_UNITS_ETC "/setup/%s.json", FSD_UNITS_INSTANCE(path)) <
+		    (int)sizeof(name))
+		record = json_load_file(name, 0, NULL);
+	all = fsd_says_at(record, "stage", "moved") ? fsd_text_at(record, "directories") : "";
+	snprintf(name, sizeof(name), "%.*s", (int)strcspn(all, "\n"), all);
+	return fsd_shell_word(name[0] ? name : path, out);
 }

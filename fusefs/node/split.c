@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include "node/escape.h"
+#include "node/instance.h"
 #include "node/values.h"
 #include "scope.h"
 
@@ -86,15 +87,15 @@ json_t *fsd_split_json(const struct rlog_status *status, const char *mountpoint)
 	choices = json_array();
 	if (kind == FSD_SPLIT_SUCCESSOR || kind == FSD_SPLIT_CONTRADICTED)
 		offer(choices, "to set this node's data aside and copy the other side's",
-		      text("dqlitefs member rejoin %s %s", FSD_SHELL_WORD(mountpoint),
+		      text("dqlitefs member rejoin %s %s", FSD_DIRECTORY_WORD(mountpoint),
 			   FSD_SHELL_WORD(address)));
 	if (kind == FSD_SPLIT_SUCCESSOR && has_majority_left(status))
 		offer(choices, "to keep this cluster, if 'recover' was a mistake",
-		      text("dqlitefs member remove %s %s", FSD_SHELL_WORD(mountpoint),
+		      text("dqlitefs member remove %s %s", FSD_DIRECTORY_WORD(mountpoint),
 			   FSD_SHELL_WORD(address)));
 	if (kind == FSD_SPLIT_CONTRADICTED)
 		offer(choices, "to continue with this node's data as a new cluster",
-		      text("dqlitefs member secede %s", FSD_SHELL_WORD(mountpoint)));
+		      text("dqlitefs member secede %s", FSD_DIRECTORY_WORD(mountpoint)));
 	return json_pack("{s:s, s:o, s:b, s:o, s:o}", "kind", kinds[kind].name, "address",
 			 fsd_bytes_json(address), "waits", (int)status->awaits_operator, "message",
 			 text("%s %s%s", address, kinds[kind].of_address,

@@ -546,10 +546,13 @@ static void report_invited(const struct other *o)
 	const char *line = o->is_new	 ? fsd_setup_text("has joined as %s.", o->address)
 			   : has_changed ? "is up to date now."
 					 : "needed no change.";
+	const char *unused = NULL;
 
 	FSD_EACH_STRING(path, fsd_remote_setup_texts(&o->remote, "unused_files"))
+		append(&unused, " and ", path);
+	if (unused)
 		line = fsd_setup_text("%s Its own files are in %s, and not in the cluster.", line,
-				      path);
+				      unused);
 	fsd_setup_say("%s %s", o->name, line);
 }
 

@@ -76,7 +76,7 @@ void fsd_report_plan(const struct fsd_job *job)
 
 static void report_originals(const struct fsd_job *job)
 {
-	const char *originals = NULL;
+	const char *originals = NULL, *unused = NULL;
 
 	FSD_EACH_STRING(directory, fsd_places_replicated(job)) {
 		const char *aside = fsd_places_aside(job, directory);
@@ -89,11 +89,13 @@ static void report_originals(const struct fsd_job *job)
 			originals =
 				originals ? fsd_setup_text("%s and %s", originals, aside) : aside;
 		} else if (!fsd_directory_is_empty(aside)) {
-			fsd_setup_say("This machine's own files are in %s, and not in the cluster.",
-				      aside);
+			unused = unused ? fsd_setup_text("%s and %s", unused, aside) : aside;
 			fsd_result_add("unused_files", aside);
 		}
 	}
+	if (unused)
+		fsd_setup_say("This machine's own files are in %s, and not in the cluster.",
+			      unused);
 	if (originals)
 		fsd_setup_say("The original files are in %s: delete them when all works.",
 			      originals);

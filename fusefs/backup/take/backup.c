@@ -31,6 +31,7 @@
 #include "client/health.h"
 #include "client/progress.h"
 #include "node/escape.h"
+#include "node/instance.h"
 #include "node/json.h"
 #include "node/owners.h"
 #include "scope.h"
@@ -163,7 +164,7 @@ static int spare_earlier_backup(const struct fsd_backup *b, const char *file, bo
 	fsd_complain(FSD_HALF_RESTORED
 		     ", and %s is unchanged: finish that command, give a new name for a rescue "
 		     "copy, or accept the files with 'dqlitefs app start %s --force'",
-		     file, FSD_SHELL_WORD(b->mountpoint));
+		     file, FSD_DIRECTORY_WORD(b->mountpoint));
 	return -EEXIST;
 }
 

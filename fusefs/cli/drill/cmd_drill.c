@@ -63,7 +63,7 @@ static void explain_way_back(struct fsd_drill *d)
 	if (!fsd_drill_is_in_state(d, m->to, "running"))
 		fsd_drill_explain_output(d);
 	fsd_drill_explain(d, "; to move back, run: dqlitefs transfer %s --to %s",
-			  FSD_SHELL_WORD(d->query.mount.mountpoint),
+			  FSD_DIRECTORY_WORD(d->query.mount.mountpoint),
 			  FSD_SHELL_WORD(fsd_text_at(m->from, "address")));
 }
 

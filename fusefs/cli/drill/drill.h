@@ -25,6 +25,7 @@
 #include "client/site.h"
 #include "conditions/takeover.h"
 #include "node/child.h"
+#include "node/instance.h"
 #include "node/parse.h"
 
 #define FSD_DRILL_LOOK_MS 100 /* between two looks, where precision matters less than load */

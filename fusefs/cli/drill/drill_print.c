@@ -155,7 +155,7 @@ static void say_pass(const struct fsd_drill *d)
 		fsd_drill_say(d, "the floating address %s has moved too", d->addresses[i].text);
 	if (m->left_behind || json_is_false(m->reached))
 		printf("to move back, run: dqlitefs transfer %s --to %s\n",
-		       FSD_SHELL_WORD(d->query.mount.mountpoint),
+		       FSD_DIRECTORY_WORD(d->query.mount.mountpoint),
 		       FSD_SHELL_WORD(fsd_text_at(m->from, "address")));
 	say_checks(d, !m->reason[0]);
 }

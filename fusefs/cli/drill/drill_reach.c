@@ -286,7 +286,7 @@ static void advise_on_url(const struct fsd_drill *d)
 {
 	fsd_complain(
 		"the URL is %s; to change it, run 'dqlitefs setup %s --url URL', or give 'drill' another --url",
-		d->url.shown, FSD_SHELL_WORD(d->query.mount.mountpoint));
+		d->url.shown, FSD_DIRECTORY_WORD(d->query.mount.mountpoint));
 }
 
 /* Finds out how the URL answers on the leader, whose ports are `all`. False if it does not. */

@@ -15,6 +15,7 @@
 #include "daemon/handover.h"
 #include "daemon/questions.h"
 #include "node/escape.h"
+#include "node/instance.h"
 #include "node/log.h"
 #include "node/values.h"
 #include "rest.h"
@@ -35,7 +36,7 @@ static json_t *refusal(const struct fsd *fs, const struct rlog_member *m, const 
 		 "%s%s%s%.1023s; to go on without the application, first run: dqlitefs app stop %s",
 		 is_last ? "no other node could start the application, so it stays here: " : "",
 		 m ? m->address : "", m ? " cannot take over: " : "", why,
-		 FSD_SHELL_WORD(fs->mountpoint));
+		 FSD_DIRECTORY_WORD(fs->mountpoint));
 	return fsd_bytes_json(text);
 }
 

@@ -129,7 +129,7 @@ bool fsd_job_enter(struct fsd_job *job, enum fsd_stage stage)
 
 const char *fsd_job_command(const struct fsd_job *job, const char *command)
 {
-	return fsd_setup_text("dqlitefs %s %s", command, fsd_setup_word(job->mountpoint));
+	return fsd_setup_text("dqlitefs %s %s", command, FSD_DIRECTORY_WORD(job->mountpoint));
 }
 
 bool fsd_job_is_first(const struct fsd_job *job)

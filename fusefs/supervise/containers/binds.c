@@ -187,7 +187,7 @@ static int check_one(struct fsd_workload *w, const json_t *container, const stru
 		"%s does not bind %s at %s%s%s, so it would run on other data: %s. If the "
 		"change is intended, run: dqlitefs setup %s --%s %s",
 		fsd_engine_name(container), bind->source, bind->target, found[0] ? ", but " : "",
-		found, remedy, FSD_SHELL_WORD(w->mountpoint),
+		found, remedy, FSD_DIRECTORY_WORD(w->mountpoint),
 		w->kind->is_project ? "compose" : "container",
 		FSD_SHELL_WORD(w->members ? fsd_engine_name(container) : w->id));
 }

@@ -87,7 +87,7 @@ int fsd_accounts_prove(struct fsd_workload *w, const char *user, struct fsd_fing
 				w, -EINVAL,
 				"the %s %s has the ID %u now, but its files have %u: run dqlitefs setup %s",
 				fsd_account_kind(&a), a.name, a.local, shown,
-				FSD_SHELL_WORD(w->mountpoint));
+				FSD_DIRECTORY_WORD(w->mountpoint));
 		if (id != FSD_NO_ID && !a.is_group && !strcmp(a.name, user))
 			id = a.cluster;
 	}

@@ -67,6 +67,22 @@ def app(machines):
     stop_all(machines)
 
 
+def test_messages_name_the_users_directories_once(app, machines):
+    other = Spread(machines[1], like=app)
+    other.machine.sh(f"mkdir {other.quoted} {other.second}; touch {other.quoted}/own {other.second}/own")
+    first = app.set_up(f"{app.options} --listen 10.0.0.1")
+    said = other.join(app).out
+    (line,) = [line for line in said.splitlines() if "own files are in" in line]
+    assert line.count("own files") == 1 and line.count(".before-setup") == 2, said
+    for output in (first, said):
+        assert f"dqlitefs setup {app.quoted} --machine" in output and "setup /var/lib/dqlitefs" not in output, output
+
+    app.machine.sh(f"dqlitefs app stop {app.second}")
+    (command,) = [entry["command"] for entry in app.status()["conditions"] if entry["name"] == "maintenance"]
+    assert command == f"dqlitefs app start {app.quoted}"
+    app.machine.sh(command)
+
+
 def move_to(app):
     command = f"dqlitefs transfer {app.second} --to {app.status()['address']}"
     wait("it takes over", lambda: app.machine.run(command).code == 0)
