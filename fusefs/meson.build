@@ -398,6 +398,7 @@ fusefs_sources = files(
   'setup/units/schedule.c',
   'setup/units/services.c',
   'supervise/base/kind.c',
+  'supervise/base/packages.c',
   'supervise/base/proof.c',
   'supervise/base/release.c',
   'supervise/base/state.c',

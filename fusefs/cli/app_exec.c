@@ -30,6 +30,8 @@
 #include "supervise/run/replaced.h"
 #include "supervise/run/schemas.h"
 
+#define NO_PACKAGES \
+	"'rpm -qa' fails or hangs, so no change of a package can be noted: run that to see why"
 #define EXECS FSD_RUNTIME_DIR "/execs"
 #define RECORD FSD_STATE_DIR "/exec.json" /* in the data directory */
 #define LOOK_US 50000
@@ -205,6 +207,11 @@ static bool record_replaced(struct exec *e)
 	json_auto_t *known = ask_maintenance(e);
 	json_auto_t *answer = NULL;
 
+	if (!now.packages) {
+		fsd_complain(NO_PACKAGES);
+		fsd_software_close(&now);
+		return false;
+	}
 	snprintf(e->replaced, sizeof(e->replaced), "%s",
 		 fsd_outdated_replaced(fsd_text_at(known, "outdated")));
 	e->has_same_packages = json_equal(e->software.packages, now.packages);
@@ -288,6 +295,10 @@ static void describe_change(struct exec *e)
 
 	if (stays_outdated(e))
 		describe_failed_repair(e);
+	else if (!has_changed && fsd_flag_at(e->after, "lacks_packages"))
+		fsd_complain(
+			"warning: the program has not changed, and this machine has neither dpkg nor rpm, so " FSD_UNCOMPARED
+			": " FSD_UNCOMPARED_REMEDY);
 	else if (!has_changed)
 		fsd_complain(
 			"%s, so the other machines may still start their version; if you have upgraded the application, do so there too",
@@ -487,6 +498,10 @@ static bool may_begin(struct exec *e)
 		return false;
 	snprintf(e->outdated, sizeof(e->outdated), "%s", fsd_text_at(known, "outdated"));
 	e->software = fsd_software_read(e->before);
+	if (!e->software.packages) {
+		fsd_complain(NO_PACKAGES);
+		return false;
+	}
 	e->was_current = (version_of(e->before)[0] || fsd_at(e->before, "release")) &&
 			 !fsd_replaced_here(e->outdated, e->before);
 	return true;

@@ -9,8 +9,10 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "daemon/probe.h"
+#include "node/outdated.h"
 #include "node/paths.h"
 #include "node/values.h"
+#include "supervise/base/packages.h"
 
 #define DEFAULT_DATA "/var/lib/dqlitefs"
 
@@ -124,6 +126,12 @@ static json_t *probe_machine(struct fsd_findings *f, bool is_tiebreaker)
 	}
 	fsd_probe_needs(f, &fuse);
 	fsd_probe_capabilities(f);
+	if (fsd_packages_manager() == FSD_PACKAGES_NONE)
+		fsd_findings_add(f, "packages",
+				 (struct fsd_outcome){FSD_FOUND_LIMITED,
+						      "for a systemd service, " FSD_UNCOMPARED,
+						      "for an upgrade, " FSD_UNCOMPARED_REMEDY},
+				 "neither dpkg nor rpm manages this machine");
 	return fsd_probe_paths(f, &fuse);
 }
 

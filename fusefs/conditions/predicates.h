@@ -102,6 +102,7 @@ void fsd_find_standby_unfit(struct fsd_inquiry *q);
 void fsd_find_leader_unfit(struct fsd_inquiry *q);
 void fsd_find_standby_failed(struct fsd_inquiry *q);
 void fsd_find_standby_differs(struct fsd_inquiry *q);
+void fsd_find_packages_not_compared(struct fsd_inquiry *q);
 void fsd_find_unit_disabled(struct fsd_inquiry *q);
 
 /* state.c */

@@ -141,6 +141,14 @@ void fsd_find_standby_differs(struct fsd_inquiry *q)
 	}
 }
 
+void fsd_find_packages_not_compared(struct fsd_inquiry *q)
+{
+	FSD_EACH(member, fsd_at(q->status, "members"))
+		if (fsd_flag_at(proof_of(q, member), "lacks_packages"))
+			fsd_found(q, member, "%s has neither dpkg nor rpm, so " FSD_UNCOMPARED,
+				  fsd_text_at(member, "address"));
+}
+
 void fsd_find_unit_disabled(struct fsd_inquiry *q)
 {
 	static const char *const kinds[] = {"dqlitefs",		"dqlitefs-run",

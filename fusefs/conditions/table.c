@@ -615,6 +615,13 @@ const struct fsd_condition fsd_conditions[] = {
 		 "a standby has another version of the application than the leader, or other settings",
 	 .remedy =
 		 "install the same version of the application on both, with the same settings; install packages through 'dqlitefs app exec'"},
+	{.name = "packages-not-compared",
+	 .find = fsd_find_packages_not_compared,
+	 .scope = FSD_OF_CLUSTER,
+	 .severity = FSD_NOTICE,
+	 .summary = "a server has neither dpkg nor rpm, so its packages are not compared",
+	 .remedy =
+		 "for an upgrade, keep the application stopped with 'dqlitefs app stop {dir}' until all servers have the new version"},
 	{.name = "standby-port-taken",
 	 .find = fsd_find_standby_port_taken,
 	 .scope = FSD_OF_CLUSTER,

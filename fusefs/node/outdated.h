@@ -31,6 +31,12 @@
 #define FSD_REPLACED_SIZE (80 * FSD_REPLACED_MARK_LEN + 1)
 #define FSD_OUTDATED_SIZE (FSD_UPGRADE_SIZE + FSD_REPLACED_SIZE) /* of a list */
 
+/* What a machine without dpkg and rpm lacks, and how to upgrade the application there. */
+#define FSD_UNCOMPARED \
+	"the versions and configuration files of packages are not compared, and an old version may start on migrated data"
+#define FSD_UNCOMPARED_REMEDY \
+	"keep the application stopped with 'dqlitefs app stop' until all servers have the new version"
+
 enum fsd_standing {
 	FSD_PART_ALLOWED,
 	FSD_PART_REPLACED,  /* by an upgrade */

@@ -26,11 +26,12 @@ static void check_store(struct fsd_job *job, const char *directory, const char *
 /* The option that adds certbot's timer, which would fail on a standby; "" if it is off or already named. */
 static const char *timer_option(const struct fsd_job *job)
 {
-	const bool is_missing =
-		fsd_setup_exists("/etc/systemd/system/timers.target.wants/certbot.timer") &&
-		!fsd_plan_has(&job->plan, FSD_PLAN_SERVICE, "certbot.timer");
-
-	return is_missing ? " --service certbot.timer" : "";
+	FSD_EACH_STRING(timer, FSD_STRV("certbot.timer", "certbot-renew.timer"))
+		if (fsd_setup_exists(
+			    fsd_setup_text("/etc/systemd/system/timers.target.wants/%s", timer)) &&
+		    !fsd_plan_has(&job->plan, FSD_PLAN_SERVICE, timer))
+			return fsd_setup_text(" --service %s", timer);
+	return "";
 }
 
 bool fsd_certificates_check(struct fsd_job *job)
@@ -39,7 +40,8 @@ bool fsd_certificates_check(struct fsd_job *job)
 	    job->request->invitation || !fsd_job_is_single(job))
 		return true;
 	check_store(job, "/etc/letsencrypt", "live",
-		    FSD_STRV("nginx.service", "apache2.service", "certbot.service"),
+		    FSD_STRV("nginx.service", "apache2.service", "httpd.service", "certbot.service",
+			     "certbot-renew.service"),
 		    timer_option(job));
 	check_store(job, "/var/lib/caddy", ".local/share/caddy/certificates",
 		    FSD_STRV("caddy.service"), "");

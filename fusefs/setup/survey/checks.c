@@ -9,6 +9,7 @@
 #include "client/units.h"
 #include "daemon/data_disk.h"
 #include "mount/mountinfo.h"
+#include "node/outdated.h"
 #include "node/paths.h"
 #include "scope.h"
 #include "setup/base/files.h"
@@ -37,6 +38,7 @@
 #include "setup/units/mount_only.h"
 #include "setup/units/schedule.h"
 #include "setup/units/services.h"
+#include "supervise/base/packages.h"
 
 #define HEALTH_ATTEMPTS 3
 #define RIVALS_ADVICE                                                                       \
@@ -146,6 +148,15 @@ static bool check_kernel(struct fsd_job *job)
 	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
 			       FSD_STRV("dqlitefs", "doctor", "--data", fsd_job_data(job), role)) ||
 	       fsd_setup_fail("this machine cannot run a node: see the lines 'missing' above");
+}
+
+static bool check_packages(struct fsd_job *job)
+{
+	if (is_new(job) && job->plan.of[FSD_PLAN_SERVICE] && !fsd_job_is_tiebreaker(job) &&
+	    fsd_packages_manager() == FSD_PACKAGES_NONE)
+		fsd_job_warn(job, "this machine has neither dpkg nor rpm, so " FSD_UNCOMPARED
+				  ".\nFor an upgrade, " FSD_UNCOMPARED_REMEDY ".");
+	return true;
 }
 
 /* Does the node listen at the plan's addresses already? Then the ports that are in use are its own. */
@@ -380,6 +391,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		check_services,
 		check_archive,
 		check_kernel,
+		check_packages,
 		check_network,
 		check_address,
 		check_health,

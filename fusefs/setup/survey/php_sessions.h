@@ -4,8 +4,6 @@
 
 #include "setup/base/job.h"
 
-#define FSD_PHP_SESSIONS "/var/lib/php/sessions" /* Debian's session.save_path */
-
 /* If the command line names a unit that runs PHP, and nothing decides about its sessions yet, offers to replicate them: with a
  * question at a terminal, and otherwise with a warning. Fails only if the directory cannot be added. */
 fsd_step_fn fsd_php_sessions_offer;

@@ -11,13 +11,14 @@
 #include "setup/survey/ties.h"
 #include "setup/units/application.h"
 #include "setup/units/members.h"
+#include "supervise/base/packages.h"
 #include "supervise/base/step.h"
 #include "supervise/systemd/unit.h"
 
 #define PROPERTIES                                                                                \
 	"Id,ActiveState,FragmentPath,WantedBy,RequiredBy,TriggeredBy,Requires,Requisite,BindsTo," \
 	"PartOf," FSD_TIES_PROPERTIES
-#define CRON_FILES "{/etc/crontab,/etc/cron.*/*,/var/spool/cron/crontabs/*}"
+#define CRON_FILES "{/etc/crontab,/etc/cron.*/*,/var/spool/cron/{,crontabs/,tabs/}*}"
 #define CRON_GUARD "dqlitefs leads"
 
 struct search {
@@ -120,14 +121,19 @@ static bool is_guarded(const char *text)
 	       strstr(text, "/run/systemd/system");
 }
 
-/* Does this unguarded cron file belong to the application? Cron ignores a file in /etc with a dot in its name, such as
- * app.dpkg-old. A user's crontab is named after that user. */
+/* Does cron ignore this file in /etc? Debian's skips each name with a dot, and the Red Hat family's only rpm's copies. */
+static bool is_ignored(const char *name)
+{
+	return strstr(name, fsd_packages_manager() == FSD_PACKAGES_RPM ? ".rpm" : ".");
+}
+
+/* Does this unguarded cron file belong to the application? A user's crontab is named after that user. */
 static bool is_related_cron_file(const struct search *s, const char *path, const char *text)
 {
 	const char *name = strrchr(path, '/') + 1;
 	const bool is_in_etc = !strncmp(path, "/etc/", strlen("/etc/"));
 
-	if ((is_in_etc && strchr(name, '.')) || is_guarded(text))
+	if ((is_in_etc && is_ignored(name)) || is_guarded(text))
 		return false;
 	return fsd_ties_has_file(s->packaged, path) || fsd_ties_directory_in(s->job, text) ||
 	       (is_in_etc && fsd_ties_is_named_alike(s->job, name));

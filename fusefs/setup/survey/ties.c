@@ -7,7 +7,7 @@
 #include "scope.h"
 #include "setup/data/directory.h"
 #include "setup/data/places.h"
-#include "supervise/base/step.h"
+#include "supervise/base/packages.h"
 #include "supervise/systemd/unit_state.h"
 
 /* These say nothing about the application that is in them, or has them. */
@@ -62,47 +62,21 @@ bool fsd_ties_is_named_alike(const struct fsd_job *job, const char *name)
 	return false;
 }
 
-/* `path` without a leading /usr, because dpkg may know /usr/lib as /lib, or the reverse. */
+/* `path` without a leading /usr, because a package may know /usr/lib as /lib, or the reverse. */
 static const char *without_usr(const char *path)
 {
 	return strncmp(path, "/usr/", strlen("/usr/")) ? path : path + strlen("/usr");
 }
 
-/* Returns the lines that dpkg-query prints, as a new list. It is empty without dpkg. */
-static const char **ask_dpkg(struct fsd_job *job, const char *const *words)
-{
-	AUTO_FREE char *text = NULL;
-
-	fsd_step_ask(&job->application, (struct fsd_call){.words = words}, &text);
-	return fsd_strv_split(text, "\n");
-}
-
-static void add_files(struct fsd_job *job, const char *package, const char ***files)
-{
-	AUTO_STRV const char **lines =
-		ask_dpkg(job, FSD_STRV("dpkg-query", "--listfiles", "--", package));
-
-	fsd_strv_extend(files, lines);
-}
-
 void fsd_ties_add_package(struct fsd_job *job, const char *path, const char ***files)
 {
-	const char *bare = without_usr(path);
-	AUTO_STRV const char **lines = NULL;
+	AUTO_STRV const char **groups = NULL;
 
-	if (path[0] != '/' || strpbrk(path, "*?[\\")) /* dpkg would take it for a pattern */
-		return;
-	lines = ask_dpkg(job,
-			 FSD_STRV("dpkg-query", "--search", bare, fsd_setup_text("/usr%s", bare)));
-	FSD_EACH_STRING(each, lines) { /* "A, B: PATH" */
-		char *line = fsd_setup_text("%s", each), *end = strstr(line, ": /");
-
-		if (!end || line[strcspn(line, " ,:")] == ' ') /* a line about a diversion */
-			continue;
-		*end = '\0';
-		FSD_EACH_PART(package, line, ", ")
-			add_files(job, package, files);
-	}
+	if (!strpbrk(path, "*?[\\"))
+		fsd_packages_owners(&job->application, path, true, &groups);
+	FSD_EACH_STRING(group, groups)
+		FSD_EACH_PART(package, group, ", ")
+			fsd_packages_files(&job->application, package, files);
 }
 
 /* Appends the files of the directory's package. A package's script may have made the directory, and then only its name tells. */
@@ -116,7 +90,7 @@ static void add_directory(struct fsd_job *job, const char *path, const char ***f
 		fsd_ties_add_package(job, place, files);
 	if (named && fsd_strv_length(*files) == before &&
 	    !strcmp(dirname(fsd_setup_text("%s", named)), "/var/lib"))
-		add_files(job, strrchr(named, '/') + 1, files);
+		fsd_packages_files(&job->application, strrchr(named, '/') + 1, files);
 }
 
 const char *const *fsd_ties_files_of_directories(struct fsd_job *job)

@@ -16,7 +16,7 @@ const char *fsd_ties_directory_of(const struct fsd_job *job, const json_t *unit)
 /* Is a unit or a file named after a directory, as wiki-php.service after /var/lib/wiki/data or /srv/www/wiki? */
 bool fsd_ties_is_named_alike(const struct fsd_job *job, const char *name);
 
-/* Appends to `files` those of the Debian packages that have `path`. */
+/* Appends to `files` those of the packages that have `path`. */
 void fsd_ties_add_package(struct fsd_job *job, const char *path, const char ***files);
 
 /* The files of the packages that have the directories, borrowed. A directory that no package has counts as part of its parent,

@@ -8,8 +8,6 @@
 
 #include "supervise/base/workload.h"
 
-#define FSD_PROOF_PACKAGES "/var/lib/dpkg/status" /* changes with every package */
-
 /* Begins as all zeros. Several workloads can add to one. */
 struct fsd_fingerprint {
 	char version[512]; /* "vnstat 2.10-2", "image 0123456789ab"; may be empty */
@@ -17,6 +15,7 @@ struct fsd_fingerprint {
 	char id_map[32];   /* "UID.GID" of Docker's userns-remap, "none", or "" if not known */
 	uint16_t checksum; /* of the settings, in any order */
 	uint16_t nameless_checksum; /* the same without this machine's host name */
+	bool lacks_packages;	    /* it covers a unit, on a machine without a package manager */
 	bool is_version_only; /* the caller sets it: the proof skips the needs that a start might do without */
 };
 
@@ -72,9 +71,6 @@ int fsd_unit_mention_paths(struct fsd_workload *w, const json_t *unit, json_t *s
 
 /* Could the service of a Quadlet start? Its `generated` file repeats the settings of the container. Adds its image to `f`. */
 int fsd_quadlet_prove(struct fsd_workload *w, const char *generated, struct fsd_fingerprint *f);
-
-/* Unless `*name` is set, sets it to the Debian package of `path`, which the caller frees. It stays NULL without a package. */
-int fsd_unit_find_package(struct fsd_workload *w, const char *path, char **name);
 
 /* Adds the version of a service: that of the package of its unit's `file`, or else of its `program`. Fails if that package is
  * removed. */

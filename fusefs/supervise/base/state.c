@@ -16,7 +16,8 @@
 
 #define SYSTEM_PATHS                                                                              \
 	"/dev /proc /sys /run /var/run /tmp /usr/lib/modules /usr/share/zoneinfo /etc/localtime " \
-	"/etc/timezone /etc/machine-id /etc/hosts /etc/resolv.conf /etc/ssl/certs"
+	"/etc/timezone /etc/machine-id /etc/hosts /etc/resolv.conf /etc/ssl/certs "               \
+	"/etc/pki/ca-trust /etc/pki/tls/certs"
 #define OTHER_FILE_SYSTEMS "tmpfs ramfs " FSD_SHARED_FILE_SYSTEMS
 #define SQLITE_MAGIC "SQLite format 3"
 

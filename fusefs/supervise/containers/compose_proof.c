@@ -8,6 +8,7 @@
 #include "node/json.h"
 #include "node/text.h"
 #include "scope.h"
+#include "supervise/base/packages.h"
 #include "supervise/base/release.h"
 #include "supervise/base/step.h"
 #include "supervise/containers/compose.h"
@@ -19,7 +20,7 @@
 #define USUAL_FILES                                                                \
 	".env compose.yaml compose.yml docker-compose.yaml docker-compose.yml "    \
 	"compose.override.yaml compose.override.yml docker-compose.override.yaml " \
-	"docker-compose.override.yml /usr/local/bin/docker-compose " FSD_PROOF_PACKAGES
+	"docker-compose.override.yml /usr/local/bin/docker-compose"
 
 /* ---- noticing a change -------------------------------------------------------------------------- */
 
@@ -281,7 +282,7 @@ int fsd_compose_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 	AUTO_FREE char *text = NULL;
 	int rv;
 
-	fsd_proof_expire(w, stamp_files(w, own));
+	fsd_proof_expire(w, stamp_files(w, own) + fsd_packages_stamp());
 	how = fsd_compose_how(w, own);
 	rv = fsd_compose_check(w);
 	if (!rv)

@@ -15,6 +15,7 @@
 #include "node/values.h"
 #include "raftlog.h"
 #include "scope.h"
+#include "supervise/base/packages.h"
 #include "supervise/base/proof.h"
 #include "supervise/base/step.h"
 
@@ -43,7 +44,7 @@ static bool has_no_events(struct fsd_workload *w, uint64_t since_s, const struct
 static json_t *current_cache(struct fsd_workload *w)
 {
 	static uint64_t proof;
-	const uint64_t engine = fsd_proof_stamp(PID_FILE) + fsd_proof_stamp(FSD_PROOF_PACKAGES);
+	const uint64_t engine = fsd_proof_stamp(PID_FILE) + fsd_packages_stamp();
 	json_t *cache = json_object_get(w->answers, "docker");
 	struct timespec now;
 

@@ -15,6 +15,7 @@
 #include "node/values.h"
 #include "raftlog.h"
 #include "scope.h"
+#include "supervise/base/packages.h"
 #include "supervise/base/proof.h"
 #include "supervise/base/state.h"
 #include "supervise/base/step.h"
@@ -53,8 +54,9 @@ struct fsd_prover_board {
 	} result;
 	char undecided[512]; /* a line for each name; kept from one proof to the next */
 	bool has_more_undecided;
-	char memory[1 << 16];  /* of the observations, as JSON */
-	char answers[1 << 20]; /* the workload's, as JSON */
+	char memory[1 << 16];	/* of the observations, as JSON */
+	char answers[1 << 20];	/* the workload's, as JSON */
+	char packages[1 << 20]; /* a new list of rpm's, as JSON; or "" */
 };
 
 /* ---- the child ---------------------------------------------------------------------------------- */
@@ -167,6 +169,14 @@ static void read_version(struct fsd_workload *w, struct fsd_prover_board *board)
 	w->mentions = mentions;
 }
 
+/* Does the ban depend on packages that this process does not know? Only a child may wait for rpm. */
+static bool lacks_packages(const struct fsd_prover *p)
+{
+	return fsd_outdated_replaced(p->outdated)[0] &&
+	       fsd_packages_manager() == FSD_PACKAGES_RPM &&
+	       !fsd_packages_are_current(fsd_packages_installed());
+}
+
 static void prove(const struct fsd_prover *p)
 {
 	const struct fsd_run_options *o = p->options;
@@ -180,6 +190,10 @@ static void prove(const struct fsd_prover *p)
 	w->answers = load(board->answers);
 	if (!rv)
 		rv = fsd_workload_look(w, &observed);
+	if (p->wants_packages && !lacks_packages(p))
+		store(fsd_packages_installed(), board->packages, sizeof(board->packages));
+	else if (p->wants_packages && !rv)
+		rv = fsd_step_fail(w, -EIO, "'rpm -qa' fails or hangs: run that to see why");
 	if (fsd_replaced_package(p->outdated) && !fsd_replaced_here(p->outdated, NULL))
 		result->has_judged_minors =
 			fsd_schemas_find_ban(w->mountpoint, p->outdated,
@@ -314,6 +328,8 @@ static const char *describe(struct fsd_prover *p, const char *missing,
 	p->fact = fact_of(w, missing, f);
 	if (f && f->release[0])
 		json_object_set_new(p->fact, "release", fsd_bytes_json(f->release));
+	if (f && f->lacks_packages)
+		json_object_set_new(p->fact, "lacks_packages", json_true());
 	old = own_ban(p);
 	if (!old && p->proof_round == p->round && p->board->result.banned_minor[0])
 		old = p->board->result.banned_minor;
@@ -374,6 +390,7 @@ bool fsd_prover_open(struct fsd_prover *p, const struct fsd_run_options *options
 	const struct fsd_workload *w = options->workload;
 
 	p->options = options;
+	fsd_packages_adopt(NULL);
 	p->board = mmap(NULL, sizeof(*p->board), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS,
 			-1, 0);
 	if (p->board == MAP_FAILED)
@@ -413,7 +430,8 @@ bool fsd_prover_forbids_start(const struct fsd_prover *p)
 {
 	if (!p->board || !p->options->workload || !p->outdated[0])
 		return false;
-	return own_ban(p) || (fsd_outdated_has_own(p->outdated) && !p->knows_version) ||
+	return own_ban(p) || lacks_packages(p) ||
+	       (fsd_outdated_has_own(p->outdated) && !p->knows_version) ||
 	       (fsd_replaced_package(p->outdated) && p->cleared_round != p->round);
 }
 
@@ -425,6 +443,8 @@ static void begin(struct fsd_prover *p, struct fsd_run_child *child)
 	p->next_ms = p->began_ms + PERIOD_MS;
 	p->proof_round = p->round;
 	p->board->result = (struct result){0};
+	p->board->packages[0] = '\0';
+	p->wants_packages = lacks_packages(p);
 	if (!p->options->workload)
 		p->board->result.instance = (uint64_t)p->command->pid;
 	if (p->began_ms >= p->forget_ms) {
@@ -463,6 +483,14 @@ static void follow_node(struct fsd_prover *p, bool is_down)
 	p->was_down = is_down;
 }
 
+/* Takes the list of packages that the child has read. */
+static void adopt_packages(const struct fsd_prover *p)
+{
+	json_auto_t *installed = load(p->board->packages);
+
+	fsd_packages_adopt(installed);
+}
+
 bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool is_down,
 			uint32_t ticket)
 {
@@ -473,6 +501,8 @@ bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool 
 	if (!child->group) {
 		if (!p->options->workload && (uint64_t)p->command->pid != p->instance)
 			fsd_prover_hurry(p);
+		if (p->options->workload && !p->is_unfit && lacks_packages(p))
+			p->next_ms = MIN(p->next_ms, p->began_ms + RETURN_MS);
 		if (rlog_clock_ms() >= p->next_ms || ticket != p->ticket ||
 		    (p->is_void && !is_down)) {
 			p->is_void = is_down;
@@ -492,6 +522,7 @@ bool fsd_prover_advance(struct fsd_prover *p, struct fsd_run_child *child, bool 
 	} else {
 		child->group = 0;
 	}
+	adopt_packages(p);
 	p->is_found = result->is_found;
 	if (result->knows_version) {
 		p->known = result->known;

@@ -9,6 +9,7 @@
  *   behind                        a package that `app exec` has replaced elsewhere, and that only lowers the rank; or absent
  *   version, platform             what would start, and on which kind of processor; null if that is unknown
  *   release                       a more exact `version`, which 0.6.0 does not report: node/outdated.h
+ *   lacks_packages                true if the machine has neither dpkg nor rpm, so that a unit's version is only a checksum; or absent
  *   checksum, nameless_checksum   of its settings, or null; two machines agree if either one is equal
  *   part                          {"name", "has_failed"} of one that fails, or that an operator has stopped, while the rest runs
  *   has_health                    `run` has a health check
@@ -39,6 +40,7 @@ struct fsd_prover {
 	bool is_void;	 /* the node was down during the current proof */
 	bool is_ordered; /* a new ticket has caused the current proof */
 	bool was_down;
+	bool wants_packages;		/* the current proof is to list rpm's packages */
 	uint64_t instance, instance_ms; /* the last one that a proof has seen, and since when */
 	char outdated[FSD_OUTDATED_SIZE];
 	uint64_t led_term;

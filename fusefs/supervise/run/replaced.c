@@ -5,8 +5,8 @@
 #include <string.h>
 #include <xxhash.h>
 #include "node/json.h"
-#include "scope.h"
-#include "supervise/base/proof.h"
+#include "node/values.h"
+#include "supervise/base/packages.h"
 
 #define PART_SIZE 512
 #define MINORS_MAX 24 /* of one command; any one of them shows a machine that has not repeated it */
@@ -21,38 +21,15 @@ static const char *next(json_t *parts, const char *part)
 
 /* ---- this machine's software -------------------------------------------------------------------- */
 
-/* Reads dpkg's database itself, because `run` must not wait for a child. A package counts while it has files beyond its configuration. */
-static json_t *read_packages(void)
-{
-	FILE *file = fopen(FSD_PROOF_PACKAGES, "re");
-	char name[200] = "", version[200] = "", state[32] = "", part[PART_SIZE];
-	json_t *packages = json_object();
-	AUTO_FREE char *line = NULL;
-	size_t size = 0;
-
-	for (bool has_line = file; has_line;) {
-		has_line = getline(&line, &size, file) > 0;
-		if (has_line && line[0] != '\n') {
-			sscanf(line, "Package: %199s", name);
-			sscanf(line, "Version: %199s", version);
-			sscanf(line, "Status: %*s %*s %31s", state);
-			continue;
-		}
-		snprintf(part, sizeof(part), "%s %s", name, version);
-		if (version[0] && strcmp(state, "config-files") != 0 &&
-		    strcmp(state, "not-installed") != 0)
-			json_object_set_new_nocheck(packages, part, json_true());
-		version[0] = '\0';
-	}
-	if (file)
-		fclose(file);
-	return packages;
-}
-
 struct fsd_software fsd_software_read(const json_t *proof)
 {
+	const json_t *installed = fsd_packages_installed();
+
 	return (struct fsd_software){.parts = fsd_version_parts(proof),
-				     .packages = read_packages()};
+				     .packages = fsd_packages_are_current(installed)
+							 ? json_incref(json_object_get(installed,
+										       "all"))
+							 : NULL};
 }
 
 void fsd_software_close(struct fsd_software *s)
@@ -67,11 +44,11 @@ static json_t *marked_packages(const char *replaced)
 {
 	static json_t *marked;
 	static uint64_t judged;
-	const uint64_t stamp =
-		XXH64(replaced, strlen(replaced), fsd_proof_stamp(FSD_PROOF_PACKAGES));
+	const json_t *installed = replaced[0] ? fsd_packages_installed() : NULL;
+	const uint64_t stamp = XXH64(replaced, strlen(replaced), fsd_number_at(installed, "stamp"));
 
 	if (stamp != judged) {
-		json_auto_t *packages = replaced[0] ? read_packages() : NULL;
+		json_t *packages = json_object_get(installed, "all");
 
 		json_decref(marked);
 		marked = json_object();

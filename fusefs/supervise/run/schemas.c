@@ -88,6 +88,8 @@ bool fsd_schemas_find_ban(const char *mountpoint, const char *list, bool runs, c
 			ban = fsd_replaced_find_ban(replaced, here.packages, node, &schemas);
 	}
 	snprintf(out, size, "%s", ban ? ban : "");
+	if (!here.packages)
+		node = NULL;
 	fsd_software_close(&here);
 	fsd_query_close(&q);
 	return node;

@@ -12,7 +12,7 @@
 bool fsd_schemas_hash(struct fsd_query *q, uint32_t *out);
 
 /* Writes an installed minor part of `list` that bans this machine to `out`, or "". `runs`: this machine's `run` has an instance, which
- * a leader notes in the list. Schemas count as changed until all are hashed. False: the node does not answer. */
+ * a leader notes in the list. Schemas count as changed until all are hashed. False: the node or rpm does not answer. */
 bool fsd_schemas_find_ban(const char *mountpoint, const char *list, bool runs, char *out,
 			  size_t size);
 

@@ -13,18 +13,20 @@
 #include "node/paths.h"
 #include "node/values.h"
 #include "scope.h"
-#include "supervise/base/step.h"
+#include "supervise/base/packages.h"
 #include "supervise/systemd/digests.h"
 
 /* These belong to the machine, or the proof's checksum covers them. */
 #define OF_THE_MACHINE                                                                            \
 	"/etc/systemd /etc/init.d /etc/containers/systemd /etc/dqlitefs /etc/ssh /etc/ssl/certs " \
 	"/etc/ssl/private/ssl-cert-snakeoil.key /etc/hostname /etc/hosts /etc/machine-id "        \
+	"/etc/rc.d /etc/pki/ca-trust /etc/pki/tls/certs /etc/pki/tls/private/localhost.key "      \
 	"/etc/fstab /etc/crypttab /etc/gshadow /etc/subuid /etc/subgid /etc/krb5.keytab "         \
 	"/etc/resolv.conf /etc/localtime /etc/timezone /etc/passwd /etc/group /etc/shadow /etc/os-release"
-/* No program reads these: copies of editors, dpkg and setup, locks, and what counts only through a link in a folder *-enabled. */
-#define UNREAD \
-	"*~ .*.sw? #*# *.bak *.orig *.old *.save *.dpkg-* *.ucf-* *.before-setup* *-available .git .*.lock"
+/* No program reads these: copies of editors, package managers and setup, locks, and what counts only through a link in a folder *-enabled. */
+#define UNREAD                                                                                   \
+	"*~ .*.sw? #*# *.bak *.orig *.old *.save *.dpkg-* *.ucf-* *.rpmnew *.rpmsave *.rpmorig " \
+	"*.before-setup* *-available .git .*.lock"
 /* Goes into the key. Change it with the choice of files or digests, so that machines with different rules are not compared. */
 #define RULES_OF_RELEASE "0.9.0"
 
@@ -45,12 +47,12 @@ static bool is_named_like(const char *folder, const char *package)
 
 static int add_package(struct fsd_workload *w, const char *package, struct packaged *found)
 {
-	AUTO_FREE char *list = NULL;
+	AUTO_STRV const char **list = NULL;
 
-	if (fsd_step_ask(w, FSD_CALL("dpkg-query", "--listfiles", package), &list))
+	if (fsd_packages_files(w, package, &list))
 		return -EIO;
 	fsd_strv_addf(&found->folders, "/etc/%s", package);
-	FSD_EACH_PART(path, list, "\n") {
+	FSD_EACH_STRING(path, list) {
 		if (strncmp(path, "/etc/", strlen("/etc/")) != 0)
 			continue;
 		fsd_strv_add_sorted(&found->shipped, path);
@@ -60,7 +62,7 @@ static int add_package(struct fsd_workload *w, const char *package, struct packa
 	return 0;
 }
 
-/* Returns a new object with the fields of struct packaged, for the packages of both files and of the directories. NULL: dpkg failed. */
+/* Returns a new object with the fields of struct packaged, for the packages of both files and of the directories. NULL: a query failed. */
 static json_t *find_packages(struct fsd_workload *w, const char *file, const char *program)
 {
 	json_auto_t *record = fsd_units_record(w->mountpoint);
@@ -74,7 +76,7 @@ static json_t *find_packages(struct fsd_workload *w, const char *file, const cha
 	FSD_EACH_OWNED(path, fsd_strv_concat(FSD_STRV(file, program, w->mountpoint), directories)) {
 		AUTO_FREE char *package = NULL;
 
-		if (fsd_unit_find_package(w, path, &package))
+		if (fsd_packages_find(w, path, &package))
 			return NULL;
 		if (package)
 			fsd_strv_add_once(&packages, package);

@@ -1,4 +1,4 @@
-/* The version of a service: that of its Debian package, or else a checksum of its program. See proof.h.
+/* The version of a service: that of its package, or else a checksum of its program. See proof.h.
  *
  * Its release also has the packages that own the replicated directories, because the unit of a web application belongs to its server.
  */
@@ -7,30 +7,13 @@
 #include <xxhash.h>
 #include "client/layout.h"
 #include "scope.h"
+#include "supervise/base/packages.h"
 #include "supervise/base/release.h"
 #include "supervise/base/step.h"
 #include "supervise/systemd/unit_proof.h"
 
 #define PLUGINS_BYTES 160 /* a fingerprint has little room */
 #define OWNERS_MAX 3	  /* a directory that more packages share is the system's */
-
-int fsd_unit_find_package(struct fsd_workload *w, const char *path, char **name)
-{
-	const char *bare = strncmp(path, "/usr/", strlen("/usr/")) ? path : path + strlen("/usr");
-	char merged[PATH_MAX + 8];
-	AUTO_FREE char *text = NULL;
-	int rv;
-
-	if (path[0] != '/' || *name)
-		return 0;
-	/* dpkg may know /usr/lib as /lib, or the reverse. */
-	snprintf(merged, sizeof(merged), "/usr%s", bare);
-	rv = fsd_step_ask(w, FSD_CALL("dpkg-query", "--search", bare, merged), &text);
-	for (char *rest = text, *line; !*name && (line = strsep(&rest, "\n"));)
-		if (line[strcspn(line, " :")] == ':') /* unlike a line about a diversion */
-			*name = strndup(line, strcspn(line, ":"));
-	return rv == -EIO || rv == -ENOENT ? 0 : rv;
-}
 
 /* Notes the package in the `answers` if dpkg's `state` says that one of its scripts has failed, or has yet to run. */
 static void note_state(struct fsd_workload *w, const char *package, const char *state)
@@ -68,23 +51,19 @@ static json_t *checksum_of(const char *program)
 static int add_plugins(struct fsd_workload *w, const char *package, json_t **version)
 {
 	json_auto_t *pattern = json_sprintf("%.*s*", (int)strcspn(package, "-"), package);
-	const struct fsd_call call =
-		FSD_CALL("dpkg-query", "--show",
-			 "--showformat=${db:Status-Status} ${Package} ${Depends}\\n",
-			 json_string_value(pattern));
-	AUTO_FREE char *text = NULL;
+	AUTO_STRV const char **lines = NULL;
 
-	if (fsd_step_ask(w, call, &text))
+	if (fsd_packages_needs(w, json_string_value(pattern), &lines))
 		return -EIO;
-	for (char *rest = text, *line; *version && (line = strsep(&rest, "\n"));) {
-		AUTO_STRV const char **its = fsd_strv_split(line, " ,:");
+	FSD_EACH_STRING(line, lines) {
+		AUTO_STRV const char **its = fsd_strv_split(line, FSD_PACKAGES_BLANKS);
 		json_auto_t *before = NULL;
 
 		if (!strcmp(fsd_strv_get(its, 0), "config-files") ||
 		    !strcmp(fsd_strv_get(its, 1), package) || !fsd_strv_contains(its, package))
 			continue;
 		note_state(w, fsd_strv_get(its, 1), fsd_strv_get(its, 0));
-		if (json_string_length(*version) > PLUGINS_BYTES)
+		if (!*version || json_string_length(*version) > PLUGINS_BYTES)
 			break;
 		before = *version;
 		*version = json_sprintf("%s + %s", json_string_value(before), fsd_strv_get(its, 1));
@@ -97,31 +76,28 @@ static int find_version(struct fsd_workload *w, const char *file, const char *pr
 {
 	AUTO_FREE char *package = NULL;
 	AUTO_STRV const char **state = NULL;
-	AUTO_FREE char *text = NULL;
+	AUTO_STRV const char **lines = NULL;
 	bool is_packaged; /* otherwise the package may be that of an interpreter */
 
-	if (fsd_unit_find_package(w, file, &package))
+	if (fsd_packages_find(w, file, &package))
 		return -EIO;
 	is_packaged = package;
-	if (fsd_unit_find_package(w, program, &package))
+	if (fsd_packages_find(w, program, &package))
 		return -EIO;
 	if (!package) {
 		*out = checksum_of(program);
 		return 0;
 	}
-	if (fsd_step_ask(w,
-			 FSD_CALL("dpkg-query", "--show",
-				  "--showformat=${db:Status-Status} ${Version} ", package),
-			 &text))
+	if (fsd_packages_versions(w, FSD_STRV(package), &lines))
 		return -EIO;
-	state = fsd_strv_split(text, " ");
+	state = fsd_strv_split(fsd_strv_get(lines, 0), " ");
 	if (!strcmp(fsd_strv_get(state, 0), "config-files"))
 		return fsd_step_fail(
 			w, -ENOENT,
 			"the package %s was removed: install it again through 'dqlitefs app exec'",
 			package);
 	note_state(w, package, fsd_strv_get(state, 0));
-	*out = json_sprintf("%s %s", package, fsd_strv_get(state, 1));
+	*out = json_sprintf("%s %s", package, fsd_strv_get(state, 2));
 	return is_packaged ? add_plugins(w, package, out) : 0;
 }
 // NOLINTEND(clang-analyzer-unix.Malloc)
@@ -129,20 +105,14 @@ static int find_version(struct fsd_workload *w, const char *file, const char *pr
 /* Adds the names of the packages that own `directory` to the sorted list `names`. */
 static int add_owners(struct fsd_workload *w, const char *directory, const char ***names)
 {
-	const struct fsd_call call = FSD_CALL("dpkg-query", "--search", directory);
-	AUTO_FREE char *text = NULL;
-	const int rv = fsd_step_ask(w, call, &text);
-	char *end = rv ? NULL : strstr(text, ": /");
-	AUTO_STRV const char **owners = NULL;
+	AUTO_STRV const char **groups = NULL;
+	const int rv = fsd_packages_owners(w, directory, false, &groups);
+	AUTO_STRV const char **owners = fsd_strv_split(fsd_strv_get(groups, 0), ", ");
 
-	if (!end)
-		return rv == -EIO || rv == -ENOENT ? 0 : rv;
-	*end = '\0';
-	owners = fsd_strv_split(text, ", ");
 	if (fsd_strv_length(owners) <= OWNERS_MAX)
 		FSD_EACH_STRING(owner, owners)
 			fsd_strv_add_sorted(names, owner);
-	return 0;
+	return rv;
 }
 
 /* Sets `*out` to an array of "NAME VERSION". A removed package may still own a directory, and does not count. */
@@ -151,26 +121,20 @@ static int find_owners(struct fsd_workload *w, json_t **out)
 	AUTO_FREE struct fsd_binding *bindings = fsd_layout_read(w->mountpoint);
 	AUTO_STRV const char **names = NULL;
 	AUTO_STRV const char **versions = NULL;
-	AUTO_FREE char *text = NULL;
+	AUTO_STRV const char **lines = NULL;
 	int rv = w->mountpoint[0] ? add_owners(w, w->mountpoint, &names) : 0;
 
 	for (const struct fsd_binding *b = bindings; !rv && b && b->path[0] && !b->is_left; b++)
 		rv = add_owners(w, b->path, &names);
-	if (!rv && names) {
-		AUTO_STRV const char **words = fsd_strv_concat(
-			FSD_STRV("dpkg-query", "--show",
-				 "--showformat=${db:Status-Status} ${Package} ${Version}\\n"),
-			names);
+	if (!rv && names)
+		rv = fsd_packages_versions(w, names, &lines);
+	FSD_EACH_STRING(line, rv ? NULL : lines) {
+		AUTO_STRV const char **its = fsd_strv_split(line, " ");
 
-		rv = fsd_step_ask(w, (struct fsd_call){.words = words}, &text);
-	}
-	for (char *rest = text, *line; !rv && (line = strsep(&rest, "\n"));) {
-		const char *state = strsep(&line, " ");
-
-		if (!line || !strcmp(state, "config-files"))
+		if (!strchr(line, ' ') || !strcmp(its[0], "config-files"))
 			continue;
-		fsd_strv_add_sorted(&versions, line);
-		note_state(w, strsep(&line, " "), state);
+		fsd_strv_add_sorted(&versions, strchr(line, ' ') + 1);
+		note_state(w, fsd_strv_get(its, 1), its[0]);
 	}
 	*out = fsd_strv_json(versions);
 	return rv;
@@ -195,8 +159,8 @@ int fsd_unit_prove_version(struct fsd_workload *w, const char *file, const char 
 	json_auto_t *version = NULL;
 	int rv;
 
-	fsd_proof_expire(w, fsd_proof_stamp(FSD_PROOF_PACKAGES) + fsd_proof_stamp(file) +
-				    fsd_proof_stamp(code));
+	fsd_proof_expire(w, fsd_packages_stamp() + fsd_proof_stamp(file) + fsd_proof_stamp(code));
+	f->lacks_packages = fsd_packages_manager() == FSD_PACKAGES_NONE;
 	version = json_incref(json_object_get(w->answers, "version"));
 	rv = version ? 0 : find_version(w, file, code, &version);
 	if (!rv)
