@@ -11,6 +11,7 @@
 #include "daemon/probe.h"
 #include "node/outdated.h"
 #include "node/paths.h"
+#include "node/selinux.h"
 #include "node/values.h"
 #include "supervise/base/packages.h"
 
@@ -132,6 +133,11 @@ static json_t *probe_machine(struct fsd_findings *f, bool is_tiebreaker)
 						      "for a systemd service, " FSD_UNCOMPARED,
 						      "for an upgrade, " FSD_UNCOMPARED_REMEDY},
 				 "neither dpkg nor rpm manages this machine");
+	if (fsd_selinux_mode() != FSD_SELINUX_OFF)
+		fsd_findings_add(
+			f, "selinux", (struct fsd_outcome){FSD_FOUND_OK, NULL, NULL},
+			"%s; setup gives the mount the directory's label, and 'mount' needs -o context=LABEL",
+			fsd_selinux_mode() == FSD_SELINUX_ENFORCING ? "enforcing" : "permissive");
 	return fsd_probe_paths(f, &fuse);
 }
 

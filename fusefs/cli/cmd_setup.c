@@ -3,9 +3,11 @@
 #include <libgen.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/mount.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "cli/command.h"
+#include "cli/mount_helper.h"
 #include "client/bindings.h"
 #include "client/cli.h"
 #include "client/site.h"
@@ -159,6 +161,31 @@ static const char *machines(const char *option, char *text)
 	return list;
 }
 
+/* Returns a line "o=OPTION" for each of the kernel's options in `list`. A wrong one must not wait for the mount, during the outage. */
+static const char *kernel_options(const char *option, const char *list)
+{
+	AUTO_STRV const char **lines = NULL;
+	struct fsd_fstab line;
+	/* A recorded option has its commas escaped, and may be typed again. */
+	const char *bare = fsd_setup_join(fsd_setup_list(fsd_strv_split(list, "\\")), "");
+	bool is_wrong;
+
+	if (!fsd_fstab_init(&line) ||
+	    !fsd_fstab_add_options(&line, fsd_setup_text("%s", bare), false))
+		return NULL;
+	is_wrong = line.unknown || line.remount || line.flags & MS_RDONLY || line.argc == 1;
+	for (int i = 1; i < line.argc; i++) {
+		is_wrong |= line.argv[i][1] != 'o';
+		fsd_strv_addf(&lines, "o=%s", line.argv[i] + strlen("-o"));
+	}
+	if (!is_wrong)
+		return fsd_setup_join(lines, "\n");
+	fsd_complain(
+		"--%s o=%s: give the kernel's options for a writable mount, such as o=noexec or o=context=LABEL",
+		option, list);
+	return NULL;
+}
+
 static const char *mount_option(const char *option, char *text)
 {
 	static const char *const own[] = {"data",   "listen", "advertise", "join",
@@ -174,12 +201,15 @@ static const char *mount_option(const char *option, char *text)
 				     option, name);
 			return NULL;
 		}
+	if (!strcmp(name, "o") && value)
+		return kernel_options(option, fsd_text_trim(value));
 	while (known->name && strcmp(known->name, name) != 0)
 		known++;
 	if (known->name)
 		return value ? fsd_setup_text("%s=%s", name, fsd_text_trim(value)) : name;
-	fsd_complain("--%s %s: give NAME=VALUE for an option of 'dqlitefs help mount'", option,
-		     name);
+	fsd_complain(
+		"--%s %s: give NAME=VALUE for an option of 'dqlitefs help mount', or o=OPTION for one of the kernel",
+		option, name);
 	return NULL;
 }
 
@@ -213,7 +243,10 @@ static bool take_setting(struct fsd_plan *given, int option, const char *typed)
 	value = text[0] ? parsers[key](name, text) : "";
 	if (!value)
 		return false;
-	if (!fsd_plan_is_text(value)) {
+	/* Several kernel options become several lines. */
+	if (!fsd_plan_is_text(key == FSD_PLAN_MOUNT_OPTION
+				      ? fsd_text_trim(fsd_setup_text("%s", typed))
+				      : value)) {
 		fsd_complain(
 			"--%s %s has a control character, or is no UTF-8: give one line of text",
 			name, key == FSD_PLAN_CLAIM ? "COMMAND" : value);

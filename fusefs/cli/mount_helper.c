@@ -29,6 +29,7 @@
 #include "client/cli.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
+#include "mount/syscalls.h"
 #include "node/identity.h"
 #include "node/paths.h"
 
@@ -41,10 +42,6 @@
  *   nofail, x-systemd.*        for mount(8) or systemd, or without effect on FUSE: dropped
  *   the B of join=A,B          a further item of the list before it
  */
-
-#ifndef MS_NOSYMFOLLOW /* Linux 5.10 */
-#define MS_NOSYMFOLLOW 256
-#endif
 
 struct flag_option {
 	const char *name;

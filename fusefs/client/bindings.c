@@ -18,6 +18,7 @@
 #include "mount/syscalls.h"
 #include "node/instance.h"
 #include "node/paths.h"
+#include "node/selinux.h"
 #include "scope.h"
 
 #define LOCKS "/run/dqlitefs-bindings"
@@ -98,6 +99,7 @@ static int make_like(const char *path, const char *model)
 	/* The owner of the parent can give that name to a directory of root, to get its files. */
 	if (fd >= 0 && fsd_beneath_names(fd, (char[NAME_MAX]){0}, NAME_MAX))
 		return -EEXIST;
+	fsd_selinux_copy_label(model, fd);
 	if (fd < 0 || fchown(fd, st.st_uid, st.st_gid) || fchmod(fd, st.st_mode & ALLPERMS) ||
 	    renameat(above, FSD_LAYOUT_DRAFT, above, basename(path)))
 		return -errno;

@@ -111,7 +111,8 @@ static int make_read_only(const char *path)
 	if (statvfs(path, &st))
 		return -errno;
 	flags |= (st.f_flag & ST_NOSUID ? MS_NOSUID : 0) | (st.f_flag & ST_NODEV ? MS_NODEV : 0) |
-		 (st.f_flag & ST_NOEXEC ? MS_NOEXEC : 0);
+		 (st.f_flag & ST_NOEXEC ? MS_NOEXEC : 0) |
+		 (st.f_flag & FSD_ST_NOSYMFOLLOW ? MS_NOSYMFOLLOW : 0);
 	return mount(NULL, path, NULL, flags, NULL) ? -errno : 0;
 }
 

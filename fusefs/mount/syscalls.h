@@ -58,4 +58,10 @@ static inline int move_mount(int from_fd, const char *from, int to_fd, const cha
 #define MOVE_MOUNT_BENEATH 0x200
 #endif
 
+/* Linux 5.10 */
+#ifndef MS_NOSYMFOLLOW
+#define MS_NOSYMFOLLOW 256
+#endif
+#define FSD_ST_NOSYMFOLLOW 0x2000 /* its flag in statvfs(3) */
+
 #endif

@@ -62,6 +62,8 @@ enum fsd_key_trait {
 	ROW(ROLE, "role", role, LOCAL, VALUE, FIXED) \
 	/* map-user=CLUSTER:LOCAL, or map-group. */ \
 	ROW(ID_MAP, "id-map", NULL, LOCAL, LINES) \
+	/* The mount options that keep the directories' protections: setup/data/hardening.h. */ \
+	ROW(HARDENING, "hardening", NULL, LOCAL, LINES, SHOWN) \
 	/* A random ID; the first machine's mount point; the typed paths that cross a symbolic link. */ \
 	ROW(ID, "id", NULL, CLUSTER) \
 	ROW(DIRECTORY, "directory", NULL, CLUSTER) \
@@ -99,6 +101,8 @@ enum fsd_key_trait {
 	/* setup/survey/revision.h; how ssh reaches the members: setup/remote_machines.h. */ \
 	ROW(REVISION, "changed", NULL, CARRIED) \
 	ROW(MACHINES, "machines", NULL, CARRIED) \
+	/* The SELinux label that a new server gives its mount. */ \
+	ROW(LABEL, "label", NULL, CARRIED) \
 	/* The databases outside of the cluster: setup/survey/closed_databases.h. */ \
 	ROW(DATABASES, "databases", NULL, PROGRESS, LINES) \
 	ROW(STAGE, "stage", NULL, PROGRESS) \

@@ -15,6 +15,7 @@
 #include "setup/binds/state.h"
 #include "setup/data/archive_space.h"
 #include "setup/data/directory.h"
+#include "setup/data/hardening.h"
 #include "setup/data/owners.h"
 #include "setup/data/places.h"
 #include "setup/units/application.h"
@@ -358,9 +359,12 @@ void fsd_report_commands(const struct fsd_job *job)
 	const char *original =
 		fsd_setup_word(fsd_setup_free_name(job->mountpoint, ".before-setup"));
 
-	FSD_EACH_STRING(each, fsd_plan_list(&job->plan, FSD_PLAN_MOUNT_OPTION))
-		options = fsd_setup_text("%s %s", options,
-					 fsd_setup_word(fsd_setup_text("--%s", each)));
+	FSD_EACH_STRING(each, fsd_hardening_mount_options(job))
+		options =
+			fsd_setup_text("%s %s", options,
+				       fsd_setup_word(strncmp(each, "o=", 2)
+							      ? fsd_setup_text("--%s", each)
+							      : fsd_setup_text("-o%s", each + 2)));
 	fsd_setup_say("  mkdir -p " FSD_SETUP_ETC "/setup");
 	if (of[FSD_PLAN_JOIN])
 		fsd_setup_say("  # Copy %s from a member to the same path here.", secret);

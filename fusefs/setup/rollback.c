@@ -169,6 +169,8 @@ static bool revert(struct fsd_job *job)
 	added = fsd_plan_says(&job->plan, FSD_PLAN_DIRECTORIES, added) ? NULL
 								       : fsd_places_name(job);
 	swap_options(job);
+	if (added)
+		job->plan.of[FSD_PLAN_HARDENING] = job->record.of[FSD_PLAN_HARDENING];
 	if (added &&
 	    !job->request->given.of[FSD_PLAN_MOUNT_OPTION]) /* its files have needed them */
 		job->plan.of[FSD_PLAN_MOUNT_OPTION] = job->record.of[FSD_PLAN_MOUNT_OPTION];

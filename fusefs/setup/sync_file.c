@@ -11,6 +11,7 @@
 #include <sys/xattr.h>
 #include "client/client.h"
 #include "node/paths.h"
+#include "node/selinux.h"
 #include "scope.h"
 #include "setup/base/say.h"
 #include "supervise/systemd/accounts.h"
@@ -209,12 +210,13 @@ static const char *make_folder(int *fd, const char *name, const char *rights, bo
 	return cause;
 }
 
-static const char *write_draft(int folder, const json_t *file, const char *rights)
+static const char *write_draft(int folder, const char *name, const json_t *file, const char *rights)
 {
 	size_t len = 0;
 	AUTO_FREE char *target = fsd_bytes_of(fsd_at(file, "link"));
 	AUTO_FREE char *bytes = fsd_sync_file_content(file, &len);
 	AUTO_CLOSE int fd = -1;
+	char replaced[NAME_MAX + 32];
 	int rv;
 
 	unlinkat(folder, DRAFT, 0);
@@ -224,6 +226,8 @@ static const char *write_draft(int folder, const json_t *file, const char *right
 		return "its content has not arrived";
 	fd = openat(folder, DRAFT, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	rv = fd < 0 ? -errno : rlog_write_all(fd, bytes, len, 0);
+	snprintf(replaced, sizeof(replaced), "/proc/self/fd/%d/%s", folder, name);
+	fsd_selinux_copy_label(replaced, fd);
 	return rv ? strerror(-rv) : give_rights(fd, S_IFREG, rights);
 }
 
@@ -241,7 +245,7 @@ static const char *replace(const char *top, const char *path, const json_t *file
 	for (size_t i = 0; !cause && i < last; i++)
 		cause = make_folder(&fd, names[i], fsd_array_text(rights, i), &is_guarded);
 	if (!cause)
-		cause = write_draft(fd, file, fsd_array_text(rights, last));
+		cause = write_draft(fd, names[last], file, fsd_array_text(rights, last));
 	if (!cause && (renameat(fd, DRAFT, fd, names[last]) || fsync(fd)))
 		cause = strerror(errno);
 	if (cause)

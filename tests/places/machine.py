@@ -73,6 +73,10 @@ def write_program(path, text):
 class Machine:
     """Boots `kernel` with `program` as dqlitefs, and with the other programs of the root file system `system`."""
 
+    init = INIT
+    kernel_words = ""
+    qemu_words = ()
+
     def __init__(self, directory, kernel, program, system=Path("/")):
         machine = MACHINES[kernel.architecture]
         board, console = BOARDS[machine]
@@ -86,9 +90,10 @@ class Machine:
         command += ["-kernel", kernel.directory() / "vmlinuz", "-initrd", "initramfs.cpio"]
         # norandmaps: the emulator translates a program's code again for each address that it is mapped at.
         command += ["-append", f"console={console} loglevel=5 panic=-1 mitigations=off cryptomgr.notests "
-                    "tsc=reliable no_timer_check nosoftlockup norandmaps"]
+                    f"tsc=reliable no_timer_check nosoftlockup norandmaps {self.kernel_words}"]
         command += ["-drive", "file=disk,format=raw,if=virtio,cache=unsafe", "-device", "virtio-serial-pci"]
         command += ["-chardev", f"socket,id=shell,fd={theirs.fileno()}", "-device", "virtserialport,chardev=shell"]
+        command += self.qemu_words
         for node in scenario.NODES:
             command += ["-chardev", f"file,id=n{node},path=n{node}.log", "-device", f"virtserialport,chardev=n{node}"]
         with theirs, open(directory / "console", "wb") as log:
@@ -109,7 +114,7 @@ class Machine:
     def make_disks(self, kernel, program, machine, system):
         root, initramfs = self.directory / "root", self.directory / "initramfs"
         self.fill_root(root, program, machine, system)
-        write_program(root / "init", INIT)
+        write_program(root / "init", self.init)
         shutil.copytree(kernel.directory() / "modules", initramfs / "modules")
         for name in ("dev", "root"):
             (initramfs / name).mkdir()

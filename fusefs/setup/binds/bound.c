@@ -12,6 +12,7 @@
 #include "mount/beneath.h"
 #include "node/json.h"
 #include "node/paths.h"
+#include "node/selinux.h"
 #include "scope.h"
 #include "setup/base/files.h"
 #include "setup/base/machine.h"
@@ -28,12 +29,24 @@ static bool make_folder_of(const struct fsd_binding *b)
 	       fsd_bound_check_folder(b);
 }
 
+/* Makes the directory of an export, with the SELinux label of `source`. Its files inherit that. */
+static bool make_export(const char *draft, const char *source)
+{
+	AUTO_CLOSE int fd = -1;
+
+	if (!fsd_setup_make_directory(draft, 0700))
+		return false;
+	fd = fsd_path_open(draft, O_RDONLY | O_DIRECTORY);
+	fsd_selinux_copy_label(source, fd);
+	return true;
+}
+
 bool fsd_bound_export_part(const struct fsd_job *job, const char *below, const char *draft)
 {
 	const char *source = fsd_setup_text("%s/%s", job->mountpoint, below);
 
 	/* An earlier attempt may have files that the application has removed since. */
-	return fsd_removal_of_tree(draft) && fsd_setup_make_directory(draft, 0700) &&
+	return fsd_removal_of_tree(draft) && make_export(draft, source) &&
 	       fsd_setup_copy(job, below, draft, false) && fsd_directory_make_like(draft, source);
 }
 

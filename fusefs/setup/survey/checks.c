@@ -19,6 +19,7 @@
 #include "setup/binds/state.h"
 #include "setup/binds/volumes.h"
 #include "setup/data/directory.h"
+#include "setup/data/hardening.h"
 #include "setup/data/old_data.h"
 #include "setup/data/owners.h"
 #include "setup/data/places.h"
@@ -388,6 +389,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_other_clusters_check,
 		check_data,
 		fsd_import_survey_check,
+		fsd_hardening_check,
 		check_services,
 		check_archive,
 		check_kernel,

@@ -10,6 +10,7 @@
 #include "node/identity.h"
 #include "node/parse.h"
 #include "node/paths.h"
+#include "setup/data/hardening.h"
 #include "setup/data/places.h"
 #include "setup/survey/import_survey.h"
 #include "setup/survey/network.h"
@@ -71,13 +72,21 @@ static void take_options(struct fsd_job *job)
 	}
 }
 
+/* The length of a mount option's name. That of a kernel's option includes the "o=". */
+static size_t name_length(const char *option)
+{
+	const size_t prefix = strncmp(option, "o=", 2) ? 0 : 2;
+
+	return prefix + strcspn(option + prefix, "=");
+}
+
 /* Do the `options` set the mount option of `option`, which is NAME or NAME=VALUE? */
 static bool sets_mount_option(const char *const *options, const char *option)
 {
-	const size_t length = strcspn(option, "=");
+	const size_t length = name_length(option);
 
 	FSD_EACH_STRING(each, options)
-		if (strcspn(each, "=") == length && !strncmp(each, option, length))
+		if (name_length(each) == length && !strncmp(each, option, length))
 			return true;
 	return false;
 }
@@ -97,7 +106,9 @@ static bool takes_several_values(const char *option)
 /* Is it a mount option that the replicated files need? Setup may have added those itself. */
 static bool is_needed_by_files(const char *option)
 {
-	return sets_mount_option(FSD_STRV("max-file", "max-transaction", "xattrs"), option) ||
+	return sets_mount_option(FSD_STRV("max-file", "max-transaction", "xattrs",
+					  FSD_CONTEXT_OPTION),
+				 option) ||
 	       !strcmp(option, FSD_LOCAL_DPKG_FILES);
 }
 

@@ -11,6 +11,7 @@
 #include "setup/base/files.h"
 #include "setup/base/machine.h"
 #include "setup/data/directory.h"
+#include "setup/data/hardening.h"
 #include "setup/data/places.h"
 #include "setup/units/application.h"
 
@@ -19,11 +20,11 @@ static const char *line(const struct fsd_job *job, const char *name, enum fsd_pl
 	return fsd_setup_conf_line(name ? name : fsd_plan_name(key), job->plan.of[key]);
 }
 
-static const char *option_lines(const struct fsd_job *job, enum fsd_plan_key key)
+static const char *option_lines(const char *const *options)
 {
 	const char *lines = "";
 
-	FSD_EACH_STRING(option, fsd_plan_list(&job->plan, key)) {
+	FSD_EACH_STRING(option, options) {
 		char *value = fsd_setup_text("%s", option);
 		const char *name = strsep(&value, "=");
 
@@ -45,8 +46,8 @@ static const char *node_lines(const struct fsd_job *job)
 			      line(job, NULL, FSD_PLAN_HTTP), line(job, NULL, FSD_PLAN_MODE),
 			      line(job, NULL, FSD_PLAN_ROLE),
 			      line(job, NULL, FSD_PLAN_ELECTION_TIMEOUT),
-			      option_lines(job, FSD_PLAN_ID_MAP),
-			      option_lines(job, FSD_PLAN_MOUNT_OPTION));
+			      option_lines(fsd_plan_list(&job->plan, FSD_PLAN_ID_MAP)),
+			      option_lines(fsd_hardening_mount_options(job)));
 }
 
 static const char *health_lines(const struct fsd_job *job)
@@ -84,7 +85,7 @@ static const char *run_lines(const struct fsd_job *job)
 	return fsd_setup_text("%s%s%s%s%s%s%s%s%s%s", list_lines(job, FSD_PLAN_SERVICE),
 			      list_lines(job, FSD_PLAN_CONTAINER),
 			      line(job, NULL, FSD_PLAN_COMPOSE), line(job, NULL, FSD_PLAN_ENGINE),
-			      option_lines(job, FSD_PLAN_TRAITS),
+			      option_lines(fsd_plan_list(&job->plan, FSD_PLAN_TRAITS)),
 			      fsd_job_is_single(job) ? "on-leader\n" : "",
 			      fsd_places_bindings(job)->path[0] ? "needs-setup\n" : "",
 			      line(job, NULL, FSD_PLAN_FAILOVER_AFTER), health_lines(job),
