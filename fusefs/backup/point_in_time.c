@@ -30,6 +30,7 @@
 #include "client/client.h"
 #include "feed.h"
 #include "node/identity.h"
+#include "node/json.h"
 #include "node/parse.h"
 #include "scope.h"
 #include "whole.h"
@@ -280,6 +281,8 @@ static int write_member(void *target, struct fsd_entry *e)
 	return rv;
 }
 
+#define RECENT_BASES 4 /* one of each other server; each try downloads a base */
+
 struct open_base {
 	int fd;
 	struct fsd_tar *tar;
@@ -305,37 +308,80 @@ static void close_base(const struct open_base *b)
 		close(b->fd);
 }
 
-/* The base that has the files which the chosen one omits, if its log leads to the chosen entry; otherwise NULL. */
+/* Is `a` a base of the chosen cluster whose log leads to the chosen entry? */
+static bool can_replace_base(const struct plan *p, const struct fsd_archived *a)
+{
+	return a->is_base && a->cluster == p->choice.base->cluster &&
+	       fsd_catalog_reach(&p->source.catalog, a->cluster, a->first) >= p->choice.index;
+}
+
+/* The base that the chosen one names for the files which it omits, if it can replace that; otherwise NULL. */
 static const struct fsd_archived *spared_base(const struct plan *p, const json_t *list)
 {
-	const struct fsd_catalog *c = &p->source.catalog;
 	const int64_t at_ms = json_integer_value(json_object_get(list, FSD_BASE_SPARED));
 
-	for (const struct fsd_archived *a = c->files; at_ms && a < p->choice.base; a++)
-		if (a->is_base && a->cluster == p->choice.base->cluster && a->at_ms == at_ms &&
-		    fsd_catalog_reach(c, a->cluster, a->first) >= p->choice.index)
+	for (const struct fsd_archived *a = p->source.catalog.files; at_ms && a < p->choice.base;
+	     a++)
+		if (a->at_ms == at_ms && can_replace_base(p, a))
 			return a;
 	return NULL;
 }
 
-/* Makes `spared` the chosen base and opens it in `b`, unless it or its log is damaged. */
-static void prefer_base(struct plan *p, const struct fsd_archived *spared, struct open_base *b)
+static const json_t *omitted_by(const struct open_base *b)
+{
+	return json_object_get(fsd_tar_list(b->tar), FSD_TAR_OMITTED);
+}
+
+/* Does `b` omit only some of the paths that `other` omits? */
+static bool omits_less(const struct open_base *b, const struct open_base *other)
+{
+	size_t shared = 0;
+
+	FSD_EACH(path, omitted_by(b))
+		FSD_EACH(its, omitted_by(other))
+			shared += json_equal(path, its);
+	return shared == json_array_size(omitted_by(b)) &&
+	       shared < json_array_size(omitted_by(other));
+}
+
+/* Makes `a` the chosen base and opens it in `b`, unless it or its log is damaged, or it is neither spared nor omits less. */
+static void prefer_base(struct plan *p, const struct fsd_archived *a, bool is_spared,
+			struct open_base *b)
 {
 	const struct fsd_archived *chosen = p->choice.base;
 	const int64_t from_ms = p->from_ms;
 	struct open_base earlier = {.fd = -1};
+	bool is_sound;
 
-	p->choice.base = spared;
-	if (fsd_divergence_check(&p->source, &p->choice, p->moment) || check_log(p) ||
-	    open_base(p, &earlier)) {
+	p->choice.base = a;
+	is_sound = !fsd_divergence_check(&p->source, &p->choice, p->moment) && !check_log(p) &&
+		   !open_base(p, &earlier);
+	if (!is_sound)
 		fsd_complain("using a later base backup instead, which lacks some files");
-		p->choice.base = chosen;
-		close_base(&earlier);
-	} else {
+	if (is_sound && (is_spared || omits_less(&earlier, b))) {
 		close_base(b);
 		*b = earlier;
+	} else {
+		p->choice.base = chosen;
+		close_base(&earlier);
 	}
 	p->from_ms = from_ms;
+}
+
+/* While the base in `b` omits files, tries the `spared` one and a few recent ones: in a shared store, another node's may have them. */
+static void find_omitted_files(struct plan *p, const struct fsd_archived *spared,
+			       struct open_base *b)
+{
+	const struct fsd_archived *a = p->choice.base;
+
+	if (spared)
+		prefer_base(p, spared, true, b);
+	for (unsigned left = RECENT_BASES; left && omitted_by(b) && a > p->source.catalog.files;) {
+		if (--a == spared || !can_replace_base(p, a))
+			continue;
+		left--;
+		prefer_base(p, a, false, b);
+	}
 }
 
 static int write_base(struct plan *p, struct target *t)
@@ -346,8 +392,8 @@ static int write_base(struct plan *p, struct target *t)
 	char name[FSD_ARCHIVED_NAME_SIZE];
 
 	t->has_spared_base = spared;
-	if (spared && !p->keeps_base)
-		prefer_base(p, spared, &b);
+	if (!rv && !p->keeps_base)
+		find_omitted_files(p, spared, &b);
 	if (!rv)
 		rv = fsd_tar_walk(b.tar, "unpacking the base", write_member, t);
 	if (rv) {

@@ -9,7 +9,7 @@ import pytest
 
 from archives import Archiver, files, restore
 from fetching import PAGE, fill
-from harness import PROGRAM, Cluster, Network, Node, flip, run, sql, until
+from harness import PROGRAM, Cluster, Network, Node, flip, run, sql, sql_file, until
 
 OPTIONS = ["--log-size", "4M", "--scrub-rate", "0", "--election-timeout", "2000"]
 CONTENT = bytes(range(251)) * 200
@@ -165,6 +165,23 @@ def test_no_archiver_expires_the_last_copy_in_a_shared_store(alone, workspace):
     alone.path("folder/upload").unlink()
     Archiver(workspace, alone, workspace.base / "second", *expiring)
     until("they expire", lambda: not any(path.exists() for path in whole), 60)
+
+
+def test_restore_takes_a_file_from_the_base_of_another_archiver(alone, workspace):
+    """The second archiver begins after the loss, so it knows no base with the file."""
+    store = workspace.base / "store"
+    store.mkdir()
+    for count, name in enumerate(["first", "second"], 1):
+        archiver = Archiver(workspace, alone, workspace.base / name, "--command", f'cp "$1" {store}')
+        until("a base is uploaded", lambda count=count: len(files(store, "base")) == count, 60)
+        sql(alone, "app.db", f"INSERT INTO t VALUES({20 + count}, 'x')")
+        if name == "first":
+            first = archiver
+            (alone.data / "folder/upload").unlink()
+    assert first.end() == archiver.end() == 0 and "name=folder/upload" in archiver.log.read_text()
+    result = restore(store, workspace.base / "out")
+    assert result.code == 0 and (workspace.base / "out/folder/upload").read_bytes() == CONTENT, result
+    assert sql_file(workspace.base / "out/app.db", ROWS) == "22"
 
 
 def test_file_that_is_put_back_gets_a_new_base(alone, workspace):
