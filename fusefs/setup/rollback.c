@@ -39,6 +39,13 @@ static bool serves(const struct fsd_job *job)
 	       json_is_object(json_object_get(status, "maintenance"));
 }
 
+static bool has_part_down(const struct fsd_job *job)
+{
+	json_auto_t *status = fsd_job_status(job);
+
+	return fsd_member_down_part(status, json_object_get(status, "leader"));
+}
+
 void fsd_rollback_prepare(struct fsd_job *job)
 {
 	before.plan = job->plan;
@@ -48,6 +55,7 @@ void fsd_rollback_prepare(struct fsd_job *job)
 	if (before.is_first || job->request->is_dry_run)
 		return;
 	job->was_down = !serves(job);
+	job->had_part_down = has_part_down(job);
 	/* After an operator has moved the node, the record's address no longer works. */
 	before.can_revert = !job->was_down && !fsd_job_edited_listen(job);
 	before.running = fsd_members_added_and_running(job);

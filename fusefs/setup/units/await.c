@@ -175,7 +175,8 @@ bool fsd_await_application(struct fsd_job *job)
 		json_t *own =
 			entry_of(status, "application", "node", json_object_get(status, "node"));
 
-		steady = fsd_says_at(own, "state", "running") && !fsd_member_down_part(status, own)
+		steady = fsd_says_at(own, "state", "running") &&
+					 (job->had_part_down || !fsd_member_down_part(status, own))
 				 ? steady + 1
 				 : 0;
 		if (steady == needed ||

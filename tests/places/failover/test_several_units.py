@@ -78,6 +78,10 @@ def test_units_start_in_order_stop_in_reverse_and_fail_alone(machines, app):
     wait("it runs again", lambda: active(m2, web))
     assert other.pid() == before
 
+    m2.sh(f"systemctl stop {web}")
+    wait("a part is down", lambda: "part-down" in [condition["name"] for condition in other.status()["conditions"]])
+    other.must("--notify true")
+
     other.must("--undo")
     app.must("--undo")
     assert active(m1, *lasting) == lasting
