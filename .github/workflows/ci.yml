@@ -29,22 +29,14 @@ jobs:
   package:
     if: github.ref_type == 'tag'
     needs: test
-    strategy:
-      matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
-    runs-on: ${{ matrix.runner }}
-    container: debian:12 # its package also installs on Debian 13
+    runs-on: ubuntu-24.04
+    container: debian:12 # a later one would make the program need a later glibc
     steps:
       - run: apt-get update && apt-get install -y git ca-certificates
       - uses: actions/checkout@v4
-      - run: ./scripts/package
-      - run: sha256sum dqlitefs_*.deb dqlitefs_*_source.tar.gz >SHA256SUMS
-        working-directory: build
+      - run: ./scripts/package --release
       - uses: actions/upload-artifact@v4
         with:
-          name: dqlitefs-${{ runner.arch }}
-          path: |
-            build/dqlitefs_*.deb
-            build/dqlitefs_*_source.tar.gz
-            build/SHA256SUMS
+          name: dqlitefs-${{ github.ref_name }}
+          path: build/dist/
           if-no-files-found: error
