@@ -117,6 +117,8 @@ FALLBACK_SUBJECTS = ("sqlite", "files", "locks", "failures")
 PLACES_BUILD = {
     "test_kernels": "arm64",
     "test_mailman": "test_mailman",
+    "test_old_glibc": "release_files",
+    "test_release_files": "release_files",
     "test_setup_upgrade": "old_package",
     "test_setup_upgrade_cuts": "old_package",
 }
@@ -491,7 +493,7 @@ class Catalog:
             name = source.stem
             suite = self.pytest(f"places/{name}", [source])
             suite.guess, suite.slots = 60, self.slots_of(source)
-            if name == "test_kernels" and not self.soak:
+            if name in ("test_kernels", "test_old_glibc") and not self.soak:
                 continue
             if self.soak:
                 suite.env["DQLITEFS_LATE_START"] = os.getenv("DQLITEFS_LATE_START", SEED)

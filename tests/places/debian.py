@@ -118,3 +118,22 @@ def unpack(archives, root):
         if link.is_symlink() and (target := os.readlink(link)).startswith("/"):
             link.unlink()
             link.symlink_to(os.path.relpath(root / target[1:], link.parent))
+
+
+def minimal_root(root, scratch, suite, package):
+    """Makes a root with dpkg, the sqlite3 shell, `package` as /dqlitefs.deb, and its dependencies from `main` alone."""
+    (scratch / "apt").mkdir()
+    apt = Apt(scratch / "apt", output("dpkg-deb", "--field", package, "Architecture").strip(), suite)
+    archives = apt.download(["?essential", "sqlite3", package], with_dependencies=True)
+    root.mkdir()
+    unpack(archives, root)
+    if not (root / "lib64").exists():
+        (root / "lib64").symlink_to("usr/lib64")
+    for name in ("proc", "dev", "srv/my-app", "var/lib/dpkg"):
+        (root / name).mkdir(parents=True, exist_ok=True)
+    # The dependencies are unpacked already, so dpkg only needs to know them.
+    records = [output("dpkg-deb", "--field", archive) + "Status: install ok installed\n" for archive in archives]
+    (root / "var/lib/dpkg/status").write_text("\n".join(records))
+    for name in ("passwd", "group"):
+        shutil.copy(root / f"usr/share/base-passwd/{name}.master", root / "etc" / name)
+    shutil.copy(package, root / "dqlitefs.deb")

@@ -43,7 +43,7 @@ def conda(name, *packages):
     """The `bin` of an environment with packages of conda-forge. Skips the test if there is no way to install them."""
     prefix = debian.CACHE / name
     with debian.locked(name):
-        if not all(any(prefix.glob(f"conda-meta/{package}-[0-9]*.json")) for package in packages):
+        if not all(any(prefix.glob(f"conda-meta/{package.split('=')[0]}-[0-9]*.json")) for package in packages):
             if not shutil.which("micromamba"):
                 pytest.skip(f"needs micromamba, to install conda-forge's {', '.join(packages)}")
             shutil.rmtree(prefix, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""A virtual machine under qemu, without a network, as a place for scenario.py.
+"""A virtual machine under qemu, with no way to the host's network, as a place for scenario.py.
 
 The initramfs loads the modules and switches to an ext4 disk that holds the image. There a shell reads commands from a
 virtio serial port, whose other end is a socket of this process. Three more ports carry the daemons' logs to files of
@@ -71,13 +71,16 @@ def write_program(path, text):
 
 
 class Machine:
-    """Boots `kernel` with `program` as dqlitefs, and with the other programs of the root file system `system`."""
+    """Boots `kernel` with `program` as dqlitefs, and with the other programs of the root file system `system`.
+
+    `cable` is one end of a socket pair. It becomes the interface eth0, if the kernel has the module virtio_net.
+    """
 
     init = INIT
     kernel_words = ""
     qemu_words = ()
 
-    def __init__(self, directory, kernel, program, system=Path("/")):
+    def __init__(self, directory, kernel, program, system=Path("/"), cable=None):
         machine = MACHINES[kernel.architecture]
         board, console = BOARDS[machine]
         self.directory = directory
@@ -96,6 +99,10 @@ class Machine:
         command += self.qemu_words
         for node in scenario.NODES:
             command += ["-chardev", f"file,id=n{node},path=n{node}.log", "-device", f"virtserialport,chardev=n{node}"]
+        if cable:
+            mac = f"02:00:00:00:00:{cable.fileno() % 256:02x}"  # differs between the two ends
+            command += ["-netdev", f"socket,id=cable,fd={cable.fileno()}"]
+            command += ["-device", f"virtio-net-pci,netdev=cable,romfile=,mac={mac}"]
         with theirs, open(directory / "console", "wb") as log:
             self.qemu = subprocess.Popen(
                 ["setpriv", "--pdeathsig=KILL", *command],
@@ -103,7 +110,7 @@ class Machine:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                pass_fds=[theirs.fileno()],
+                pass_fds=[end.fileno() for end in (theirs, cable) if end],
             )
         self.port.settimeout(scenario.PATIENCE + 30)
         self.answers = self.port.makefile("r", errors="backslashreplace")

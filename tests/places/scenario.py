@@ -12,6 +12,10 @@ A place has these methods. `node` is 1, 2 or 3, and a script is for busybox's sh
 A place whose applications are outside the daemon's PID namespace also has:
 
     restart_app(node)        kills all processes of the application; its /tmp stays
+
+A place whose nodes do not share a loopback interface also has:
+
+    ip_of(node)              the node's IP address
 """
 
 import json
@@ -58,11 +62,14 @@ class Scenario:
     def status(self, node):
         return json.loads(succeeded(self.place.as_node(node, f"dqlitefs status --json {mountpoint(node)}")))
 
+    def address(self, node):
+        return f"{self.place.ip_of(node) if hasattr(self.place, 'ip_of') else '127.0.0.1'}:700{node}"
+
     def start(self, *nodes):
         """All nodes get the same list, so they form the cluster together."""
         for node in nodes:
             command = ["dqlitefs", "mount", mountpoint(node), "--foreground", "--data", data(node)]
-            command += ["--listen", f"127.0.0.1:700{node}", "--join", ",".join(f"127.0.0.1:700{n}" for n in NODES)]
+            command += ["--listen", self.address(node), "--join", ",".join(map(self.address, NODES))]
             self.place.start(node, command + ["--election-timeout", "10000", "--commit-timeout", "120"])
         for node in nodes:
             wait(f"node {node} serves as one of three voters", lambda: self.is_voter(node))

@@ -124,23 +124,9 @@ def in_root(root, script):
 @pytest.mark.soak
 @pytest.mark.parametrize("suite", ["bookworm", "trixie"])
 def test_package_installs_runs_and_purges_on_stock_debian(made, directory, suite):
-    """apt resolves the dependencies from the suite's `main` alone, and the suite's own dpkg installs the package."""
-    (directory / "apt").mkdir()
-    apt = debian.Apt(directory / "apt", output("dpkg", "--print-architecture").strip(), suite)
-    archives = apt.download(["?essential", "sqlite3", made["package"]], with_dependencies=True)
+    """The suite's own dpkg installs the package."""
     root = directory / "root"
-    root.mkdir()
-    debian.unpack(archives, root)
-    if not (root / "lib64").exists():
-        (root / "lib64").symlink_to("usr/lib64")
-    for name in ("proc", "dev", "srv/my-app", "var/lib/dpkg"):
-        (root / name).mkdir(parents=True, exist_ok=True)
-    # The dependencies are unpacked already, so dpkg only needs to know them.
-    records = [output("dpkg-deb", "--field", archive) + "Status: install ok installed\n" for archive in archives]
-    (root / "var/lib/dpkg/status").write_text("\n".join(records))
-    for name in ("passwd", "group"):
-        shutil.copy(root / f"usr/share/base-passwd/{name}.master", root / "etc" / name)
-    shutil.copy(made["package"], root / "dqlitefs.deb")
+    debian.minimal_root(root, directory, suite, made["package"])
     script = """dpkg --install dqlitefs.deb >&2
         touch /etc/dqlitefs/srv-my-app.conf
         dqlitefs mount /srv/my-app --protect --fuse-uring=off >&2
