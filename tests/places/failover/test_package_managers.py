@@ -82,11 +82,11 @@ def test_rpm_upgrade_bans_the_old_version_behind_an_unchanged_program(app, machi
     await_message(app, "standby-unfit", f"application ({app.name} 3:1-1)")
     refused(standby.machine.run(f"dqlitefs transfer {app.quoted} --to 10.0.0.2:7000"), "has replaced its version")
 
-    # A banned standby repeats its proof again and again, and asks systemd each time.
+    # A banned standby repeats its proof again and again, and must not ask rpm each time.
     standby.machine.sh("rpm -qa; rm /run/rpm-calls")
     trace = "strace -f -o /run/trace -e trace=prctl -p $(systemctl show -P MainPID {}) >/dev/null 2>&1 & echo $!"
     tracer = standby.machine.sh(trace.format(standby.unit("dqlitefs-run")))
-    wait("three more proofs", lambda: int(standby.machine.run("grep -c fsd-prover /run/trace").out or 0) >= 3)
+    wait("a whole further proof", lambda: int(standby.machine.run("grep -c fsd-prover /run/trace").out or 0) >= 2)
     assert standby.machine.sh(f"kill {tracer}; cat /run/rpm-calls || true") == ""
 
     upgrade(standby, "-2")
@@ -140,3 +140,14 @@ def test_machine_without_a_package_manager_says_what_is_not_compared(app):
     wait("the status says so", lambda: words in messages(app, "notices").get("packages-not-compared", ""))
     assert words in app.machine.sh(f"dqlitefs status {app.quoted}")
     assert words in execute(app, "true").err
+
+
+def test_advice_knows_the_names_of_the_red_hat_family(app):
+    m, units = app.machine, "/etc/systemd/system"
+    m.write(f"{units}/httpd.service", "[Service]\nType=exec\nExecStart=/usr/sbin/php-fpm infinity\n")
+    m.write(f"{units}/certbot-renew.timer", "[Timer]\nOnCalendar=yearly\n[Install]\nWantedBy=timers.target\n")
+    m.sh(f"""cp /usr/bin/sleep /usr/sbin/php-fpm; mkdir -p {app.quoted} /var/lib/php/session /etc/letsencrypt/live
+        systemctl enable certbot-renew.timer; systemctl start httpd""")
+    planned = app.must("--service httpd --dry-run")
+    assert "--directory /var/lib/php/session\n" in planned
+    assert "--directory /etc/letsencrypt --service certbot-renew.timer" in planned
