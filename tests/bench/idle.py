@@ -1,18 +1,20 @@
 """The parts of scripts/bench --costs about idle clusters, each beside three nodes of etcd in the same seconds.
 
 `idle` has three plain nodes. `idle_setup` has three machines after `dqlitefs setup`. There, the cost is all that the
-machines use, less what they used with the application alone. So it includes systemd, the engine and the health checks.
+machines use, less what they used with the application alone. So it includes systemd, the engine, the health checks,
+and the standbys' requests for the URL.
 """
 
 import re
 import time
 from collections import Counter
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import booted
 import failovers
 import peers
+from fossil_site import DIRECTORY
 from harness import PROGRAM
 from lan import booted_machines
 from spread import THREE
@@ -20,8 +22,8 @@ from stage import BASELINE, figures_of
 from systems import Stock
 from usual import SLOWER_AT_MOST
 
-SETUP = "a whole idle setup with Compose, address, archive and notifier"
-SETUP_OPTIONS = ["--archive", "/srv/archive", "--notify", "cat >>/root/inbox"]
+SETUP = "a whole idle setup with Compose, address, URL, archive and notifier"
+SETUP_OPTIONS = ["--archive", "/srv/archive", "--notify", "cat >>/root/inbox", "--url", "http://site:8080/style.css"]
 IMAGE = "localhost/app:1"
 ROUND_S = 180  # each check of `dqlitefs run` that asks the engine has a period that divides this
 
@@ -83,6 +85,8 @@ def start_site(stack, directory, program):
     system.layers.append(directory / "program")
     first, *others = machines = stack.enter_context(booted_machines(directory, system))
     site = failovers.Site(machines, "compose")
+    for machine in machines:
+        machine.sh(f"echo {failovers.ADDRESS} site >>/etc/hosts")
     first.sh(f"docker save -o /root/image {IMAGE}")  # each import has another ID, of which `status` would warn
     for machine in others:
         machine.sh(f"docker load -i {machine.copy(first.root / 'root/image')}")
@@ -92,6 +96,33 @@ def start_site(stack, directory, program):
 def cpu_us(group):
     """Of all processes that have ever been in that control group, or below it."""
     return int(re.search(r"^usage_usec (\d+)", (group / "cpu.stat").read_text(), re.M)[1])
+
+
+def memory_mib(pids, programs):
+    """Of those processes of one machine that run one of the `programs`. The mapped files of each program count once,
+    and in full: the machines share them here, but real ones would not."""
+    anonymous, files = 0, Counter()
+    for pid in pids:
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if (program := Path(f"/proc/{pid}/exe").readlink().name) in programs:
+                sizes = re.findall(r"^(\w+):\s+(\d+) kB", Path(f"/proc/{pid}/smaps_rollup").read_text(), re.M)
+                kib = Counter({name: int(size) for name, size in sizes})
+                anonymous += kib["Pss_Anon"]
+                files[program] = max(files[program], kib["Rss"] - kib["Anonymous"])
+    return (anonymous + files.total()) / 1024
+
+
+def compare_memory(stage, site, etcd):
+    """Takes each machine's peak during one period of the standbys' requests, so that it can include `curl`."""
+    peaks, end = Counter(), time.monotonic() + stage.scaled(1, 30)
+    while time.monotonic() < end:
+        for machine in site.machines:
+            pids = [pid for _, pid in booted.members(machine.group)]
+            peaks[machine] = max(peaks[machine], memory_mib(pids, ("dqlitefs", "curl")))
+    theirs = sum(memory_mib([pid], ("etcd",)) for pid in etcd)
+    run = figures_of("idle setup", {SETUP: {"memory": peaks.total()}, "etcd": {"memory": theirs}})
+    figures = run.get(SETUP, "memory"), run.get("etcd", "memory")
+    stage.sheet.compare(f"memory of {SETUP}, against etcd", *figures, "MiB", at_most=1)
 
 
 def machine_rates(sites, etcd, seconds):
@@ -131,5 +162,7 @@ def idle_setup(stage):
                 figures = run.get(SETUP, "cpu"), run.get(other, "cpu")
                 most = SLOWER_AT_MOST if other == BASELINE else 1
                 stage.sheet.compare(f"CPU of {SETUP}, against {other}", *figures, "us/s", at_most=most)
+        compare_memory(stage, sites[SETUP], etcd)
         for site in sites.values():
             site.serving()  # a site that has failed would be cheap
+        assert "site answered" in sites[SETUP].machines[0].sh(f"dqlitefs status {DIRECTORY}")
