@@ -48,7 +48,8 @@ class Mixed:
     def __init__(self, first, second):
         self.machines = {1: first, 2: second, 3: second}
         for node in (1, 2):
-            scenario.succeeded(self.as_node(node, f"ip address add {self.ip_of(node)}/24 dev eth0; ip link set eth0 up"))
+            script = f"ip address add {self.ip_of(node)}/24 dev eth0 && ip link set eth0 up"
+            scenario.succeeded(self.as_node(node, script))
 
     def ip_of(self, node):
         return f"10.0.0.{min(node, 2)}"
@@ -91,7 +92,8 @@ def test_package_for_arm64_is_installed_upgraded_and_removed_beside_a_running_no
     with MachineWithDebian(directory, kernels.DEBIAN_13_ARM64_16K, arm64.build(), arm64.sysroot()) as machine:
 
         def sh(script):
-            return scenario.succeeded(machine.sh(f"PATH=/usr/sbin:/usr/bin /bin/chroot /debian sh -ec '{script}'"))
+            """With dash, because busybox's sh would run its own dpkg."""
+            return scenario.succeeded(machine.sh(f"PATH=/usr/sbin:/usr/bin /bin/chroot /debian dash -ec '{script}'"))
 
         for source, target in (("/debian", ""), ("/dev", "/dev"), ("/proc", "/proc")):
             scenario.succeeded(machine.sh(f"mount --bind {source} /debian{target}"))
