@@ -1,6 +1,6 @@
-"""Rented servers for lan.py: only a router connects the machines, and a mock of a provider's API moves ADDRESS among them.
+"""Rented servers for lan.py: only a router connects them, and a mock of a provider's API moves ADDRESS among them.
 
-The client is that router. The mock has the few calls of Hetzner Cloud and DigitalOcean that docs/rented-servers.md makes.
+The client is that router. The mock has the calls of Hetzner Cloud and DigitalOcean in docs/rented-servers.md.
 """
 
 import json
@@ -17,7 +17,8 @@ API = f"http://{ROUTER}:8000"
 ASSIGN_SECONDS = 2
 # Like some providers' routers, this one answers ARP for addresses that lie elsewhere.
 FORWARD = """sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.switch.send_redirects=0
-sysctl -qw net.ipv4.conf.switch.proxy_arp=1 net.ipv4.conf.switch.proxy_arp_pvlan=1 net.ipv4.neigh.switch.proxy_delay=0"""
+sysctl -qw net.ipv4.conf.switch.proxy_arp=1 net.ipv4.conf.switch.proxy_arp_pvlan=1
+sysctl -qw net.ipv4.neigh.switch.proxy_delay=0"""
 # A command for --claim that needs only curl.
 ASSIGN = f"""curl -fsS -H 'Authorization: Bearer {TOKEN}' {API}/v1/floating_ips/4711/actions/assign \
 -d "{{\\"server\\": $(tr -d m </etc/hostname)}}\""""
@@ -31,7 +32,7 @@ def guide_blocks(heading):
 
 
 class Provider:
-    """`server` is the number of the machine that gets the packets for ADDRESS. `state` is "works", "fails" or "hangs"."""
+    """`server` is the number of the machine to which ADDRESS leads. `state` is "works", "fails" or "hangs"."""
 
     def __init__(self, segment):
         self.segment, self.server, self.state = segment, None, "works"
