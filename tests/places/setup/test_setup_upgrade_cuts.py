@@ -4,7 +4,7 @@ import former
 import pytest
 from lan import boot
 from proofs import renew_proofs, uses
-from small_app import refused, wait
+from small_app import App, refused, wait
 from small_packages import provide_packages
 from upgraded_servers import (
     ADDRESS,
@@ -14,6 +14,7 @@ from upgraded_servers import (
     assert_writes_and_has_all,
     configuration,
     install_release,
+    lead,
     manual,
     restart,
     servers,
@@ -137,3 +138,45 @@ def test_upgrade_and_rollback_with_a_ban_a_schedule_and_power_cuts(directory, re
 
         put_version(third, 2)
         assert_tours(apps, f"systemctl start {first.unit('dqlitefs-drill')}")
+
+
+def assert_no_standby_finds_the_url_failing(leader, apps):
+    def states():
+        facts = leader.status()["facts"]
+        return [facts[app.status()["node"]].get("url", {}).get("state") for app in apps if app is not leader]
+
+    for app in apps:
+        if app is not leader:  # the first request of its `run` comes at once
+            app.machine.sh(f"systemctl restart {app.unit('dqlitefs-run')}")
+    wait("each standby has asked", lambda: all(states()))
+    assert "fails" not in states() and settle(apps) is leader
+
+
+def test_upgrade_and_rollback_with_a_worker_and_a_url_whose_name_only_one_machine_knows(directory):
+    with servers(directory, former.LAST) as apps:
+        first, second, third = apps
+        for app in apps:
+            app.machine.write("/etc/systemd/system/worker.service", "[Service]\nExecStart=/bin/sleep infinity\n")
+        second.machine.sh(f"echo {ADDRESS} app.test >>/etc/hosts")
+        set_up_over_ssh(apps, f"--service {first.name} --service worker --drill yearly --url http://app.test:8080/")
+        old_configuration = configuration(apps)
+
+        for age in "new", "old":
+            lead(first, apps)
+            for app in apps:
+                install_release(app.machine, age)
+            restart(second, age)
+            assert settle(apps, ["restart-pending"]) is first
+            first.machine.cut_power()
+            leader = wait("a standby takes over", lambda: next(filter(App.pid, apps[1:]), None))
+            assert_writes_and_has_all(leader, apps)
+            boot([first.machine])
+            settle(apps, ["restart-pending"])
+            restart(third, age)
+            for leader in (first, second, first) if age == "new" else ():
+                lead(leader, apps)
+                assert_no_standby_finds_the_url_failing(leader, apps)
+            lead(first, apps)
+            assert_tours(apps, f"systemctl start {first.unit('dqlitefs-drill')}")
+            assert [app for app in apps if not app.machine.run("systemctl is-active worker").code] == [first]
+        assert configuration(apps) == old_configuration
