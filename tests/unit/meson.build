@@ -34,6 +34,7 @@ unit_tests = {
   'test_fusefs_process': [fusefs, threads],
   'test_fusefs_quantity': [fusefs],
   'test_fusefs_deadlines': [fusefs],
+  'test_fusefs_compose_services': [fusefs],
   'test_fusefs_refill': [fusefs],
   'test_fusefs_replaced': [fusefs],
   'test_fusefs_stall': [fusefs],

@@ -87,9 +87,36 @@ static int find(struct fsd_workload *w)
 			     w->engine, w->engine);
 }
 
+/* Does a `start` of the services `names` include the service `name`? */
+static bool is_included(struct fsd_workload *w, const json_t *how, const char *const *names,
+			const char *name)
+{
+	json_auto_t *services = NULL;
+	AUTO_STRV const char **wanted = NULL;
+
+	if (!names && !fsd_compose_read(w, how, NULL, &services))
+		wanted = fsd_compose_wanted(how, services);
+	return fsd_strv_contains(names ? names : wanted, name);
+}
+
+/* As fsd_compose_list(). An operator may have added or renamed a service since our start, so the files decide whether its end counts. */
+static int list_and_adopt(struct fsd_workload *w, json_t **containers)
+{
+	const int rv = fsd_compose_list(w, containers);
+
+	FSD_EACH(c, *containers) {
+		json_auto_t *how =
+			fsd_engine_ask_once(w, c) ? fsd_compose_how(w, *containers) : NULL;
+
+		if (how && is_included(w, how, NULL, fsd_engine_label(c, "service")))
+			fsd_engine_adopt(w, fsd_engine_label(c, "service"));
+	}
+	return rv;
+}
+
 static int look(struct fsd_workload *w, struct fsd_instance_state *out)
 {
-	return fsd_engine_look(w, fsd_compose_list, out);
+	return fsd_engine_look(w, list_and_adopt, out);
 }
 
 /* ---- starting ----------------------------------------------------------------------------------- */
@@ -202,18 +229,6 @@ static int complete(struct fsd_workload *w, const json_t *how, json_t *services,
 		if (!fsd_compose_count(own, name))
 			absent = name;
 	return absent ? create(w, how, *names, absent, is_first) : 0;
-}
-
-/* Does a `start` of the services `names` include the service `name`? */
-static bool is_included(struct fsd_workload *w, const json_t *how, const char *const *names,
-			const char *name)
-{
-	json_auto_t *services = NULL;
-	AUTO_STRV const char **wanted = NULL;
-
-	if (!names && !fsd_compose_read(w, how, NULL, &services))
-		wanted = fsd_compose_wanted(how, services);
-	return fsd_strv_contains(names ? names : wanted, name);
 }
 
 /* Fails if the engine has refused a container in a `start` of the services `names`. Compose 1 exits with 0 then. */

@@ -1,9 +1,10 @@
 /* See engine.h.
  *
- * The workload's `memory` has "containers", those of the last look, and five maps from a container's ID to its start time:
+ * The workload's `memory` has "containers", those of the last look, and six maps from a container's ID to its start time:
  * "before" for those that were down when the workload was started, "stopped" for those that an operator has stopped,
- * "restarted" for those whose restart by the engine a look has reported, "refused" for those that the engine could not start, and
- * "running" for those that ran last. "services" has the services of Compose that our start has run or tried, as keys. */
+ * "restarted" for those whose restart by the engine a look has reported, "refused" for those that the engine could not start,
+ * "running" for those that ran last, and "asked" for those that fsd_engine_ask_once() has named.
+ * "services" has the services of Compose that our start has run or tried, and the adopted ones, as keys. */
 #include "supervise/containers/engine.h"
 
 #include <fcntl.h>
@@ -253,13 +254,28 @@ static const json_t *last_to_change(const json_t *containers)
 	return last;
 }
 
-/* Is it of a service that our start has not run, such as a tool that an operator has started? */
+/* Is it no part of the application, such as a tool that an operator has started? The hold has taken a restart policy's duty. */
 static bool is_extra(const struct fsd_workload *w, const json_t *c)
 {
 	const json_t *services = json_object_get(w->memory, "services");
 
 	return json_object_size(services) &&
-	       !json_object_get(services, fsd_engine_label(c, "service"));
+	       !json_object_get(services, fsd_engine_label(c, "service")) &&
+	       !fsd_policy_was_always(w, c);
+}
+
+bool fsd_engine_ask_once(struct fsd_workload *w, const json_t *c)
+{
+	if (!json_object_get(w->memory, "before") || !fsd_engine_is_down(c) ||
+	    fsd_engine_is_unstarted(w, c) || is_noted(w, "asked", c) || !is_extra(w, c))
+		return false;
+	note(w, "asked", c);
+	return true;
+}
+
+void fsd_engine_adopt(struct fsd_workload *w, const char *service)
+{
+	json_object_set_new(json_object_get(w->memory, "services"), service, json_true());
 }
 
 /* Notes the "services" at the first look after our start. */
@@ -271,8 +287,7 @@ static void note_services(struct fsd_workload *w, const json_t *containers)
 	json_object_set_new(w->memory, "services", json_object());
 	FSD_EACH(c, containers)
 		if (!fsd_engine_is_unstarted(w, c) || is_noted(w, "refused", c))
-			json_object_set_new(json_object_get(w->memory, "services"),
-					    fsd_engine_label(c, "service"), json_true());
+			fsd_engine_adopt(w, fsd_engine_label(c, "service"));
 }
 
 /* The container's phase. Unless it `is_last`, it may be down without harm: not started, or a finished job such as a migration. */
@@ -393,6 +408,7 @@ void fsd_engine_begin(struct fsd_workload *w)
 	json_object_set_new(w->memory, "stopped", json_object());
 	json_object_set_new(w->memory, "restarted", json_object());
 	json_object_set_new(w->memory, "refused", json_object());
+	json_object_set_new(w->memory, "asked", json_object());
 	json_object_del(w->memory, "services");
 	note_running(w, containers);
 	for (size_t i = 0; i < json_array_size(containers); i++)

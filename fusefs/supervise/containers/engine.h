@@ -54,6 +54,11 @@ bool fsd_engine_is_unstarted(const struct fsd_workload *w, const json_t *contain
 /* After a start that has failed: could the engine not start this container? Later looks then count it as failed. */
 bool fsd_engine_note_refusal(struct fsd_workload *w, const json_t *container);
 
+/* Has this container ended, of a service that our start has not run? True only once for each end. Looks ignore that end, unless
+ * the caller adopts the service as a part of the application. */
+bool fsd_engine_ask_once(struct fsd_workload *w, const json_t *container);
+void fsd_engine_adopt(struct fsd_workload *w, const char *service);
+
 /* Starts the container `name` alone. */
 int fsd_engine_start_part(struct fsd_workload *w, const char *name);
 
