@@ -1,45 +1,65 @@
 /* See url.h. */
 #include "daemon/app/url.h"
 
-#include <inttypes.h>
 #include <stdatomic.h>
-#include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
 #include <time.h>
 #include <xxhash.h>
 #include "daemon/app/application.h"
+#include "daemon/daemon.h"
 #include "daemon/facts.h"
 #include "daemon/settings.h"
 #include "node/json.h"
 #include "node/values.h"
+#include "scope.h"
 
 #define LASTING_MS 30000
 #define ARRIVAL_MS \
 	62000	       /* for clients to follow a move, as by a DNS record with a TTL of a minute */
 #define VALID_MS 65000 /* outlasts one lost report; those of a failure come more often */
 
-enum way { NO_WAY, BY_ADDRESS, BY_NAME };
+enum way { NO_WAY, BY_ADDRESS, BY_NAME }; /* the setting stores these numbers */
 
-static const char *text_of(const json_t *request, enum way way, char out[FSD_SETTING_SIZE])
+static json_t *hash_of(const json_t *request)
 {
 	const char *url = fsd_text_at(request, "url");
 
-	snprintf(out, FSD_SETTING_SIZE, "%016" PRIx64 " %s",
-		 (uint64_t)XXH3_64bits(url, strlen(url)), way == BY_NAME ? "name" : "address");
-	return out;
+	return fsd_hex_json(16, XXH3_64bits(url, strlen(url)));
 }
 
-/* The best way by which the request's URL has ever answered. */
-static enum way known_way(const struct fsd *fs, const json_t *request)
+/* The best way by which the request's URL has ever answered that node. */
+static enum way known_way(const struct fsd *fs, const json_t *request, uint64_t node)
 {
-	char known[FSD_SETTING_SIZE], text[FSD_SETTING_SIZE];
-	enum way way = BY_NAME;
+	char text[FSD_SETTING_SIZE];
+	json_auto_t *all =
+		fsd_setting_get(fs, FSD_URL_SETTING, text) ? json_loads(text, 0, NULL) : NULL;
+	json_auto_t *hash = hash_of(request), *id = fsd_hex_json(8, node);
 
-	fsd_setting_get(fs, FSD_URL_SETTING, known);
-	while (way && strcmp(known, text_of(request, way, text)) != 0)
-		way--;
-	return way;
+	return json_equal(fsd_at(all, "url"), hash)
+		       ? (enum way)MIN(fsd_number_at(all, json_string_value(id)), BY_NAME)
+		       : NO_WAY;
+}
+
+/* Stores this node's way beside those of the other members. If that fails, or another member's write undoes it, the next answer
+ * repeats it. */
+static void remember(struct fsd *fs, const json_t *request, enum way way)
+{
+	json_auto_t *all = json_pack("{s:o}", "url", hash_of(request));
+	AUTO_FREE char *text = NULL;
+	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	for (unsigned i = 0; i < status.member_count; i++) {
+		const struct rlog_member *m = &status.members[i];
+		json_auto_t *id = fsd_hex_json(8, m->id);
+
+		json_object_set_new(all, json_string_value(id),
+				    json_integer(m->is_self ? way : known_way(fs, request, m->id)));
+	}
+	text = json_dumps(all, JSON_COMPACT);
+	if (text)
+		fsd_setting_set(fs, FSD_URL_SETTING, text);
 }
 
 /* The first floating address of the leader, as a new string; or NULL. */
@@ -85,7 +105,8 @@ json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 	const enum way way = fsd_flag_at(request, "by_name") ? BY_NAME : BY_ADDRESS;
 	/* A name that leads to loopback here shows nothing about the clients' way. */
 	const enum way best = fsd_flag_at(request, "is_local") ? BY_ADDRESS : BY_NAME;
-	const enum way remembered = known_way(fs, request), known = MIN(remembered, best);
+	const enum way remembered = known_way(fs, request, fs->daemon->identity.node);
+	const enum way known = MIN(remembered, best);
 	const uint64_t now_ms = rlog_clock_ms();
 	const uint64_t began_ms = now_ms - MIN(fsd_number_at(request, "took_ms"), now_ms - 1);
 	const bool has_answered = !fsd_string_at(request, "cause");
@@ -93,7 +114,6 @@ json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 	json_auto_t *address =
 		!has_answered && way == BY_NAME && known != BY_NAME ? floating_address(fs) : NULL;
 	json_auto_t *fact = NULL;
-	char text[FSD_SETTING_SIZE];
 
 	if (address)
 		return json_pack("{s:O}", "try", address);
@@ -106,9 +126,8 @@ json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 			 (json_int_t)time(NULL), "is_lasting",
 			 (int)is_lasting(is_failing, began_ms), "has_answered_here",
 			 (int)has_answered_here(has_answered, began_ms));
-	/* If this fails, the next answer repeats it. */
 	if (has_answered && way > remembered)
-		fsd_setting_set(fs, FSD_URL_SETTING, text_of(request, way, text));
+		remember(fs, request, way);
 	fsd_facts_put("url", fact, is_failing ? VALID_MS / 2 : VALID_MS);
 	return json_pack("{s:b}", "is_failing", (int)is_failing);
 }

@@ -1,11 +1,11 @@
 /* Whether clients are served: judges the requests that this standby's `run` makes for the URL of `setup`.
  *
- * Some networks cannot reach their own name. So a failure counts only once the URL has answered that way, which the cluster
- * remembers in the setting "url": a hash of the URL, and "name" or "address". Until the name has answered, a request that fails is
+ * Some machines cannot reach their own name. So a failure counts only once the URL has answered this node that way. The setting
+ * "url" remembers that as {"url": HASH, NODE: WAY, ...}. Until the name has answered this node, a request that fails is
  * repeated through a floating address. The outcome is this node's fact "url", which conditions/url.h sums up:
  *
  *   "host"        of the URL; its login, path and query may be secret
- *   "state"       "answers", "fails", or "not-checked" if it has never answered
+ *   "state"       "answers", "fails", or "not-checked" if it has never answered this node
  *   "by_name"     false: the request went to a floating address
  *   "cause"       of a failure, or null
  *   "at"          the Unix time of the outcome

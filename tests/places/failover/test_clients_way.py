@@ -1,5 +1,6 @@
 """The checks and the tour say "ready" only while a client is served, by the way that it takes."""
 
+import copy
 import json
 import re
 import time
@@ -104,6 +105,35 @@ def await_url(app, **fields):
     wait(f"the URL's outcome has {fields}", lambda: fields.items() <= (app.status()["url"] or {}).items())
 
 
+def await_own_outcome(standby, **fields):
+    def has_them():
+        status = standby.status()
+        return fields.items() <= status["facts"][status["node"]].get("url", {}).items()
+
+    ask_again(standby)
+    wait(f"its own outcome has {fields}", has_them)
+
+
+def test_failure_counts_only_on_a_standby_that_has_had_an_answer_that_way(first, machines):
+    def move(to):
+        wait("it has moved", lambda: first.machine.sh(f"dqlitefs transfer {first.quoted} --to {to}") or True)
+
+    point_name(machines[1:2], ADDRESS)
+    standby = form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
+    await_own_outcome(standby, state="answers", by_name=True)
+    first.machine.sh(f"mv {first.quoted}/uploads/one {first.quoted}/kept")
+    move("10.0.0.2")
+    await_own_outcome(first, state="not-checked", by_name=False)
+    standby.machine.sh(f"cp {first.quoted}/kept {first.quoted}/uploads/one")
+    await_own_outcome(first, state="answers", by_name=False)
+
+    point_name(machines, None)
+    move("10.0.0.1")
+    standby.machine.sh(f"systemctl restart {standby.unit()}")
+    await_own_outcome(standby, state="fails", by_name=True)
+    await_url(first, state="fails", by_name=True)
+
+
 def answer_on_loopback(standby):
     standby.machine.sh("""mkdir -p /srv/old/uploads; touch /srv/old/uploads/one
         systemd-run --unit app0 --collect busybox httpd -f -p 127.0.1.1:8080 -h /srv/old""")
@@ -122,7 +152,9 @@ def test_answer_from_a_standbys_own_loopback_does_not_count(first, machines):
 def test_standby_whose_name_is_loopback_hides_no_failure_of_the_name(first, machines):
     point_name(machines, ADDRESS)
     standby = form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
-    await_url(first, state="answers", by_name=True)
+    third = copy.copy(standby)
+    third.machine = machines[2]
+    await_own_outcome(third, state="answers", by_name=True)
     point_name(machines, "10.0.0.9")
     answer_on_loopback(standby)
     until("the condition holds", lambda: message(first, "url-down"), STATED_SECONDS, 1)
