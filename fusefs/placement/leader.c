@@ -34,10 +34,18 @@ static void observe(struct fsd_placement *p, const struct fsd_placement_view *v,
 {
 	bool runs = v->self.is_leader && v->self.report.state == FSD_APP_RUNNING &&
 		    !v->self.report.partial;
+	uint32_t failures = v->self.report.failures;
 
-	EACH_OTHER(c, v)
+	EACH_OTHER(c, v) {
 		runs |= c->is_leader && c->report.state == FSD_APP_RUNNING;
-	if (has_lasted(&p->running_since_ms, runs, FSD_CALM_MS, now_ms))
+		failures = c->is_leader ? c->report.failures : failures;
+	}
+	has_lasted(&p->running_since_ms, runs, 0, now_ms);
+	/* A follower learns of a failing part only by the leader's count. */
+	if (failures != p->failures)
+		p->steady_since_ms = 0;
+	p->failures = failures;
+	if (has_lasted(&p->steady_since_ms, runs, FSD_CALM_MS, now_ms))
 		p->calm_ms = now_ms;
 	/* `drain` makes the first handover itself. */
 	p->has_followed = v->self.report.is_drained && (p->has_followed || !v->self.is_leader);

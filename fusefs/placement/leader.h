@@ -33,7 +33,9 @@ struct fsd_placement {
 	} avoided[RLOG_MEMBERS_MAX]; /* a ring of the members that did not take over */
 	unsigned avoided_count;
 	uint64_t running_since_ms; /* the application, on any member; or 0 */
-	uint64_t calm_ms;	   /* when it had last been running for FSD_CALM_MS; or 0 */
+	uint64_t steady_since_ms;  /* as that, but also without the failure of a part */
+	uint64_t calm_ms;	   /* when it had last been steady for FSD_CALM_MS; or 0 */
+	uint32_t failures;	   /* in the leader's report */
 	uint64_t
 		absent_since_ms; /* this node leads without `run --failover-after`, and has a successor; or 0 */
 	uint64_t stopping_since_ms; /* a handover waits for the application's stop; or 0 */

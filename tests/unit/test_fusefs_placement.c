@@ -10,6 +10,7 @@
 #include "conditions/inquiry.h"
 #include "conditions/takeover.h"
 #include "notify/message.h"
+#include "placement/backoff.h"
 #include "placement/leader.h"
 
 enum { NOW = 1000, SELF = 1, SECOND, THIRD };
@@ -89,6 +90,45 @@ static void failing_part_gives_each_machine_one_turn(void **state)
 	v.others[0].report.yielded_ago_s = 86400;
 	v.others[1].report.yielded_ago_s = UINT32_MAX;
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+}
+
+/* The second member leads for half an hour, in which a part fails every five minutes. The third has had its turn before. */
+static void standby_counts_no_turn_with_rare_failures_as_calm(void **state)
+{
+	const uint64_t turn_s = 1800, end_ms = NOW + turn_s * 1000;
+	struct fsd_placement_view v = healthy();
+	struct fsd_placement p = {0};
+
+	v.others[0] = v.self;
+	v.others[0].id = SECOND;
+	v.self = standby(SELF);
+	for (uint64_t s = 0; s < turn_s; s++) {
+		v.others[0].report.failures = s / 300;
+		fsd_placement_step(&p, &v, NOW + s * 1000);
+	}
+	assert_int_equal(p.running_since_ms, NOW); /* or such a part would hide `url-down` */
+	v = healthy();
+	v.self.report.failover = FSD_FAILOVER_YIELDS;
+	v.self.report.partial = FSD_PARTIAL_HEALTHY;
+	v.self.report.yielded_ago_s = 0;
+	v.others[0].report.yielded_ago_s = turn_s;
+	v.others[1].report.yielded_ago_s = 2 * turn_s;
+	assert_int_equal(fsd_placement_step(&p, &v, end_ms + turn_s * 1000).to, 0);
+}
+
+static void ten_minutes_without_a_failure_give_each_machine_a_new_turn(void **state)
+{
+	struct fsd_placement_view v = healthy();
+	struct fsd_placement p = {0};
+
+	v.self.report.failures = 2;
+	for (uint64_t ms = NOW; ms <= NOW + FSD_CALM_MS; ms += 1000)
+		fsd_placement_step(&p, &v, ms);
+	v.self.report.failures++;
+	v.self.report.failover = FSD_FAILOVER_YIELDS;
+	v.self.report.partial = FSD_PARTIAL_HEALTHY;
+	v.others[0].report.yielded_ago_s = v.others[1].report.yielded_ago_s = 700;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + FSD_CALM_MS + 1000).to, SECOND);
 }
 
 /* Is the first of two members incomplete, if they cannot hold so many of two floating addresses? `role` is the second's. */
@@ -236,6 +276,8 @@ int main(void)
 		cmocka_unit_test(doubtful_leader_hands_on_only_if_no_server_chose_it),
 		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
 		cmocka_unit_test(failing_part_gives_each_machine_one_turn),
+		cmocka_unit_test(standby_counts_no_turn_with_rare_failures_as_calm),
+		cmocka_unit_test(ten_minutes_without_a_failure_give_each_machine_a_new_turn),
 		cmocka_unit_test(address_that_all_machines_lack_keeps_none_from_its_turn),
 		cmocka_unit_test(standby_that_differs_comes_after_an_equal_one),
 		cmocka_unit_test(standby_that_the_policy_passes_over_is_not_ready),

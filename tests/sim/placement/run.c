@@ -68,6 +68,7 @@ static void stop(struct cluster *c, struct member *m, enum run_state state)
 		else
 			fsd_backoff_fail(&m->run.backoff, c->now_ms);
 		m->run.has_failed = true;
+		m->run.report.failures++;
 		m->run.turn.partial = FSD_PARTIAL_NO;
 	}
 	m->run.state = state;
@@ -118,6 +119,7 @@ static void watch_part(struct cluster *c, struct member *m)
 		return;
 	r->turn.partial = c->has_health_check ? FSD_PARTIAL_HEALTHY : FSD_PARTIAL_UNCHECKED;
 	r->has_failed = true;
+	r->report.failures++;
 	r->due_ms = c->now_ms + CRASH_MS;
 	fsd_backoff_fail_part(&r->backoff, false, c->now_ms);
 }
