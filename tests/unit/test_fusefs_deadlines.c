@@ -93,6 +93,42 @@ static void hung_stop_of_an_operator_is_no_stalled_start(void **state)
 	assert_true(has_stalled(FSD_PROXY_STARTING, false, 0, 0));
 }
 
+/* The leader's status, with one standby whose `run` reports this. */
+static json_t *status_with(const char *state, const char *failure, bool has_failed)
+{
+	return json_pack(
+		"{s:s, s:{s:s}, s:[{s:s, s:s, s:b}, {s:s, s:s, s:b}], s:[{s:s, s:s}, {s:s, s:s, s:s?}], s:{s:{s:{s:b}}}}",
+		"node", "1", "leader", "node", "1", "members", "node", "1", "role", "voter",
+		"connected", 1, "node", "2", "role", "voter", "connected", 1, "application", "node",
+		"1", "state", "starting", "node", "2", "state", state, "last_failure", failure,
+		"facts", "2", "application", "has_failed", (int)has_failed);
+}
+
+/* How often a start that keeps stalling is extended. It takes `status`. */
+static unsigned extensions(bool is_container, json_t *status)
+{
+	const struct fsd_workload_kind its_kind = {.is_container = is_container};
+	const struct fsd_workload w = {.kind = &its_kind};
+	struct fsd_proxy_board board = {0};
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < 3; i++)
+		count += fsd_proxy_extend_start(&w, &board, status);
+	json_decref(status);
+	return count;
+}
+
+static void slow_start_of_containers_goes_on_only_if_no_standby_might_do_better(void **state)
+{
+	assert_int_equal(extensions(true, status_with("stopped", NULL, false)), 1);
+	assert_int_equal(extensions(true, status_with("standby", FSD_PROXY_STALLED, true)), 1);
+	assert_int_equal(extensions(true, status_with("standby", FSD_PROXY_STALLED, false)), 0);
+	assert_int_equal(extensions(true, status_with("standby", "it exited", true)), 0);
+	assert_int_equal(extensions(true, status_with("standby", NULL, false)), 0);
+	assert_int_equal(extensions(true, NULL), 0);
+	assert_int_equal(extensions(false, status_with("stopped", NULL, false)), 0);
+}
+
 static char directory[] = "/var/tmp/deadlines-XXXXXX";
 
 /* Makes a stand-in for systemctl, which prints $JOBS. */
@@ -116,6 +152,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(slow_stop_needs_its_own_timeout_or_progress),
 		cmocka_unit_test(slow_start_needs_its_own_timeout_or_progress),
+		cmocka_unit_test(
+			slow_start_of_containers_goes_on_only_if_no_standby_might_do_better),
 		cmocka_unit_test(hung_stop_of_an_operator_is_no_stalled_start),
 	};
 

@@ -130,10 +130,16 @@ static bool is_due(const struct fsd_watched_part *p, bool is_ordered)
 	       (is_ordered || rlog_clock_ms() >= p->backoff.restart_ms);
 }
 
-bool fsd_parts_restart(struct fsd_parts *all, struct fsd_workload *w, bool is_ordered)
+bool fsd_parts_are_due(struct fsd_parts *all, bool is_ordered)
 {
-	bool has_tried = false;
+	EACH_PART(p, all)
+	if (!all->is_halted && is_due(p, is_ordered))
+		return true;
+	return false;
+}
 
+void fsd_parts_restart(struct fsd_parts *all, struct fsd_workload *w, bool is_ordered)
+{
 	EACH_PART(p, all)
 	{
 		if (all->is_halted || !is_due(p, is_ordered))
@@ -141,7 +147,6 @@ bool fsd_parts_restart(struct fsd_parts *all, struct fsd_workload *w, bool is_or
 		if (w->kind->start_part(w, p->seen.name))
 			fsd_log('W', "dqlitefs: %s", w->error);
 		p->is_counted = false;
-		p->is_unstarted = has_tried = true;
+		p->is_unstarted = true;
 	}
-	return has_tried;
 }

@@ -42,7 +42,10 @@ struct fsd_parts {
 bool fsd_parts_observe(struct fsd_parts *all, const struct fsd_instance_state *observed,
 		       struct fsd_parts_board *board);
 
-/* Starts the failed parts whose back-off has ended, or with `is_ordered` all that are down. Returns whether it has tried any. */
-bool fsd_parts_restart(struct fsd_parts *all, struct fsd_workload *w, bool is_ordered);
+/* Would fsd_parts_restart() start any? */
+bool fsd_parts_are_due(struct fsd_parts *all, bool is_ordered);
+
+/* Starts the failed parts whose back-off has ended, or with `is_ordered` all that are down. */
+void fsd_parts_restart(struct fsd_parts *all, struct fsd_workload *w, bool is_ordered);
 
 #endif

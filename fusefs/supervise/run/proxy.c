@@ -15,6 +15,9 @@
 #include <xxhash.h>
 #include "client/bindings.h"
 #include "client/cli.h"
+#include "conditions/inquiry.h"
+#include "conditions/takeover.h"
+#include "mount/mountinfo.h"
 #include "raftlog.h"
 #include "scope.h"
 #include "supervise/base/step.h"
@@ -298,10 +301,22 @@ static bool has_finished(const struct fsd_workload *w, const char *name)
 	return false;
 }
 
-/* Follows the parts after a look, and restarts those that are due. */
-static void tend_parts(struct proxy *p, bool is_ordered)
+/* Makes sure that what starts now finds the cluster's files, and does not write beneath the mount or a bind. */
+static int ensure_directories(struct fsd_workload *w)
+{
+	struct fsd_mountinfo mount;
+
+	if (fsd_mountinfo_at(w->mountpoint, &mount) || strcmp(mount.fstype, FSD_FSTYPE) != 0)
+		return fsd_step_fail(w, -EXDEV, "%s does not show the cluster's files",
+				     w->mountpoint);
+	return fsd_bindings_ensure(w->mountpoint, w->error);
+}
+
+/* Follows the parts after a look, and restarts those that are due. Fails if they must not start on this machine. */
+static int tend_parts(struct proxy *p, bool is_ordered)
 {
 	const bool were_up = p->are_parts_up;
+	int rv;
 
 	for (unsigned i = 0; i < p->observed.part_count; i++) {
 		struct fsd_part_state *part = &p->observed.parts[i];
@@ -310,8 +325,15 @@ static void tend_parts(struct proxy *p, bool is_ordered)
 				     has_finished(p->w, part->name);
 	}
 	p->are_parts_up = fsd_parts_observe(&p->parts, &p->observed, &p->board->parts);
-	if (fsd_parts_restart(&p->parts, p->w, is_ordered) || were_up != p->are_parts_up)
+	if (were_up != p->are_parts_up)
 		p->changed_ms = rlog_clock_ms();
+	if (!fsd_parts_are_due(&p->parts, is_ordered))
+		return 0;
+	rv = ensure_directories(p->w);
+	if (!rv)
+		fsd_parts_restart(&p->parts, p->w, is_ordered);
+	p->changed_ms = rlog_clock_ms();
+	return rv;
 }
 
 /* Waits until the workload ends, and returns why; NULL after SIGTERM. An operator's stop outlasts a silent manager. */
@@ -333,7 +355,10 @@ static const char *watch(struct proxy *p)
 			return "it did not start";
 		} else {
 			mark(p);
-			tend_parts(p, is_ordered);
+			if (tend_parts(p, is_ordered)) {
+				SAY('W', "%s", p->w->error);
+				return "a part could not start";
+			}
 			publish(p);
 			if (hold(p))
 				SAY('W', "%s", p->w->error);
@@ -447,7 +472,7 @@ bool fsd_proxy_start(struct fsd_workload *w, struct fsd_proxy_board *board,
 	board->state = FSD_PROXY_STARTING;
 	board->instance = 0;
 	board->stop_is_planned = board->crashes = board->is_overdue = false;
-	board->stop_has_timed_out = false;
+	board->stop_has_timed_out = board->is_extended = false;
 	memset(&board->parts, 0, sizeof(board->parts));
 	board->progress_ms = rlog_clock_ms();
 	snprintf(board->cause, sizeof(board->cause), "its supervisor was killed");
@@ -495,6 +520,31 @@ bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board 
 	board->progress_ms = rlog_clock_ms();
 	return is_starting &&
 	       (w->kind->is_container || (!fsd_workload_is_timed(w) && !fsd_unit_has_stop_job(w)));
+}
+
+/* Could another machine take the application over, on which its last start has not stalled too? */
+static bool has_successor(const json_t *status)
+{
+	FSD_EACH(member, fsd_at(status, "members")) {
+		const struct fsd_candidate c = fsd_takeover_candidate(status, member);
+		const json_t *report = fsd_entry_about(fsd_at(status, "application"), member);
+
+		if (!fsd_is_same_node(member, status) && c.report.failover &&
+		    fsd_rank_of(&c) <= FSD_RANK_RESTING &&
+		    !(fsd_flag_at(fsd_member_facts(status, member, "application"), "has_failed") &&
+		      fsd_says_at(report, "last_failure", FSD_PROXY_STALLED)))
+			return true;
+	}
+	return false;
+}
+
+bool fsd_proxy_extend_start(const struct fsd_workload *w, struct fsd_proxy_board *board,
+			    const json_t *status)
+{
+	if (!w->kind->is_container || board->is_extended || !fsd_at(status, "members"))
+		return false;
+	board->is_extended = !has_successor(status);
+	return board->is_extended;
 }
 
 static void await_proxies(struct fsd_run_processes *p, void (*meanwhile)(void *arg), void *arg)

@@ -14,6 +14,9 @@
 #include "supervise/run/parts.h"
 #include "supervise/run/process.h"
 
+/* The cause of a failure, which other machines read. */
+#define FSD_PROXY_STALLED "its start makes no progress"
+
 enum fsd_proxy_state {
 	FSD_PROXY_STARTING,
 	FSD_PROXY_UP,
@@ -39,6 +42,7 @@ struct fsd_proxy_board {
 	_Atomic uint64_t
 		progress_ms; /* when the current start or stop began, or last made progress */
 	uint64_t activity;   /* of the mount, as last observed */
+	bool is_extended;    /* the current start */
 };
 
 /* A new board, which lasts as long as the process. NULL: out of memory. */
@@ -66,6 +70,11 @@ void fsd_proxy_observe(struct fsd_proxy_board *board, uint64_t activity);
  * An operator's stop never stalls, because the remedy would start the application. */
 bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board *board,
 				 const struct fsd_run_health *health);
+
+/* Does a start of containers that has stalled get that time again? It does once, if the node's `status` shows no machine on which
+ * it might do better. Without a status it does not. */
+bool fsd_proxy_extend_start(const struct fsd_workload *w, struct fsd_proxy_board *board,
+			    const json_t *status);
 
 /* Does a proxy supervise the workload at the moment? */
 bool fsd_proxy_is_present(const struct fsd_workload *w);

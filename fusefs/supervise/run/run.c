@@ -640,6 +640,23 @@ static void follow_restart(struct run *r)
 	r->instance = instance;
 }
 
+/* Has the workload's start used up its time? */
+static bool is_overdue(struct run *r)
+{
+	json_auto_t *status = NULL;
+
+	if (!fsd_proxy_start_has_stalled(r->options->workload, r->board, &r->health))
+		return false;
+	status = fsd_query_ask(&r->node.query, fsd_client_brief_status());
+	r->board->is_overdue = !fsd_proxy_extend_start(r->options->workload, r->board, status);
+	SAY('W',
+	    "the start of %s is slow, and %s: if it needs that long, give --health and a longer --health-start-period",
+	    r->name,
+	    r->board->is_overdue ? "is given up"
+				 : "goes on because no other machine would do better");
+	return r->board->is_overdue;
+}
+
 /* Runs the health checks, and restarts the instance if they fail, if its files are revoked, or on an operator's order. */
 static void watch_command(struct run *r)
 {
@@ -659,9 +676,8 @@ static void watch_command(struct run *r)
 		}
 	}
 	follow_instance(r);
-	if (r->board && fsd_proxy_start_has_stalled(r->options->workload, r->board, &r->health)) {
-		r->board->is_overdue = true;
-		recover(r, "its start makes no progress");
+	if (r->board && is_overdue(r)) {
+		recover(r, FSD_PROXY_STALLED);
 		return;
 	}
 	why = needs_checks(r) ? fsd_run_health_advance(&r->health, &r->processes) : NULL;

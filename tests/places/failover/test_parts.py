@@ -98,6 +98,18 @@ def test_worker_that_cannot_start_keeps_no_later_unit_down(site):
     assert len(site.instances()) == 1
 
 
+def test_worker_does_not_restart_without_the_clusters_files(site):
+    supervise(site, web=WEB, worker=WORKER)
+    site.sh(f"mount -t tmpfs other {MOUNT}")
+    try:
+        site.sh("echo 1 >/srv/beats/code")
+        wait("the supervisor has acted", lambda: starts(site) > 1 or not site.is_running())
+        assert starts(site) == 1 and f"{MOUNT} does not show the cluster's files" in site.journal()
+    finally:
+        site.sh(f"rm /srv/beats/code; umount -l {MOUNT}")
+    site.wait_instance(2)
+
+
 def test_operator_stops_a_failing_worker_between_its_restarts(site):
     supervise(site, web=WEB, worker=f"{WORKER}\nRestart=always\nRestartSec=600")
     site.sh("echo 1 >/srv/beats/code")

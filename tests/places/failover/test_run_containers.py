@@ -159,9 +159,20 @@ def test_start_that_hangs_keeps_nothing_running_on_a_former_leader(site):
 
 
 @pytest.mark.parametrize("machine", ["trixie"], indirect=True)
-def test_start_that_hangs_ends_within_six_minutes(site):
-    until("it has been stopped", start_endless_migration(site), 360, 2)
+def test_start_that_hangs_beside_a_standby_ends_within_six_minutes(site):
+    site.sh(f"systemd-run --collect --unit=peer dqlitefs run {PEER} --on-leader --failover-after 3 -- sleep 600")
+    try:
+        until("it has been stopped", start_endless_migration(site), 360, 2)
+    finally:
+        site.sh("systemctl stop peer")
     assert site.report()["last_failure"] == "its start makes no progress"
+
+
+@pytest.mark.parametrize("machine", ["trixie"], indirect=True)
+def test_slow_start_goes_on_if_no_other_machine_can_take_over(site):
+    has_ended = start_endless_migration(site)
+    until("the deadline has passed", lambda: "is slow" in site.journal() or has_ended(), 360, 2)
+    assert "goes on" in site.journal() and not has_ended() and site.report()["failures"] == 0
 
 
 def test_compose_project_fails_over_with_docker(site):
