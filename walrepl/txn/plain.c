@@ -461,6 +461,23 @@ bool wrep_plain_size_is_doubtful(const struct wrep_db *db)
 	return wrep_delegating(db->w) && !wrep_stale_has_lease(db->w);
 }
 
+#define LEASE_WAIT_MS 1000
+
+/* Must the truncation `w` of a doubtful size wait for the read lease? One that changes the size waits only briefly, because a
+ * probation (fresh/stale.h) can last for minutes. wrep_wait_is_late() cannot measure that: it starts over after -EROFS. */
+static bool awaits_lease(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	const struct wrep_request *request = w->op->request;
+	struct stat st;
+
+	if (db->overlay && wrep_overlay_dirty(db->overlay))
+		return false;
+	if (request && wrep_now_ms() < request->arrived_ms + LEASE_WAIT_MS)
+		return true;
+	return !fstat(w->file->fd, &st) &&
+	       size_after(w, (uint64_t)st.st_size) == (uint64_t)st.st_size;
+}
+
 /* Truncates the file. Without a note (unsynced.h), no rename would learn that the truncation was
  * lost, so the call then waits for the commit. */
 static int cut(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
@@ -484,8 +501,7 @@ static int cut_at_open(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock
 
 int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w)
 {
-	if (db->files[WREP_DB] == w->file && wrep_plain_size_is_doubtful(db) &&
-	    !(db->overlay && wrep_overlay_dirty(db->overlay)))
+	if (db->files[WREP_DB] == w->file && wrep_plain_size_is_doubtful(db) && awaits_lease(db, w))
 		return wrep_delegation_ask(db);
 	return cut(db, w);
 }

@@ -63,11 +63,11 @@ bool wrep_plain_takes_open(const struct wrep_db *db, int flags) REQUIRES(db->loc
 
 /* Writes or truncates a regular file. 0; WREP_AGAIN: a commit is undecided; -EROFS: this node may not write; -EFBIG; -errno. */
 int wrep_plain_write(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
-/* As wrep_plain_write(), for an application's truncation. Also -EROFS if that is the first change of a doubtful size. */
+/* As wrep_plain_write(), for an application's truncation. Also -EROFS while that waits for the read lease. */
 int wrep_plain_truncate(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock);
 /* May another node have written the file, although this one believes that it holds the delegation? A commit would find that
- * out. The truncation of an empty file commits nothing, so it has to wait for the read lease. Others wait too, instead of
- * failing at their commit. */
+ * out. The truncation of an empty file commits nothing, so it has to wait for the read lease. Others that keep the size
+ * wait too, instead of failing at their commit. The rest wait for a second at most. */
 bool wrep_plain_size_is_doubtful(const struct wrep_db *db);
 /* Begins the commit of a complete upload before an open that may be SQLite's, which then waits for it. No lock held. */
 void wrep_plain_prepare_open(struct wrep_db *db, int flags, struct wrep_op *op);

@@ -13,6 +13,7 @@ import local_connections
 from conditions import provokes
 from freshness import fresh_nodes, reads
 from harness import PROGRAM, Cluster, Connection, run, until
+from interpreters import Program
 from local_connections import counter, value
 
 connect = local_connections.connect  # a fixture
@@ -227,6 +228,27 @@ def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
     follower.kill9()
     commit(0)
     assert reads(leader)["timeouts"] == 1
+
+
+def test_node_that_stays_late_changes_the_size_of_a_regular_file(cluster, connect):
+    """A long reader keeps the node from applying the commit, so it gets no new read lease."""
+    leader, follower, _ = fresh_nodes(cluster)
+    writer, program = counter(connect(leader.path("a.db")), "DELETE"), Program(follower)
+    program.do("fd = open('file', O_RDWR | O_CREAT); write(fd, b'text'); fsync(fd)")
+    with Connection(follower, "a.db") as reader:
+        reader.execute("BEGIN")
+        assert reader.value("SELECT n FROM t") == 0
+        follower.pause()
+        try:
+            writer.execute("UPDATE t SET n = 1")
+            until("the reader is late", lambda: reads(leader)["late_nodes"])
+        finally:
+            follower.resume()
+        until("it knows", lambda: reads(follower)["stale_because"] == "it has not confirmed a commit in time")
+        for call in "ftruncate(fd, 3)", "truncate('file', 2)", "posix_fallocate(fd, 0, 4)":
+            program.do(f"{call}; fsync(fd)")
+        assert not reads(follower)["fresh"]
+    until("the changes arrive", lambda: leader.path("file").read_bytes() == b"te\0\0")
 
 
 def test_eventual_node_is_never_waited_for(workspace, connect):
