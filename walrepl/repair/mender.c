@@ -62,7 +62,7 @@ static bool mend_databases(struct wrep *w, struct wrep_round *round, bool retrie
 	atomic_store(&w->standing.lacks_database, lacks_database);
 	if (atomic_exchange(&w->transfer.proof_awaits_repair, false) && wrep_goes_on(w))
 		wrep_caught_up_queue(w);
-	return is_any_left;
+	return is_any_left || lacks_database; /* only another round clears that */
 }
 
 /* Repairs the other files, until a proof needs the next round. Returns whether a file may stay damaged. */

@@ -8,7 +8,8 @@
  * One bad page must not stop a large file for long. So the pages around it, the *spot*, come first, and the file serves while
  * the others are compared.
  *
- * A round takes the databases first, then the other files. A file that a call waits for comes next at any time.
+ * A round takes the databases first, then the other files. A file that a call waits for comes next at any time. It also
+ * interrupts the repair of a larger regular file, unless that has interrupted another.
  *
  * After a failed attempt the file is *unrepaired*, and the status shows the obstacle (enum wrep_repair_state). "No node has a
  * copy" needs the word of each member. The mender tries again until the file is whole or removed. A leader hands over if the

@@ -23,6 +23,7 @@
 #include "db/files.h"
 #include "db/state_files.h"
 #include "db/sync.h"
+#include "db/table.h"
 #include "locals.h"
 #include "repair/inside.h"
 #include "repair/page_check.h"
@@ -45,7 +46,8 @@ struct wrep_round {
 	struct wrep_wire wires[RLOG_MEMBERS_MAX];
 	bool has_timed_out[RLOG_MEMBERS_MAX]; /* so the round does not ask that member again */
 	bool lacks_answer;		      /* to a question of the current attempt */
-	bool has_waited; /* for LAG_MS in vain, which further files do not repeat */
+	bool is_interrupted;		      /* a repair waits for that of an urgent file */
+	uint64_t vain_index; /* an entry that the members have not applied within LAG_MS, or 0 */
 	uint8_t page[PAGE_MAX];
 };
 
@@ -55,6 +57,7 @@ struct repair {
 	struct wrep_db *db;
 	int substitute_fd; /* of one that was kept before this repair, or -1 */
 	bool is_isolated;
+	bool is_other_left;    /* a file that has interrupted this repair stays damaged */
 	bool needs_attributes; /* those of the backing file may be wrong */
 	bool has_attributes;   /* `st` has a member's mode, owner and time */
 	struct stat st;
@@ -209,10 +212,14 @@ static bool await_attributes(struct repair *r)
 	db->local.set_attributes = 0;
 	index = MAX(db->w->delivery.current, db->w->delivery.last);
 	pthread_mutex_unlock(&db->lock);
+	/* No further file waits for the same lag. Followers of a busy leader always trail a little, which is another. */
+	if (r->round->vain_index && fetch_attributes(r, r->round->vain_index))
+		return true;
 	while (fetch_attributes(r, index)) {
-		r->round->has_waited |= wrep_now_ms() >= until_ms;
-		if (r->round->has_waited)
+		if (wrep_now_ms() >= until_ms) {
+			r->round->vain_index = index;
 			return true;
+		}
 		usleep(2000);
 	}
 	return false;
@@ -518,6 +525,37 @@ static int fetch_wanted(struct repair *r)
 	return r->wanted_count ? -ENODATA : 0;
 }
 
+static bool is_regular_and_larger(struct wrep_db *db, struct wrep_db *other)
+{
+	uint64_t bytes;
+
+	pthread_mutex_lock(&other->lock);
+	bytes = wrep_version_bytes(&other->state);
+	pthread_mutex_unlock(&other->lock);
+	LOCK_SCOPE(db->lock);
+	return db->state.plain && wrep_version_bytes(&db->state) > bytes;
+}
+
+// NOLINTBEGIN(misc-no-recursion): is_interrupted allows one level
+/* Repairs the file that a call waits for, if that may interrupt `r` (mender.h). No answer of a member may be in use. */
+static void let_urgent_pass(struct repair *r)
+{
+	struct wrep_round *round = r->round;
+	const uint64_t id = atomic_load(&round->w->repair->urgent_id);
+	const bool lacks_answer = round->lacks_answer;
+	struct wrep_db *urgent;
+
+	if (!id || id == r->db->id || round->is_interrupted)
+		return;
+	urgent = wrep_db_by_id(round->w, id);
+	round->is_interrupted = true;
+	if (urgent && is_regular_and_larger(r->db, urgent))
+		r->is_other_left |= wrep_round_mend(round, urgent, false);
+	round->is_interrupted = false;
+	round->lacks_answer = lacks_answer;
+	wrep_db_unref(urgent);
+}
+
 /* Repairs the pages around the spot, or all if there is none. */
 static int mend_pages(struct repair *r)
 {
@@ -529,6 +567,8 @@ static int mend_pages(struct repair *r)
 		if (!rc &&
 		    r->wanted_count == MIN(WANTED_MAX, WREP_STREAM_PAGES_BYTES / r->page_size))
 			rc = fetch_wanted(r);
+		if (!rc && pgno % WANTED_MAX == 0)
+			let_urgent_pass(r);
 	}
 	return rc < 0 ? rc : fetch_wanted(r);
 }
@@ -927,7 +967,7 @@ bool wrep_round_mend(struct wrep_round *round, struct wrep_db *db, bool retries)
 		atomic_fetch_add(&db->w->transfer.repairs, 1);
 	}
 	if (!rc || rc == -ECANCELED)
-		return false;
+		return r.is_other_left;
 	if (rc == -EIO && !wrep_has_only_copy(db->w)) /* another node has a better disk */
 		wrep_fatalf(db->w,
 			    "cannot repair a damaged file name=%s error=\"%s\"; %s and mount again",
@@ -937,6 +977,7 @@ bool wrep_round_mend(struct wrep_round *round, struct wrep_db *db, bool retries)
 		note_failure(&r, rc);
 	return true;
 }
+// NOLINTEND(misc-no-recursion)
 
 struct wrep_round *wrep_round_new(struct wrep *w)
 {

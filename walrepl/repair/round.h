@@ -10,7 +10,8 @@ struct wrep_round;
 struct wrep_round *wrep_round_new(struct wrep *w); /* NULL: out of memory */
 void wrep_round_free(struct wrep_round *round);
 
-/* Repairs the file if it is damaged; an unrepaired one only if `retries`. Returns whether it stays damaged. */
+/* Repairs the file if it is damaged; an unrepaired one only if `retries`. Returns whether it stays damaged, or one that
+ * has interrupted its repair. */
 bool wrep_round_mend(struct wrep_round *round, struct wrep_db *db, bool retries);
 
 /* Is it a database that this node cannot repair for a reason of its own? */

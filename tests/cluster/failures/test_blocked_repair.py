@@ -204,3 +204,24 @@ def test_start_and_a_waiting_call_overtake_the_repair_of_other_files(trio, kill_
     until("all are repaired", lambda: not repairs(node))
     order = re.findall(r"is repaired database=(\S+)", node.log_text())
     assert (order[0], order[2]) == ("app.db", last)
+
+
+def test_waiting_call_overtakes_a_larger_file_that_is_being_repaired(trio, kill_at, tmp_path):
+    gate, large, content = tmp_path / "gate", "uploads/large", CONTENT * 64
+    trio.leader().path(large).write_bytes(content)
+    trio.wait_equal()
+    restart(trio)
+    node = trio.followers()[0]
+    node.stop()
+    os.truncate(node.data / large, 0)
+    os.mkfifo(gate)
+    stop = ["KILL_CALL=openat", "KILL_SUFFIX=damaged-[0-9]*", "KILL_WHEN=before", "KILL_N=1", f"KILL_WAITS={gate}"]
+    node.prefix = ["env", f"LD_PRELOAD={kill_at}", *stop]
+    node.launch()
+    with held_at(gate, "the mender has begun the large file"):
+        node.wait_mounted(60)
+        (node.data / UPLOADS[0]).unlink()
+        assert_bad_message(node.path(UPLOADS[0]).stat)
+    until("both are repaired", lambda: node.log_text().count("is repaired") == 2)
+    assert re.findall(r"is repaired database=(\S+)", node.log_text()) == [UPLOADS[0], large]
+    assert (node.path(UPLOADS[0]).read_bytes(), node.path(large).read_bytes()) == (CONTENT, content)

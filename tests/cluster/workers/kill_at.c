@@ -1,8 +1,8 @@
 /* A preloaded library that kills its process at a chosen system call, to hit instants that no
  * timer hits. Settings (environment):
  *
- *   KILL_CALL    open, pwrite, ftruncate, unlink, fdatasync, unlinkat; "state": whatever changes a node's state
- *                directory: the last five and write, pwritev2, mkdir, rmdir, rename, renameat, renameat2,
+ *   KILL_CALL    open, openat, pwrite, ftruncate, unlink, fdatasync, unlinkat; "state": whatever changes a node's
+ *                state directory: the last five and write, pwritev2, mkdir, rmdir, rename, renameat, renameat2,
  *                fsync
  *   KILL_SUFFIX  only calls on files whose path ends so; a pattern, as of fnmatch()
  *   KILL_WHEN    before, after: the call itself is made, or not
@@ -122,6 +122,19 @@ int open64(const char *path, int flags, ...)
 	va_start(more, flags);
 	before(counts);
 	fd = NEXT(open64)(path, flags, __OPEN_NEEDS_MODE(flags) ? va_arg(more, mode_t) : 0);
+	after(counts);
+	va_end(more);
+	return fd;
+}
+
+int openat64(int dir, const char *path, int flags, ...)
+{
+	int counts = is_chosen("openat") && path_matches(path), fd;
+	va_list more;
+
+	va_start(more, flags);
+	before(counts);
+	fd = NEXT(openat64)(dir, path, flags, __OPEN_NEEDS_MODE(flags) ? va_arg(more, mode_t) : 0);
 	after(counts);
 	va_end(more);
 	return fd;
