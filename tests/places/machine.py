@@ -50,8 +50,9 @@ MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
 # For arm64, a processor that has pages of 16 KiB and no pointer authentication, which is slow to emulate.
 # For x86, one thread for both processors: with two, one may still run the breakpoint that Linux puts into its own code
 # while it switches a tracepoint on, as the daemon makes it do. The kernel then panics with "Oops: int3".
+# And no cmpxchg16b: qemu 7.2 can leave garbage in the flags after it, and the allocator of Linux 6.12 then panics.
 EMULATED = {
-    "x86_64": ["-accel", "tcg,thread=single", "-cpu", "Nehalem"],
+    "x86_64": ["-accel", "tcg,thread=single", "-cpu", "Nehalem,-cx16"],
     "aarch64": ["-accel", "tcg", "-cpu", "neoverse-n1"],
 }
 BOARDS = {"x86_64": ("pc", "ttyS0"), "aarch64": ("virt,gic-version=max", "ttyAMA0")}
