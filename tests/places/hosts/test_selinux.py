@@ -42,6 +42,13 @@ def assert_refusals_spare_the_application(machine):
     assert succeeded(machine.sh(f"restorecon -RF {DIRECTORY}; systemctl show -P MainPID apache2")) == pid
 
 
+def undo(machine):
+    """False: the leader is new. It removes no member for an election timeout, which is long here."""
+    result = machine.sh(f"dqlitefs setup {DIRECTORY} --undo")
+    assert result.code == 0 or "busy with another change" in result.err, result
+    return result.code == 0
+
+
 @pytest.mark.soak
 def test_confined_web_server_moves_to_a_standby_and_survives_the_undo(directory):
     with Enforcing(directory, 1, PROGRAM) as first, Enforcing(directory, 2, PROGRAM) as second:
@@ -64,6 +71,6 @@ def test_confined_web_server_moves_to_a_standby_and_survives_the_undo(directory)
         assert_commits(second, 3)
 
         for machine in first, second:
-            succeeded(machine.sh(f"dqlitefs setup {DIRECTORY} --undo"))
+            wait("the undo has ended", lambda: undo(machine))
         assert second.sh(f"findmnt {DIRECTORY}").code == 1
         assert_commits(second, 4)
