@@ -39,11 +39,12 @@ static bool serves(const struct fsd_job *job)
 	       json_is_object(json_object_get(status, "maintenance"));
 }
 
-static bool has_part_down(const struct fsd_job *job)
+static const char *down_part_of(const struct fsd_job *job)
 {
 	json_auto_t *status = fsd_job_status(job);
+	const json_t *part = fsd_member_down_part(status, json_object_get(status, "leader"));
 
-	return fsd_member_down_part(status, json_object_get(status, "leader"));
+	return part ? fsd_setup_text("%s", fsd_text_at(part, "name")) : NULL;
 }
 
 void fsd_rollback_prepare(struct fsd_job *job)
@@ -55,7 +56,7 @@ void fsd_rollback_prepare(struct fsd_job *job)
 	if (before.is_first || job->request->is_dry_run)
 		return;
 	job->was_down = !serves(job);
-	job->had_part_down = has_part_down(job);
+	job->down_part = down_part_of(job);
 	/* After an operator has moved the node, the record's address no longer works. */
 	before.can_revert = !job->was_down && !fsd_job_edited_listen(job);
 	before.running = fsd_members_added_and_running(job);

@@ -583,6 +583,9 @@ static int check_beyond_spot(struct repair *r)
 	r->spot = 0;
 	r->is_isolated = false;
 	for (uint32_t pgno = 1;; pgno++) {
+		if (pgno % WANTED_MAX == 0)
+			let_urgent_pass(r);
+
 		const int rc = check_page(r, pgno);
 		LOCK_SCOPE(db->lock);
 

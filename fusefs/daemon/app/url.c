@@ -62,6 +62,21 @@ static void remember(struct fsd *fs, const json_t *request, enum way way)
 		fsd_setting_set(fs, FSD_URL_SETTING, text);
 }
 
+/* A leader's request may never leave its machine. So its answer counts only as far as one has reached another member. */
+static json_t *learn_as_leader(struct fsd *fs, const json_t *request, enum way answered)
+{
+	const enum way remembered = known_way(fs, request, fs->daemon->identity.node);
+	enum way of_any = NO_WAY;
+	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	for (unsigned i = 0; i < status.member_count; i++)
+		of_any = MAX(of_any, known_way(fs, request, status.members[i].id));
+	if (MIN(answered, of_any) > remembered)
+		remember(fs, request, MIN(answered, of_any));
+	return json_pack("{s:b}", "is_known", remembered == BY_NAME);
+}
+
 /* The first floating address of the leader, as a new string; or NULL. */
 static json_t *floating_address(const struct fsd *fs)
 {
@@ -117,6 +132,8 @@ json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 
 	if (address)
 		return json_pack("{s:O}", "try", address);
+	if (fsd_flag_at(request, "leads"))
+		return learn_as_leader(fs, request, has_answered ? way : NO_WAY);
 	fact = json_pack("{s:O?, s:s, s:b, s:O?, s:I, s:b, s:b}", "host", fsd_at(request, "host"),
 			 "state",
 			 has_answered ? "answers"

@@ -21,8 +21,9 @@
 #define FSD_URL_SETTING "url"
 
 /* Answers root's request {"command": "url", "url": TEXT without a login, "host": TEXT, "by_name": BOOL, "cause": TEXT or null,
- * "took_ms": N, "is_local": BOOL}.
+ * "took_ms": N, "is_local": BOOL, "leads": BOOL}.
  * Returns {"try": ADDRESS} if the caller should repeat its request there, and otherwise {"is_failing": BOOL}.
+ * A leader's request gives no fact. It lets that node judge as soon as it is a standby, and gets {"is_known": BOOL} once it can.
  * [any thread that may wait] */
 json_t *fsd_url_answer(struct fsd *fs, const json_t *request);
 

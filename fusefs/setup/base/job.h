@@ -74,7 +74,7 @@ struct fsd_job {
 	bool has_warned_of_archive;	  /* that it may have the files of another cluster */
 	bool has_told_all;		  /* all members have got the invitation from this run */
 	/* rollback.h */
-	bool had_part_down;	/* the leader's instance lacked a part before this run */
+	const char *down_part;	/* of the leader's instance, before this run; or NULL */
 	bool was_down;		/* the cluster did not serve the application before this run */
 	bool is_all_or_nothing; /* a failure on any machine undoes the setup */
 	bool is_rolling_back, is_rolled_back;

@@ -148,6 +148,14 @@ static bool changes_only_others(const struct fsd_job *job)
 	       fsd_plan_says(&job->plan, FSD_PLAN_RUN_SUM, recorded[FSD_PLAN_RUN_SUM]);
 }
 
+/* Is no part down on that member, except the one that was down before this run? */
+static bool has_its_parts(const struct fsd_job *job, const json_t *status, const json_t *member)
+{
+	const json_t *part = fsd_member_down_part(status, member);
+
+	return !part || (job->down_part && fsd_says_at(part, "name", job->down_part));
+}
+
 bool fsd_await_application(struct fsd_job *job)
 {
 	const uint64_t latest_ms = rlog_clock_ms() + FSD_APP_START_MAX_MS;
@@ -175,8 +183,7 @@ bool fsd_await_application(struct fsd_job *job)
 		json_t *own =
 			entry_of(status, "application", "node", json_object_get(status, "node"));
 
-		steady = fsd_says_at(own, "state", "running") &&
-					 (job->had_part_down || !fsd_member_down_part(status, own))
+		steady = fsd_says_at(own, "state", "running") && has_its_parts(job, status, own)
 				 ? steady + 1
 				 : 0;
 		if (steady == needed ||

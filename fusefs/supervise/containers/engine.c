@@ -254,14 +254,15 @@ static const json_t *last_to_change(const json_t *containers)
 	return last;
 }
 
-/* Is it no part of the application, such as a tool that an operator has started? The hold has taken a restart policy's duty. */
-static bool is_extra(const struct fsd_workload *w, const json_t *c)
+/* Is it no part of the application, such as a tool that an operator has started? If it has crashed, the hold has taken its restart
+ * policy's duty. */
+static bool is_extra(struct fsd_workload *w, const json_t *c)
 {
 	const json_t *services = json_object_get(w->memory, "services");
 
 	return json_object_size(services) &&
 	       !json_object_get(services, fsd_engine_label(c, "service")) &&
-	       !fsd_policy_was_always(w, c);
+	       (!fsd_policy_was_always(w, c) || was_stopped(w, c));
 }
 
 bool fsd_engine_ask_once(struct fsd_workload *w, const json_t *c)

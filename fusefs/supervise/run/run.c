@@ -744,11 +744,15 @@ static void look_after_clients(struct run *r)
 {
 	const char *mountpoint = r->node.query.mount.mountpoint;
 	const bool moves = r->prover.board && r->options->on_leader;
+	enum fsd_url_role role = FSD_URL_IDLE;
 
 	if (moves && r->board && r->seen == FSD_RUN_LEADER && has_instance(r))
 		fsd_claim_advance(&r->claim, &r->processes.claim, mountpoint);
-	fsd_url_watch_advance(&r->url_watch, &r->processes.request, mountpoint,
-			      moves && r->seen == FSD_RUN_FOLLOWER);
+	if (moves && r->seen == FSD_RUN_FOLLOWER)
+		role = FSD_URL_STANDS_BY;
+	else if (moves && r->seen == FSD_RUN_LEADER && r->state == RUNNING)
+		role = FSD_URL_LEADS;
+	fsd_url_watch_advance(&r->url_watch, &r->processes.request, mountpoint, role);
 }
 
 /* The main loop. It reports first: if the reply no longer announces a handover, the role read next shows its outcome. */

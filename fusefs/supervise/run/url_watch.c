@@ -11,11 +11,16 @@
 #include "raftlog.h"
 
 #define PERIOD_MS 30000
-#define RETRY_MS 10000 /* while the URL fails, although it has answered before */
+#define RETRY_MS 10000	/* while the URL fails, although it has answered before */
+#define KNOWN_MS 600000 /* on a leader that the name has answered; `setup` may change the URL */
 #define PATIENCE_MS 5000
 
+/* When the next request is due. It is the child's exit code. */
+enum next { IN_PERIOD, SOON, RARELY };
+
 /* Requests the URL at `host`, or with NULL by its name. Returns the daemon's answer to the report, or NULL. */
-static json_t *request(struct fsd_query *query, const struct fsd_url *url, const char *host)
+static json_t *request(struct fsd_query *query, const struct fsd_url *url, const char *host,
+		       bool leads)
 {
 	json_auto_t *address = json_sprintf("%s:%u", url->host, url->port);
 	char why[FSD_LOOPBACK_WHY_SIZE];
@@ -25,15 +30,15 @@ static json_t *request(struct fsd_query *query, const struct fsd_url *url, const
 	json_t *cause = is_local && !host ? fsd_bytes_json(why) : fsd_site_request(url, host);
 	const uint64_t took_ms = rlog_clock_ms() - began_ms;
 
-	return fsd_query_ask(query, json_pack("{s:s, s:o, s:o, s:b, s:o?, s:o, s:b}", "command",
-					      "url", "url", fsd_bytes_json(url->shown), "host",
-					      fsd_bytes_json(url->host), "by_name", !host, "cause",
-					      cause, "took_ms", fsd_number_json(took_ms),
-					      "is_local", (int)is_local));
+	return fsd_query_ask(query, json_pack("{s:s, s:o, s:o, s:b, s:o?, s:o, s:b, s:b}",
+					      "command", "url", "url", fsd_bytes_json(url->shown),
+					      "host", fsd_bytes_json(url->host), "by_name", !host,
+					      "cause", cause, "took_ms", fsd_number_json(took_ms),
+					      "is_local", (int)is_local, "leads", (int)leads));
 }
 
-/* The child. Returns its exit code, which is 1 if the next request should come soon. */
-static int ask_and_report(const char *mountpoint, const struct fsd_url *url)
+/* The child. */
+static enum next ask_and_report(const char *mountpoint, const struct fsd_url *url, bool leads)
 {
 	json_auto_t *by_name = NULL;
 	struct fsd_query query;
@@ -43,29 +48,34 @@ static int ask_and_report(const char *mountpoint, const struct fsd_url *url)
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	fsd_query_prepare(&query, mountpoint, PATIENCE_MS);
 	if (!fsd_query_is_mounted(&query))
-		return 1;
-	by_name = request(&query, url, NULL);
+		return SOON;
+	by_name = request(&query, url, NULL, leads);
 	is_failing = fsd_flag_at(by_name, "is_failing");
 	if (fsd_string_at(by_name, "try")) {
-		json_auto_t *by_address = request(&query, url, fsd_text_at(by_name, "try"));
+		json_auto_t *by_address = request(&query, url, fsd_text_at(by_name, "try"), leads);
 
 		is_failing = fsd_flag_at(by_address, "is_failing");
 	}
-	return is_failing;
+	return fsd_flag_at(by_name, "is_known") ? RARELY : is_failing ? SOON : IN_PERIOD;
+}
+
+static uint64_t pause_ms(int code)
+{
+	return code == IN_PERIOD ? PERIOD_MS : code == RARELY ? KNOWN_MS : RETRY_MS;
 }
 
 void fsd_url_watch_advance(struct fsd_url_watch *w, struct fsd_run_child *child,
-			   const char *mountpoint, bool stands_by)
+			   const char *mountpoint, enum fsd_url_role role)
 {
 	struct fsd_url url = {0};
 
-	if (!stands_by)
-		w->began_ms = 0;
-	if (!stands_by || child->pid ||
-	    (w->began_ms && rlog_clock_ms() < w->began_ms + (child->code ? RETRY_MS : PERIOD_MS)))
+	if (role != w->role)
+		*w = (struct fsd_url_watch){.role = role};
+	if (role == FSD_URL_IDLE || child->pid ||
+	    (w->began_ms && rlog_clock_ms() < w->began_ms + pause_ms(child->code)))
 		return;
 	w->began_ms = rlog_clock_ms();
 	*child = (struct fsd_run_child){0};
 	if (fsd_url_of_setup(mountpoint, &url) && url.port && !fsd_run_fork(child))
-		_exit(ask_and_report(mountpoint, &url));
+		_exit(ask_and_report(mountpoint, &url, role == FSD_URL_LEADS));
 }

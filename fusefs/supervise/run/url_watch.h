@@ -5,13 +5,16 @@
 
 #include "supervise/run/process.h"
 
+enum fsd_url_role { FSD_URL_IDLE, FSD_URL_STANDS_BY, FSD_URL_LEADS };
+
 /* Begins as all zeros. */
 struct fsd_url_watch {
+	enum fsd_url_role role;
 	uint64_t began_ms; /* of the last request, by rlog_clock_ms(); 0: the next one is due */
 };
 
-/* Starts a request in `child` if one is due, and never waits. Only a machine that `stands_by` makes any. */
+/* Starts a request in `child` if one is due, and never waits. A leader asks only to learn that the URL answers it. */
 void fsd_url_watch_advance(struct fsd_url_watch *w, struct fsd_run_child *child,
-			   const char *mountpoint, bool stands_by);
+			   const char *mountpoint, enum fsd_url_role role);
 
 #endif

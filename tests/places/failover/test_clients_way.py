@@ -121,10 +121,7 @@ def test_failure_counts_only_on_a_standby_that_has_had_an_answer_that_way(first,
     point_name(machines[1:2], ADDRESS)
     standby = form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
     await_own_outcome(standby, state="answers", by_name=True)
-    first.machine.sh(f"mv {first.quoted}/uploads/one {first.quoted}/kept")
     move("10.0.0.2")
-    await_own_outcome(first, state="not-checked", by_name=False)
-    standby.machine.sh(f"cp {first.quoted}/kept {first.quoted}/uploads/one")
     await_own_outcome(first, state="answers", by_name=False)
 
     point_name(machines, None)
@@ -132,6 +129,15 @@ def test_failure_counts_only_on_a_standby_that_has_had_an_answer_that_way(first,
     standby.machine.sh(f"systemctl restart {standby.unit()}")
     await_own_outcome(standby, state="fails", by_name=True)
     await_url(first, state="fails", by_name=True)
+
+
+def test_first_leader_notices_a_name_that_stays_with_it(first, machines):
+    point_name(machines, "10.0.0.1")
+    form(first, machines, f"--url {URL.format(8080)}")
+    setting = f'"{first.status()["node"]}":2'
+    wait("the name has answered it", lambda: first.machine.sh(f"grep -rl '{setting}' /var/lib/dqlitefs"))
+    first.machine.sh(f"dqlitefs transfer {first.quoted} --to 10.0.0.2")
+    await_own_outcome(first, state="fails", by_name=True)
 
 
 def answer_on_loopback(standby):
