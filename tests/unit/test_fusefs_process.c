@@ -89,12 +89,11 @@ static void signal_counts_only_for_the_thread_that_has_it(void **state)
 	pid_t child = fork();
 	int status;
 
+	/* A stopped process handles none. It stops itself, because glibc 2.41 blocks all signals until fork() returns. */
 	if (!child)
-		for (;;)
+		for (raise(SIGSTOP);;)
 			pause();
 	assert_true(child > 0);
-	/* who is stopped handles none */
-	assert_int_equal(kill(child, SIGSTOP), 0);
 	assert_int_equal(waitpid(child, &status, WUNTRACED), child);
 	assert_true(WIFSTOPPED(status));
 	assert_false(fsd_process_has_signal(child));
