@@ -38,6 +38,8 @@ mkdir -p %buildroot/etc/{name} %buildroot/etc/cron.daily %buildroot{directory}
 install -Dm644 /etc/systemd/system/{name}.service %buildroot/etc/systemd/system/{name}.service
 touch %buildroot/etc/settings-{name}
 echo true >%buildroot/etc/cron.daily/{name}.cron
+%preun -p <lua>
+assert(not posix.access("/run/rpm-script-fails"))
 %files
 /etc/systemd/system/{name}.service
 /etc/cron.daily/{name}.cron

@@ -95,7 +95,12 @@ int fsd_packages_owners(struct fsd_workload *w, const char *path, bool has_alias
 	rv = ask(w,
 		 has_alias ? FSD_STRV("dpkg-query", "--search", bare, merged)
 			   : FSD_STRV("dpkg-query", "--search", path),
-		 FSD_STRV(RPM, "--queryformat=%{NAME}\\n", "--file", path), &lines);
+		 FSD_STRV("/usr/bin/env", "LC_ALL=C", RPM, "--queryformat=%{NAME}\\n", "--file",
+			  path),
+		 &lines);
+	/* Without its database, rpm also says that no package owns the path. */
+	if (rv == -EIO && strstr(w->error, "cannot open Packages"))
+		return rv;
 	if (!has_rpm()) {
 		FSD_EACH_STRING(line, lines) /* "A, B: PATH", or a sentence about a diversion */
 			if (strstr(line, ": /") && line[strcspn(line, " ,:")] != ' ')
@@ -128,8 +133,22 @@ int fsd_packages_versions(struct fsd_workload *w, const char *const *names, cons
 		names);
 	AUTO_STRV const char **of_rpm =
 		fsd_strv_concat(FSD_STRV(RPM, "--queryformat=installed %{NAME} %{EVR}\\n"), names);
+	const size_t first = fsd_strv_length(*lines);
+	const int rv = ask(w, of_dpkg, of_rpm, lines);
 
-	return ask(w, of_dpkg, of_rpm, lines);
+	/* If a script of the old version fails, rpm lists both. Its lines are sorted, and equal ones of two architectures are one. */
+	for (size_t i = first + 1; !rv && has_rpm() && i < fsd_strv_length(*lines); i++) {
+		AUTO_STRV const char **one = fsd_strv_split((*lines)[i - 1], " ");
+		AUTO_STRV const char **next = fsd_strv_split((*lines)[i], " ");
+
+		if (!strcmp(fsd_strv_get(one, 1), fsd_strv_get(next, 1)))
+			return fsd_step_fail(
+				w, -EIO,
+				"rpm lists several versions of %s, as after a failed upgrade: remove the old one with 'rpm -e --noscripts'%s",
+				fsd_strv_get(one, 1),
+				w->is_in_setup ? "" : " through 'dqlitefs app exec'");
+	}
+	return rv;
 }
 
 int fsd_packages_needs(struct fsd_workload *w, const char *pattern, const char ***lines)
@@ -209,7 +228,7 @@ bool fsd_packages_are_current(const json_t *installed)
 	return installed && fsd_number_at(installed, "stamp") == fsd_packages_stamp();
 }
 
-json_t *fsd_packages_installed(void)
+json_t *fsd_packages_read(void)
 {
 	const uint64_t stamp = fsd_packages_stamp();
 	json_t *all;
@@ -217,10 +236,16 @@ json_t *fsd_packages_installed(void)
 	if (fsd_packages_are_current(known))
 		return known;
 	all = !has_rpm() ? read_dpkg() : getpid() == impatient ? NULL : read_rpm();
-	if (all) {
-		json_decref(known);
-		known = json_pack("{s:o, s:o}", "stamp", fsd_number_json(stamp), "all", all);
-	}
+	if (!all)
+		return NULL;
+	json_decref(known);
+	known = json_pack("{s:o, s:o}", "stamp", fsd_number_json(stamp), "all", all);
+	return known;
+}
+
+json_t *fsd_packages_installed(void)
+{
+	fsd_packages_read();
 	return known;
 }
 

@@ -27,7 +27,8 @@ int fsd_packages_owners(struct fsd_workload *w, const char *path, bool has_alias
 /* Unless `*name` is set, sets it to the only package that has `path`. The caller frees it. It stays NULL without such a package. */
 int fsd_packages_find(struct fsd_workload *w, const char *path, char **name);
 
-/* Appends a line "STATE NAME VERSION" for each of the `names`. STATE is dpkg's word; rpm has only "installed". */
+/* Appends a line "STATE NAME VERSION" for each of the `names`. STATE is dpkg's word; rpm has only "installed". Fails if rpm
+ * lists several versions of a package. */
 int fsd_packages_versions(struct fsd_workload *w, const char *const *names, const char ***lines);
 
 /* Appends a line "STATE NAME NEEDS" for each package whose name matches the glob `pattern`, in the order of the names. NEEDS has the
@@ -41,7 +42,10 @@ int fsd_packages_files(struct fsd_workload *w, const char *name, const char ***p
 /* ---- all packages ------------------------------------------------------------------------------- */
 
 /* Returns {"stamp": fsd_packages_stamp() at that time, "all": {"NAME VERSION": true}}, borrowed until the next call. It is read again only
- * after a change. If rpm fails or may not be asked, the previous list stays, which at first is NULL. */
+ * after a change. If rpm fails or may not be asked, the result is NULL. A change during the read is no failure. */
+json_t *fsd_packages_read(void);
+
+/* As fsd_packages_read(), but returns the previous list instead of NULL, if there is one. */
 json_t *fsd_packages_installed(void);
 
 /* Does that list describe the present? */

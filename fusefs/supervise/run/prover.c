@@ -183,6 +183,7 @@ static void prove(const struct fsd_prover *p)
 	struct fsd_prover_board *board = p->board;
 	struct fsd_workload *w = o->workload;
 	struct result *result = &board->result;
+	const json_t *packages = p->wants_packages ? fsd_packages_read() : NULL;
 	struct fsd_instance_state observed;
 	int rv = w->is_found ? 0 : fsd_workload_find(w);
 
@@ -190,8 +191,8 @@ static void prove(const struct fsd_prover *p)
 	w->answers = load(board->answers);
 	if (!rv)
 		rv = fsd_workload_look(w, &observed);
-	if (p->wants_packages && !lacks_packages(p))
-		store(fsd_packages_installed(), board->packages, sizeof(board->packages));
+	if (packages)
+		store(packages, board->packages, sizeof(board->packages));
 	else if (p->wants_packages && !rv)
 		rv = fsd_step_fail(w, -EIO, "'rpm -qa' fails or hangs: run that to see why");
 	if (fsd_replaced_package(p->outdated) && !fsd_replaced_here(p->outdated, NULL))
@@ -316,6 +317,13 @@ static const char *own_ban(const struct fsd_prover *p)
 	return fsd_replaced_here(p->outdated, known);
 }
 
+/* Does the list ban this machine, or has a proof yet to tell, by the packages that this process knows? */
+static bool may_be_banned(const struct fsd_prover *p)
+{
+	return own_ban(p) || (fsd_outdated_has_own(p->outdated) && !p->knows_version) ||
+	       (fsd_replaced_package(p->outdated) && p->cleared_round != p->round);
+}
+
 /* Sets the fact of a workload; `missing` is NULL if its proof has passed. Returns why its version must not start, in `barred`;
  * or NULL. */
 static const char *describe(struct fsd_prover *p, const char *missing,
@@ -363,9 +371,11 @@ static void publish(struct fsd_prover *p, const char *error, const char *public_
 		p->fact = json_pack("{s:s, s:o}", "name", name_of(w), "missing",
 				    fsd_bytes_json(public_error));
 	p->is_unfit = w ? error[0] : result->is_covered;
+	/* A list of packages that is merely out of date bans nobody: a start awaits the next one. */
 	p->is_banned =
-		error == barred || (p->is_unfit && p->is_found && p->proof_round == p->round &&
-				    fsd_prover_forbids_start(p));
+		error == barred ||
+		(p->is_unfit && p->is_found && p->proof_round == p->round && p->outdated[0] &&
+		 (may_be_banned(p) || (p->wants_packages && !p->board->packages[0])));
 	json_object_set_new(p->fact, "banned", json_boolean(p->is_banned));
 	if (p->is_unfit || result->is_obstructed ||
 	    (fsd_at(p->fact, "behind") && !result->instance) ||
@@ -430,9 +440,7 @@ bool fsd_prover_forbids_start(const struct fsd_prover *p)
 {
 	if (!p->board || !p->options->workload || !p->outdated[0])
 		return false;
-	return own_ban(p) || lacks_packages(p) ||
-	       (fsd_outdated_has_own(p->outdated) && !p->knows_version) ||
-	       (fsd_replaced_package(p->outdated) && p->cleared_round != p->round);
+	return may_be_banned(p) || lacks_packages(p);
 }
 
 static void begin(struct fsd_prover *p, struct fsd_run_child *child)

@@ -23,13 +23,9 @@ static const char *next(json_t *parts, const char *part)
 
 struct fsd_software fsd_software_read(const json_t *proof)
 {
-	const json_t *installed = fsd_packages_installed();
-
 	return (struct fsd_software){.parts = fsd_version_parts(proof),
-				     .packages = fsd_packages_are_current(installed)
-							 ? json_incref(json_object_get(installed,
-										       "all"))
-							 : NULL};
+				     .packages = json_incref(
+					     json_object_get(fsd_packages_read(), "all"))};
 }
 
 void fsd_software_close(struct fsd_software *s)

@@ -7,10 +7,11 @@ from conditions import provokes
 from small_app import App, joined, machines_for_setup, refused, stop_all, wait
 from small_packages import provide_packages, provide_rpms
 
-# Notes each call. While /run/rpm-fails exists, it cannot list all packages.
+# Notes each call. While /run/rpm-fails exists, it cannot list all packages. While /run/rpm-busy exists,
+# the database changes whenever it does so.
 RPM = """#!/bin/sh
 echo "$*" >>/run/rpm-calls
-case "$*" in *--all) [ ! -e /run/rpm-fails ] || exit 1;; esac
+case "$*" in *--all) [ ! -e /run/rpm-fails ] || exit 1; [ ! -e /run/rpm-busy ] || touch /var/lib/rpm/rpmdb.sqlite;; esac
 exec /usr/bin/rpm.real "$@"
 """
 
@@ -106,6 +107,37 @@ def test_other_rpm_bans_after_a_migration_even_if_rpm_fails(app, machines):
     await_message(app, "standby-unfit", "'rpm -qa' fails")
     standby.machine.sh("rm /run/rpm-fails")
     await_message(app, "standby-unfit", f"application ({app.name}-lib 3:1-1)")
+
+
+def test_upgrade_that_leaves_both_versions_listed_bans_the_old_one(app, machines):
+    standby = rpm_pair(app, machines)
+    app.machine.sh("touch /run/rpm-script-fails")
+    execute(app, f"rpm -U /srv/noarch/{app.name}-2-1.noarch.rpm")
+    assert len(app.machine.sh(f"rpm -q {app.name}").split()) == 2
+    assert f"rpm lists several versions of {app.name}," in json.dumps(app.status()["facts"])
+
+    assert execute(app, f"rpm -e --noscripts {app.name}-1").code == 0
+    app.machine.sh(f"dqlitefs app start {app.quoted}")
+    await_message(app, "standby-unfit", f"application ({app.name} 3:1-1")
+    assert not standby.pid()
+
+
+def test_database_that_changes_while_it_is_read_is_no_failure(app, machines):
+    standby = rpm_pair(app, machines)
+    upgrade(app, "-lib-2")
+    standby.machine.sh("touch /run/rpm-busy")
+    prove_again(standby)
+    wait("several proofs", lambda: standby.machine.sh("cat /run/rpm-calls; echo end").count("--all\n") >= 12)
+    assert "'rpm -qa' fails" not in standby.machine.sh(f"journalctl -u {standby.unit('dqlitefs-run')}")
+    assert "standby-unfit" not in messages(app)
+    assert execute(standby, "rm /run/rpm-busy").code == 0
+
+
+def test_damaged_database_fails_the_proof(app, machines):
+    standby = rpm_pair(app, machines)
+    standby.machine.sh("rm /var/lib/rpm/rpmdb.sqlite*; seq 1000 >/var/lib/rpm/rpmdb.sqlite")
+    prove_again(standby)
+    await_message(app, "standby-unfit", "/usr/bin/rpm --query")
 
 
 def test_configuration_and_cron_jobs_of_an_rpm_are_found(app, machines):
