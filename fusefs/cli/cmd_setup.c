@@ -175,6 +175,14 @@ static const char *kernel_options(const char *option, const char *list)
 		return NULL;
 	is_wrong = line.unknown || line.remount || line.flags & MS_RDONLY || line.argc == 1;
 	for (int i = 1; i < line.argc; i++) {
+		/* These would weaken the mount, or cannot be checked before it. */
+		FSD_EACH_STRING(name, FSD_STRV("-osuid", "-odev", "-omax_read", "-ofscontext",
+					       "-odefcontext", "-orootcontext"))
+			if (!line.unknown && !strncmp(line.argv[i], name, strlen(name))) {
+				fsd_complain("--%s o=%s: setup does not support %s: leave it out",
+					     option, list, name + strlen("-o"));
+				return NULL;
+			}
 		is_wrong |= line.argv[i][1] != 'o';
 		fsd_strv_addf(&lines, "o=%s", line.argv[i] + strlen("-o"));
 	}

@@ -61,7 +61,7 @@ static const struct flag_option flag_options[] = {
 	{"noexec", true, MS_NOEXEC, 0},
 	{"exec", true, 0, MS_NOEXEC},
 	{"nosymfollow", true, MS_NOSYMFOLLOW, 0},
-	{"symfollow", false, 0, MS_NOSYMFOLLOW},
+	{"symfollow", true, 0, MS_NOSYMFOLLOW},
 	{"noatime", true, MS_NOATIME, 0},
 	{"atime", false, 0, MS_NOATIME},
 	{"nodiratime", true, MS_NODIRATIME, 0},

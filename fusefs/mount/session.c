@@ -13,6 +13,7 @@
 #include "guarded.h"
 #include "mount/numbers.h"
 #include "node/log.h"
+#include "node/selinux.h"
 #include "node/stop.h"
 
 #define INIT_TIMEOUT_S 10
@@ -184,6 +185,18 @@ static int take_read_only(struct fuse_args *args, bool *read_only)
 	return rv;
 }
 
+/* The kernel refuses a label while SELinux is off, and a node must still start after such a reboot. */
+static int drop_unusable_label(struct fuse_args *args)
+{
+	static const struct fuse_opt words[] = {{"context=", 0, 1}, FUSE_OPT_END};
+	int has_label = 0;
+	const int rv = fsd_selinux_has_policy() ? 0 : fuse_opt_parse(args, &has_label, words, NULL);
+
+	if (has_label)
+		fsd_log('W', "dqlitefs: SELinux is off, so the mount option context= is left out");
+	return rv;
+}
+
 static struct fuse_session *session_new(struct fsd *fs, const struct fuse_lowlevel_ops *ops,
 					const char *options)
 {
@@ -196,7 +209,8 @@ static struct fuse_session *session_new(struct fsd *fs, const struct fuse_lowlev
 	/* Ours come last and win: fsname is how the other commands find the data directory. */
 	if (fsname && !fuse_opt_add_arg(&args, "dqlitefs") &&
 	    (!options || (!fuse_opt_add_arg(&args, "-o") && !fuse_opt_add_arg(&args, options))) &&
-	    !take_read_only(&args, &fs->read_only) && !fuse_opt_add_arg(&args, fsname) &&
+	    !drop_unusable_label(&args) && !take_read_only(&args, &fs->read_only) &&
+	    !fuse_opt_add_arg(&args, fsname) &&
 	    !fuse_opt_add_arg(&args, "-osubtype=dqlitefs,allow_other,default_permissions") &&
 	    (!fs->uring || !fuse_opt_add_arg(&args, uring)))
 		session = fuse_session_new(&args, ops, sizeof(*ops), fs);

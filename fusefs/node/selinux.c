@@ -21,6 +21,15 @@ enum fsd_selinux_mode fsd_selinux_mode(void)
 	return digit == '1' ? FSD_SELINUX_ENFORCING : FSD_SELINUX_PERMISSIVE;
 }
 
+bool fsd_selinux_has_policy(void)
+{
+	AUTO_CLOSE const int fd = open("/proc/self/attr/current", O_RDONLY | O_CLOEXEC);
+	char own[FSD_SELINUX_LABEL_SIZE] = ""; /* "kernel" without a policy */
+
+	return fsd_selinux_mode() != FSD_SELINUX_OFF ||
+	       (fd >= 0 && read(fd, own, sizeof(own) - 1) > 0 && strchr(own, ':'));
+}
+
 bool fsd_selinux_label_of(const char *path, char out[FSD_SELINUX_LABEL_SIZE])
 {
 	const ssize_t len = lgetxattr(path, ATTRIBUTE, out, FSD_SELINUX_LABEL_SIZE - 1);

@@ -11,6 +11,9 @@ enum fsd_selinux_mode { FSD_SELINUX_OFF, FSD_SELINUX_PERMISSIVE, FSD_SELINUX_ENF
 /* It counts as off in a container that may not change it. */
 enum fsd_selinux_mode fsd_selinux_mode(void);
 
+/* Has the kernel loaded a policy? Only then does it accept a label for a mount. This also holds in a container. */
+bool fsd_selinux_has_policy(void);
+
 /* Reads the label of `path`, without following a link at its end. False if it has none. */
 bool fsd_selinux_label_of(const char *path, char out[FSD_SELINUX_LABEL_SIZE]);
 

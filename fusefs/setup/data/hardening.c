@@ -93,14 +93,16 @@ static const char *find_other_label(const struct fsd_job *job, const char *top, 
 	return found;
 }
 
-/* Refuses for the reason `why`. A permissive policy stops no application, and gets a warning. */
-static bool cannot_label(struct fsd_job *job, const char *why)
+/* Refuses for the reason `why`, which the command `remedy` corrects. A permissive policy stops no application, and gets a warning. */
+static bool cannot_label(struct fsd_job *job, const char *why, const char *remedy)
 {
 	const char *text = fsd_setup_text(
 		"under SELinux, all files of the mount share one label, but %s.\n"
-		"Correct that with restorecon, or choose the label with --mount-option " FSD_CONTEXT_OPTION
-		"=LABEL",
-		why);
+		"Correct that with %s%s",
+		why, remedy,
+		job->request->invitation
+			? ""
+			: ", or choose the label with --mount-option " FSD_CONTEXT_OPTION "=LABEL");
 
 	if (fsd_selinux_mode() == FSD_SELINUX_ENFORCING)
 		return fsd_setup_fail("%s", text);
@@ -112,6 +114,7 @@ static bool cannot_label(struct fsd_job *job, const char *why)
 static bool choose_label(struct fsd_job *job)
 {
 	const char *label = job->plan.of[FSD_PLAN_LABEL];
+	const char *first = fsd_setup_word(fsd_strv_get(fsd_places_replicated(job), 0));
 	char own[FSD_SELINUX_LABEL_SIZE];
 
 	if (label && !fsd_selinux_knows(label))
@@ -122,13 +125,20 @@ static bool choose_label(struct fsd_job *job)
 	if (!label && !job->application.kind) /* setup creates the directory */
 		return true;
 	if (!label)
-		return cannot_label(job, fsd_setup_text("%s is missing or has no label",
-							fsd_places_name(job)));
+		return cannot_label(job,
+				    fsd_setup_text("%s is missing or has no label",
+						   fsd_places_name(job)),
+				    fsd_setup_text("mkdir -p %s && restorecon %s", first, first));
+	if (!fsd_selinux_knows(label))
+		return cannot_label(job,
+				    fsd_setup_text("this machine's policy does not know %s", label),
+				    "restorecon");
 	/* An engine gives each container its own categories, so these would shut out the standbys' containers. */
 	if (strpbrk(label, ",\"\\") || strstr(label, ":s0:c"))
 		return cannot_label(
 			job,
-			fsd_setup_text("%s has categories, which differ between machines", label));
+			fsd_setup_text("%s has categories, which differ between machines", label),
+			"restorecon");
 	job->plan.of[FSD_PLAN_LABEL] = label;
 	fsd_plan_add(&job->plan, FSD_PLAN_HARDENING,
 		     FSD_STRV(fsd_setup_text(FSD_CONTEXT_OPTION "=%s", label)));
@@ -164,8 +174,10 @@ static bool check_label(struct fsd_job *job, const char *const *moving)
 		const char *other = find_other_label(job, path, label_in(option));
 
 		if (other)
-			return cannot_label(job, fsd_setup_text("%s instead of %s", other,
-								label_in(option)));
+			return cannot_label(job,
+					    fsd_setup_text("%s instead of %s", other,
+							   label_in(option)),
+					    "restorecon");
 	}
 	return true;
 }
