@@ -14,7 +14,7 @@ from kernels import NATIVE
 from systems import Borrowed, Stock
 from visitors import Visitors
 
-UNPACK = "rm -rf /root/tar; mkdir /root/tar; tar -xf {} -C /root/tar"
+UNPACK = "rm -rf /root/tar; mkdir /root/tar; (umask 077; tar --no-same-permissions -xf {} -C /root/tar)"
 RUN_INSTALL = "sh /root/tar/*/install"
 # For --nodeps: rpm knows nothing of the libraries that Debian has installed.
 INSTALL = {"deb": "dpkg --install {}", "rpm": "rpm --upgrade --nodeps {}", "tar": f"{UNPACK}; {RUN_INSTALL}"}
@@ -26,8 +26,9 @@ CONFIGURATION = "/etc/needrestart/conf.d/dqlitefs.conf"
 
 def pack(destination, *variables):
     with locked("dist"):
-        output("env", "DPKG_DEB_COMPRESSOR_LEVEL=1", *variables, TOP / "scripts/package", "--no-build", "--all")
-        return Path(shutil.copytree(TOP / "build/dist", destination))
+        variables += ("DPKG_DEB_COMPRESSOR_LEVEL=1", "DQLITEFS_DIST=dist-of-tests")
+        output("env", *variables, TOP / "scripts/package", "--no-build", "--all")
+        return Path(shutil.copytree(TOP / "build/dist-of-tests", destination))
 
 
 @pytest.fixture(scope="module")
@@ -102,6 +103,7 @@ def test_file_is_installed_upgraded_and_removed_without_dpkg(files, later, direc
         install(leader, later, kind)
         assert leader.sh(f"readlink /proc/{pid}/exe; cat {CONFIGURATION}") == "/usr/sbin/dqlitefs (deleted)\n# changed"
         assert site.serving() is leader
+        assert leader.sh("stat -c %a /usr/sbin/dqlitefs") == "755"
         if kind == "rpm":
             assert leader.sh("rpm --query --queryformat '%{RELEASE}' dqlitefs") == "1.1"
         remove(leader, kind)
