@@ -131,8 +131,9 @@ static const char *doubt_of(const struct fsd_job *job, const json_t *last)
 	if (fsd_says_at(last, "name", "stays") || fsd_says_at(last, "name", "silent"))
 		return fsd_setup_text(
 			"But the name in --url %s. %s, and repeat the tour:\n  %s --all",
-			fsd_says_at(last, "name", "stays") ? "has not followed it"
-							   : "does not answer from this machine",
+			fsd_says_at(last, "name", "stays")
+				? "has not followed it"
+				: "did not answer the machine that made the tour",
 			job->plan.of[FSD_PLAN_ADDRESS] ? "Point it at the floating address"
 			: job->plan.of[FSD_PLAN_CLAIM]
 				? "Check that --claim moves it, within a minute"
@@ -154,12 +155,17 @@ static const char *doubt_of(const struct fsd_job *job, const json_t *last)
 	return NULL;
 }
 
-/* Is the last tour older than the URL or --claim, or of a release that did not record what it has reached? */
+/* Is the last tour older than the URL, the address or --claim, or of a release that did not record what it has reached? */
 static bool is_outdated(const struct fsd_job *job, const json_t *last)
 {
 	const char *revision =
 		job->plan.of[FSD_PLAN_REVISION]; /* the Unix time of the last change */
 
+	if (!job->tour &&
+	    (!fsd_plan_says(&job->plan, FSD_PLAN_ADDRESS, job->record.of[FSD_PLAN_ADDRESS]) ||
+	     !fsd_plan_says(&job->plan, FSD_PLAN_CLAIM, job->record.of[FSD_PLAN_CLAIM])) &&
+	    !job->request->invitation)
+		return true;
 	if (job->plan.of[FSD_PLAN_CLAIM] && !job->tour && revision &&
 	    fsd_number_at(last, "at") < strtoull(revision, NULL, 10))
 		return true;
@@ -198,6 +204,11 @@ void fsd_report_result(const struct fsd_job *job)
 		      fsd_places_name(job), job->plan.of[FSD_PLAN_DIRECTORIES] ? "are" : "is",
 		      job->has_changed ? "" : ", and nothing needed a change");
 	report_originals(job);
+	FSD_EACH_STRING(address, fsd_plan_list(&job->record, FSD_PLAN_ADDRESS))
+		if (job->has_changed && !fsd_plan_has(&job->plan, FSD_PLAN_ADDRESS, address))
+			fsd_setup_say(
+				"Clients are no longer served at %s: check that no name leads there.",
+				address);
 	if (job->has_imported)
 		fsd_setup_say(
 			"Check your backup jobs: one that stays on a file system, such as 'restic backup -x /', now skips %s.",

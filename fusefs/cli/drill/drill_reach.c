@@ -423,7 +423,9 @@ static uint64_t name_patience_ms(const struct fsd_drill *d)
 	const bool is_starting = d->name == FSD_NAME_ONLY &&
 				 !fsd_flag_at(fsd_drill_proof(d, d->move.to), "has_health");
 
-	return is_starting ? longest_wait_ms(d) : MIN(NAME_MS, d->timeout_ms);
+	/* Beside a floating address, no DNS record has to change. */
+	return is_starting ? longest_wait_ms(d)
+			   : MIN(d->address_count ? PROXY_MS : NAME_MS, d->timeout_ms);
 }
 
 bool fsd_drill_await_reach(struct fsd_drill *d)

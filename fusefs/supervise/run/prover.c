@@ -61,8 +61,8 @@ struct fsd_prover_board {
 
 /* ---- the child ---------------------------------------------------------------------------------- */
 
-/* Fails if the health check's program is missing. Checks only the first word of a shell command, and accepts a builtin. */
-static int need_health_program(struct fsd_workload *w, const char *const *argv)
+/* Fails if the program of a command is missing. Checks only the first word of a shell command, and accepts a builtin. */
+static int need_program_of(struct fsd_workload *w, const char *what, const char *const *argv)
 {
 	const bool is_shell =
 		!strcmp(argv[0], "/bin/sh") && argv[1] && !strcmp(argv[1], "-c") && argv[2];
@@ -75,7 +75,17 @@ static int need_health_program(struct fsd_workload *w, const char *const *argv)
 	if (is_shell && !strchr(name, '/') &&
 	    !fsd_step_ask(w, FSD_CALL("/bin/sh", "-c", "command -v \"$0\"", name), NULL))
 		return 0;
-	return fsd_proof_need_program(w, "health check's program", name);
+	return fsd_proof_need_program(w, what, name);
+}
+
+static int need_claim_program(struct fsd_workload *w)
+{
+	json_auto_t *record = fsd_units_record(w->mountpoint);
+	const char *command = fsd_string_at(record, "claim");
+
+	return command ? need_program_of(w, "program of --claim",
+					 FSD_STRV("/bin/sh", "-c", command))
+		       : 0;
 }
 
 static void note_undecided(struct fsd_workload *w, struct fsd_prover_board *board)
@@ -210,7 +220,9 @@ static void prove(const struct fsd_prover *p)
 		result->instance = observed.is_gone ? 0 : observed.instance | 1;
 	}
 	if (!rv && o->health.argv)
-		rv = need_health_program(w, o->health.argv);
+		rv = need_program_of(w, "health check's program", o->health.argv);
+	if (!rv)
+		rv = need_claim_program(w);
 	snprintf(result->error, sizeof(result->error), "%s", rv ? w->error : "");
 	memcpy(result->public_error, w->public_error, sizeof(result->public_error));
 	if (result->is_found)

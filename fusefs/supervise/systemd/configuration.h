@@ -1,6 +1,6 @@
 /* The application's configuration files under /etc, as digests that tell nothing without the cluster's secret.
  *
- * The files are those that its packages ship, those that its unit or its containers name, and all in its own folder, such as
+ * The files are those that its packages ship, those that its unit, its containers or --claim name, and all in its own folder, such as
  * /etc/NAME. The record of setup can leave any of them. A file has up to two digests, and equals another machine's if any does:
  *
  *   1. of its path and content

@@ -9,6 +9,7 @@ import time
 import debian
 import pytest
 from conditions import provokes
+from proofs import renew_proofs
 from provider import ADDRESS, ASSIGN, ROUTER, TOKEN, guide_blocks, rented
 from small_app import App, machines_for_setup, refused, stop_all, wait
 from systems import Borrowed, unpack_missing
@@ -58,7 +59,7 @@ def install_script(machines, heading):
     """Returns the options of `setup` that the guide gives with that script, if it has a block with them."""
     script, *options = guide_blocks(heading)
     for machine in machines:
-        machine.sh("install -D /dev/stdin /usr/local/sbin/claim", script)
+        machine.sh("install -D /dev/stdin /etc/claim.sh", script)
     return "".join(options).strip()
 
 
@@ -91,7 +92,7 @@ def test_script_of_the_guide_moves_the_address_and_fails_with_a_wrong_token(mach
     for machine in machines[1], machines[1], machines[0]:
         machine.sh(command)
         assert provider.server == machine.number
-    assert machines[0].run(f"sed -i s/{TOKEN}/expired/ /usr/local/sbin/claim; {command}").code == CURL_HTTP_ERROR
+    assert machines[0].run(f"sed -i s/{TOKEN}/expired/ /etc/claim.sh; {command}").code == CURL_HTTP_ERROR
 
 
 def test_setup_refuses_before_the_outage(first, provider):
@@ -118,16 +119,21 @@ def test_tour_follows_a_routed_address_and_finds_a_machine_that_cannot_claim_it(
     refused(mistyped, "the --claim command exited with 1")
     assert "could not take" not in mistyped.err
 
-    standby.machine.sh("rm /usr/local/sbin/claim")
+    for fault, condition in ("chmod -x", "standby-unfit"), (f"sed -i s/{TOKEN}/expired/", "configuration-differs"):
+        standby.machine.sh(f"chmod +x /etc/claim.sh; {fault} /etc/claim.sh")
+        renew_proofs(first.machine, first.directory)
+        wait(condition, lambda condition=condition: "/etc/claim.sh" in conditions(first).get(condition, ""))
+    wait("its proof passes", lambda: "standby-unfit" not in conditions(first))
     failed = tour(first)
-    assert failed["result"] == "failed" and "the --claim command exited with 127" in json.dumps(failed), failed
+    assert failed["result"] == "failed" and "the --claim command exited with 22" in json.dumps(failed), failed
     assert is_served(first) and "address-taken" not in conditions(first)
+    assert f"no longer served at {ADDRESS}" in first.must("--claim '' --address ''")
 
 
 @provokes("claim-failed")
 def test_call_that_fails_or_hangs_is_a_condition_and_stops_nothing(first, machines, provider):
     install_script(machines, "Hetzner Cloud")
-    standby = form(first, machines, f"--address {ADDRESS} --claim 'SECRET={TOKEN} /usr/local/sbin/claim 4711'")
+    standby = form(first, machines, f"--address {ADDRESS} --claim 'SECRET={TOKEN} /etc/claim.sh 4711'")
     provider.state = "hangs"
     wait("a call hangs", lambda: provider.hanging)
     everything = f"ps -efww; journalctl; dqlitefs status --json {first.quoted}; curl -fsS http://10.0.0.1:7080/metrics"
@@ -182,7 +188,7 @@ def test_tour_follows_a_record_that_nsupdate_moves(first, machines, directory):
     with subprocess.Popen([*words, "-g", "-n1", "-c", "named.conf"], cwd=directory) as named:
         try:
             wait("BIND answers", lambda: first.machine.sh("getent hosts app.example.org"))
-            form(first, machines, f"--claim /usr/local/sbin/claim --url http://app.example.org{PAGE}")
+            form(first, machines, f"--claim /etc/claim.sh --url http://app.example.org{PAGE}")
             passed = tour(first)
             assert passed["result"] == "passed" and first.status()["tour"]["last"]["name"] == "follows", passed
             first.machine.sh(f"dqlitefs drill {first.quoted}")
