@@ -28,12 +28,17 @@ static json_t *hash_of(const json_t *request)
 	return fsd_hex_json(16, XXH3_64bits(url, strlen(url)));
 }
 
+static json_t *read_setting(const struct fsd *fs)
+{
+	char text[FSD_SETTING_SIZE];
+
+	return fsd_setting_get(fs, FSD_URL_SETTING, text) ? json_loads(text, 0, NULL) : NULL;
+}
+
 /* The best way by which the request's URL has ever answered that node. */
 static enum way known_way(const struct fsd *fs, const json_t *request, uint64_t node)
 {
-	char text[FSD_SETTING_SIZE];
-	json_auto_t *all =
-		fsd_setting_get(fs, FSD_URL_SETTING, text) ? json_loads(text, 0, NULL) : NULL;
+	json_auto_t *all = read_setting(fs);
 	json_auto_t *hash = hash_of(request), *id = fsd_hex_json(8, node);
 
 	return json_equal(fsd_at(all, "url"), hash)
@@ -45,7 +50,9 @@ static enum way known_way(const struct fsd *fs, const json_t *request, uint64_t 
  * repeats it. */
 static void remember(struct fsd *fs, const json_t *request, enum way way)
 {
-	json_auto_t *all = json_pack("{s:o}", "url", hash_of(request));
+	json_auto_t *before = read_setting(fs);
+	json_auto_t *all = json_pack("{s:o, s:O?}", "url", hash_of(request), "resolved",
+				     fsd_at(way == BY_NAME ? request : before, "resolved"));
 	AUTO_FREE char *text = NULL;
 	struct rlog_status status;
 
@@ -62,13 +69,18 @@ static void remember(struct fsd *fs, const json_t *request, enum way way)
 		fsd_setting_set(fs, FSD_URL_SETTING, text);
 }
 
-/* A leader's request may never leave its machine. So its answer counts only as far as one has reached another member. */
+/* A leader's request may never leave its machine. So its answer counts only as far as one has reached another member,
+ * and by the name only if that led to the same addresses there. */
 static json_t *learn_as_leader(struct fsd *fs, const json_t *request, enum way answered)
 {
 	const enum way remembered = known_way(fs, request, fs->daemon->identity.node);
+	json_auto_t *setting = read_setting(fs);
 	enum way of_any = NO_WAY;
 	struct rlog_status status;
 
+	if (answered == BY_NAME &&
+	    !json_equal(fsd_at(request, "resolved"), fsd_at(setting, "resolved")))
+		answered = NO_WAY;
 	rlog_status(wrep_log(fs->wrep), &status);
 	for (unsigned i = 0; i < status.member_count; i++)
 		of_any = MAX(of_any, known_way(fs, request, status.members[i].id));

@@ -43,8 +43,9 @@
 struct fsd_prover_board {
 	struct result {
 		bool is_found, needs_sweep, is_covered;
-		bool is_obstructed; /* by what the observation has found */
-		uint64_t instance;  /* 0: none runs */
+		bool has_fingerprint; /* even if a command's program is missing */
+		bool is_obstructed;   /* by what the observation has found */
+		uint64_t instance;    /* 0: none runs */
 		char error[FSD_ERRMSG_SIZE], public_error[FSD_PUBLIC_ERROR_SIZE]; /* workload.h */
 		struct fsd_fingerprint fingerprint;
 		bool has_judged_minors;
@@ -214,6 +215,7 @@ static void prove(const struct fsd_prover *p)
 		read_version(w, board);
 	if (!rv) {
 		rv = fsd_workload_prove(w, &result->fingerprint);
+		result->has_fingerprint = !rv;
 		if (!rv)
 			note_version(board, &result->fingerprint);
 		result->needs_sweep = needs_sweep(w, &observed, !rv);
@@ -342,7 +344,9 @@ static const char *describe(struct fsd_prover *p, const char *missing,
 			    char barred[FSD_PUBLIC_ERROR_SIZE])
 {
 	const struct fsd_workload *w = p->options->workload;
-	const struct fsd_fingerprint *f = missing ? NULL : &p->board->result.fingerprint;
+	const struct result *result = &p->board->result;
+	const struct fsd_fingerprint *f =
+		missing && !result->has_fingerprint ? NULL : &result->fingerprint;
 	const char *old;
 
 	p->fact = fact_of(w, missing, f);

@@ -1,8 +1,10 @@
 /* See url_watch.h. */
 #include "supervise/run/url_watch.h"
 
+#include <netdb.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+#include <xxhash.h>
 #include "client/client.h"
 #include "client/site.h"
 #include "node/addr.h"
@@ -18,6 +20,22 @@
 /* When the next request is due. It is the child's exit code. */
 enum next { IN_PERIOD, SOON, RARELY };
 
+/* A hash of the addresses that the name of HOST:PORT has on this machine, in any order. */
+static json_t *resolved_hash(const char *address)
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE];
+	struct addrinfo *all;
+	uint64_t hash = 0;
+
+	if (fsd_addr_split(address, host, port) ||
+	    getaddrinfo(host, port, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &all))
+		return NULL;
+	for (const struct addrinfo *ai = all; ai; ai = ai->ai_next)
+		hash += XXH3_64bits(ai->ai_addr, ai->ai_addrlen);
+	freeaddrinfo(all);
+	return fsd_hex_json(16, hash);
+}
+
 /* Requests the URL at `host`, or with NULL by its name. Returns the daemon's answer to the report, or NULL. */
 static json_t *request(struct fsd_query *query, const struct fsd_url *url, const char *host,
 		       bool leads)
@@ -30,11 +48,14 @@ static json_t *request(struct fsd_query *query, const struct fsd_url *url, const
 	json_t *cause = is_local && !host ? fsd_bytes_json(why) : fsd_site_request(url, host);
 	const uint64_t took_ms = rlog_clock_ms() - began_ms;
 
-	return fsd_query_ask(query, json_pack("{s:s, s:o, s:o, s:b, s:o?, s:o, s:b, s:b}",
-					      "command", "url", "url", fsd_bytes_json(url->shown),
-					      "host", fsd_bytes_json(url->host), "by_name", !host,
-					      "cause", cause, "took_ms", fsd_number_json(took_ms),
-					      "is_local", (int)is_local, "leads", (int)leads));
+	return fsd_query_ask(query,
+			     json_pack("{s:s, s:o, s:o, s:b, s:o?, s:o, s:b, s:b, s:o?}", "command",
+				       "url", "url", fsd_bytes_json(url->shown), "host",
+				       fsd_bytes_json(url->host), "by_name", !host, "cause", cause,
+				       "took_ms", fsd_number_json(took_ms), "is_local",
+				       (int)is_local, "leads", (int)leads, "resolved",
+				       cause || host ? NULL
+						     : resolved_hash(json_string_value(address))));
 }
 
 /* The child. */

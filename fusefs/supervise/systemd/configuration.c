@@ -185,21 +185,20 @@ static void add_namesake(struct search *s, const char *name, const char *ends)
 	add_tree(s, path);
 }
 
-/* The script of `setup --claim` holds a token that each machine needs. */
-static void add_claim_script(struct search *s)
+/* The files that `setup --claim` names may hold a token, which each machine needs. */
+static void add_claim_files(struct search *s)
 {
 	json_auto_t *record = fsd_units_record(s->w->mountpoint);
-	AUTO_STRV const char **words = fsd_strv_split(fsd_text_at(record, "claim"), " \t;|&");
 
-	if (fsd_strv_length(words))
-		add_tree(s, words[0]);
+	FSD_EACH_PART(word, fsd_text_at(record, "claim"), " \t;|&")
+		add_tree(s, word);
 }
 
 static void find_files(struct search *s)
 {
 	const struct fsd_mentions *mentions = s->w->mentions;
 
-	add_claim_script(s);
+	add_claim_files(s);
 	FSD_EACH_STRING(path, mentions->paths)
 		add_tree(s, path);
 	FSD_EACH(package, mentions->packages) {

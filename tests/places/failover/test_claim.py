@@ -123,6 +123,7 @@ def test_tour_follows_a_routed_address_and_finds_a_machine_that_cannot_claim_it(
         standby.machine.sh(f"chmod +x /etc/claim.sh; {fault} /etc/claim.sh")
         renew_proofs(first.machine, first.directory)
         wait(condition, lambda condition=condition: "/etc/claim.sh" in conditions(first).get(condition, ""))
+        assert first.status()["facts"][standby.status()["node"]]["application"]["version"], "an upgrade needs it"
     wait("its proof passes", lambda: "standby-unfit" not in conditions(first))
     failed = tour(first)
     assert failed["result"] == "failed" and "the --claim command exited with 22" in json.dumps(failed), failed
@@ -184,11 +185,11 @@ def test_tour_follows_a_record_that_nsupdate_moves(first, machines, directory):
     install_script(machines, "A DNS record")
     for machine in machines:
         machine.write("/etc/resolv.conf", f"nameserver {ROUTER}\n")
-        machine.sh("install -Dm600 /dev/stdin /etc/dqlitefs/dns.key", KEY)
+        machine.sh("install -Dm600 /dev/stdin /etc/dns.key", KEY)
     with subprocess.Popen([*words, "-g", "-n1", "-c", "named.conf"], cwd=directory) as named:
         try:
             wait("BIND answers", lambda: first.machine.sh("getent hosts app.example.org"))
-            form(first, machines, f"--claim /etc/claim.sh --url http://app.example.org{PAGE}")
+            form(first, machines, f"--claim '/etc/claim.sh /etc/dns.key' --url http://app.example.org{PAGE}")
             passed = tour(first)
             assert passed["result"] == "passed" and first.status()["tour"]["last"]["name"] == "follows", passed
             first.machine.sh(f"dqlitefs drill {first.quoted}")

@@ -140,6 +140,20 @@ def test_first_leader_notices_a_name_that_stays_with_it(first, machines):
     await_own_outcome(first, state="fails", by_name=True)
 
 
+def test_leader_learns_nothing_from_a_name_that_only_it_takes_for_its_own(first, machines):
+    point_name(machines, ADDRESS)
+    point_name(machines[:1], "10.0.0.1")
+    standby = form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
+    await_own_outcome(standby, state="answers", by_name=True)
+    first.machine.sh("install -D /dev/stdin /usr/local/bin/curl", '#!/bin/sh\n/usr/bin/curl "$@" && touch /srv/asked\n')
+    try:
+        wait("the leader has asked", lambda: not first.machine.run("test -e /srv/asked && ! pgrep fsd-url").code)
+    finally:
+        first.machine.sh("rm /usr/local/bin/curl")
+    first.machine.sh(f"dqlitefs transfer {first.quoted} --to 10.0.0.2")
+    await_own_outcome(first, state="answers", by_name=False)
+
+
 def answer_on_loopback(standby):
     standby.machine.sh("""mkdir -p /srv/old/uploads; touch /srv/old/uploads/one
         systemd-run --unit app0 --collect busybox httpd -f -p 127.0.1.1:8080 -h /srv/old""")
