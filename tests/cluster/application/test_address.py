@@ -264,7 +264,7 @@ def test_check_finds_an_address_that_another_machine_has(segment):
         (["--config=/dev/null"], 2, "add 'address = IP'"),
         ([V4, "--check", "--wait"], 2, "only one of"),
         (["10.213.7.255"], 1, "broadcast address"),
-        (["10.213.9.1"], 1, "none of this machine's networks: choose a free address of the nodes' network\n"),
+        (["10.213.9.1"], 1, "choose a free address of the nodes' network; one that a provider routes needs"),
         (["fd00:9::1"], 1, "none of this machine's networks"),
         ([V4, "--device=eth9"], 1, "'ip link' lists"),
         ([V4, "--device=eth0-with-a-long-name"], 1, "'ip link' lists"),
