@@ -118,7 +118,8 @@ def test_tar_file_refuses_what_cannot_work_and_leaves_no_outdated_file(files, di
     with lan.booted_machines(directory, Borrowed(), 1) as (machine,):
         machine.sh(UNPACK.format(machine.copy(release_files.find(files, "tar", NATIVE))))
         refused(f"{RUN_INSTALL} --prefix=/opt", "takes no arguments")
-        refused("cp -r /root/tar /srv; setpriv --reuid 1000 sh /srv/tar/*/install", "run it as root")
+        machine.sh("cp -r /root/tar /srv; chmod -R go+rX /srv/tar")
+        refused("setpriv --reuid 1000 sh /srv/tar/*/install", "run it as root")
         library = machine.sh("ls /usr/lib/*/libmicrohttpd.so.12")
         machine.sh(f"mv {library} /root")
         refused(RUN_INSTALL, "libmicrohttpd.so.12")
