@@ -94,14 +94,14 @@ static void hung_stop_of_an_operator_is_no_stalled_start(void **state)
 }
 
 /* The leader's status, with one standby whose `run` reports this. */
-static json_t *status_with(const char *state, const char *failure, bool has_failed)
+static json_t *status_with(const char *state, const char *failure, bool has_timed_out)
 {
 	return json_pack(
 		"{s:s, s:{s:s}, s:[{s:s, s:s, s:b}, {s:s, s:s, s:b}], s:[{s:s, s:s}, {s:s, s:s, s:s?}], s:{s:{s:{s:b}}}}",
 		"node", "1", "leader", "node", "1", "members", "node", "1", "role", "voter",
 		"connected", 1, "node", "2", "role", "voter", "connected", 1, "application", "node",
 		"1", "state", "starting", "node", "2", "state", state, "last_failure", failure,
-		"facts", "2", "application", "has_failed", (int)has_failed);
+		"facts", "2", "application", "has_timed_out", (int)has_timed_out);
 }
 
 /* How often a start that keeps stalling is extended. It takes `status`. */
@@ -121,9 +121,11 @@ static unsigned extensions(bool is_container, json_t *status)
 static void slow_start_of_containers_goes_on_only_if_no_standby_might_do_better(void **state)
 {
 	assert_int_equal(extensions(true, status_with("stopped", NULL, false)), 1);
-	assert_int_equal(extensions(true, status_with("standby", FSD_PROXY_STALLED, true)), 1);
-	assert_int_equal(extensions(true, status_with("standby", FSD_PROXY_STALLED, false)), 0);
-	assert_int_equal(extensions(true, status_with("standby", "it exited", true)), 0);
+	assert_int_equal(extensions(true, status_with("standby", "in any words", true)), 1);
+	assert_int_equal(extensions(true,
+				    status_with("standby", "its start makes no progress", false)),
+			 0);
+	assert_int_equal(extensions(true, status_with("standby", "it exited", false)), 0);
 	assert_int_equal(extensions(true, status_with("standby", NULL, false)), 0);
 	assert_int_equal(extensions(true, NULL), 0);
 	assert_int_equal(extensions(false, status_with("stopped", NULL, false)), 0);

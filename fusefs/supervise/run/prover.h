@@ -12,6 +12,7 @@
  *   lacks_packages                true if the machine has neither dpkg nor rpm, so that a unit's version is only a checksum; or absent
  *   checksum, nameless_checksum   of its settings, or null; two machines agree if either one is equal
  *   part                          {"name", "has_failed"} of one that fails, or that an operator has stopped, while the rest runs
+ *   has_timed_out                 the last start here has timed out, and the application has not run here since
  *   has_health                    `run` has a health check
  *   ticket                        the last order for a proof that this one fulfils: daemon/app/fitness.h
  *   undecided, more_undecided     the names of its places that are neither replicated nor left (state.h); true if not all fit

@@ -527,12 +527,10 @@ static bool has_successor(const json_t *status)
 {
 	FSD_EACH(member, fsd_at(status, "members")) {
 		const struct fsd_candidate c = fsd_takeover_candidate(status, member);
-		const json_t *report = fsd_entry_about(fsd_at(status, "application"), member);
 
 		if (!fsd_is_same_node(member, status) && c.report.failover &&
 		    fsd_rank_of(&c) <= FSD_RANK_RESTING &&
-		    !(fsd_flag_at(fsd_member_facts(status, member, "application"), "has_failed") &&
-		      fsd_says_at(report, "last_failure", FSD_PROXY_STALLED)))
+		    !fsd_flag_at(fsd_member_facts(status, member, "application"), "has_timed_out"))
 			return true;
 	}
 	return false;

@@ -14,9 +14,6 @@
 #include "supervise/run/parts.h"
 #include "supervise/run/process.h"
 
-/* The cause of a failure, which other machines read. */
-#define FSD_PROXY_STALLED "its start makes no progress"
-
 enum fsd_proxy_state {
 	FSD_PROXY_STARTING,
 	FSD_PROXY_UP,

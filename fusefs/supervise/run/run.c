@@ -110,7 +110,8 @@ struct run {
 	struct fsd_prover prover;
 	struct fsd_url_watch url_watch;
 	struct fsd_claim claim;
-	bool has_failed; /* and has not run since */
+	bool has_failed;    /* and has not run since */
+	bool has_timed_out; /* its last start has, and it has not run since */
 	uint64_t proved_instance;
 	uint64_t instance; /* of the workload, to which `health` refers */
 	struct parts_view {
@@ -266,9 +267,11 @@ static void report(struct run *r, enum fsd_application_state state)
 		return;
 	fsd_turn_report(&turn, &r->backoff, state, &r->report);
 	r->has_failed &= state != FSD_APP_RUNNING || r->parts.is_failing;
+	r->has_timed_out &= state != FSD_APP_RUNNING;
 	json_object_del(r->prover.fact, "part");
 	json_object_set_new(r->prover.fact, "part", part_fact(r));
 	json_object_set_new(r->prover.fact, "has_failed", json_boolean(r->has_failed));
+	json_object_set_new(r->prover.fact, "has_timed_out", json_boolean(r->has_timed_out));
 	json_object_set_new(r->prover.fact, "stop_timed_out",
 			    json_boolean(r->board && r->board->stop_has_timed_out));
 	sent = r->report;
@@ -385,7 +388,8 @@ static void note_failure(struct run *r, const char *cause)
 /* Counts a failure, and stops the command. The report comes first, so that the daemon can begin a move. */
 static void fail(struct run *r, const char *cause)
 {
-	if (r->board && r->board->is_overdue)
+	r->has_timed_out = r->board && r->board->is_overdue;
+	if (r->has_timed_out)
 		fsd_backoff_time_out(&r->backoff, rlog_clock_ms());
 	else
 		fsd_backoff_fail(&r->backoff, rlog_clock_ms());
@@ -677,7 +681,7 @@ static void watch_command(struct run *r)
 	}
 	follow_instance(r);
 	if (r->board && is_overdue(r)) {
-		recover(r, FSD_PROXY_STALLED);
+		recover(r, "its start makes no progress");
 		return;
 	}
 	why = needs_checks(r) ? fsd_run_health_advance(&r->health, &r->processes) : NULL;
