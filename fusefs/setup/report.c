@@ -158,8 +158,8 @@ static const char *doubt_of(const struct fsd_job *job, const json_t *last)
 /* Is the last tour older than the URL, the address or --claim, or of a release that did not record what it has reached? */
 static bool is_outdated(const struct fsd_job *job, const json_t *last)
 {
-	const char *revision =
-		job->plan.of[FSD_PLAN_REVISION]; /* the Unix time of the last change */
+	/* A revision is at least the Unix time of its change. */
+	const char *revision = job->plan.of[FSD_PLAN_REVISION];
 
 	if (!job->tour &&
 	    (!fsd_plan_says(&job->plan, FSD_PLAN_ADDRESS, job->record.of[FSD_PLAN_ADDRESS]) ||

@@ -1,4 +1,4 @@
-/* Whether clients are served: judges the requests that this standby's `run` makes for the URL of `setup`.
+/* Whether clients are served: judges the requests that this machine's `run` makes for the URL of `setup`.
  *
  * Some machines cannot reach their own name. So a failure counts only once the URL has answered this node that way. The setting
  * "url" remembers that as {"url": HASH, "resolved": HASH, NODE: WAY, ...}. Until the name has answered this node, a request that fails is

@@ -8,7 +8,8 @@
  *   while the URL fails        every 15 seconds
  *   otherwise once an hour     which finds an expired token before a failover needs it
  *
- * The command may hold a token, so no command line, fact or log line has it. The outcome is this node's fact "claim":
+ * The command may hold a token, so no command line or fact has it. The log gets only its output.
+ * The outcome is this node's fact "claim":
  *
  *   "succeeded"  the last call for this instance has succeeded
  *   "failure"    completes "the command ..." once the calls have failed for ten seconds or more; or null

@@ -9,7 +9,7 @@
 
 /* What a machine has at one moment. Each field is an object whose keys are parts. */
 struct fsd_software {
-	json_t *parts;	  /* of the proof; empty if that has failed */
+	json_t *parts;	  /* of the proof; empty if that has found no version */
 	json_t *packages; /* all that are installed; NULL if rpm cannot tell */
 	uint32_t schemas; /* schemas.h; the caller sets it for the moment before a command */
 };

@@ -1,4 +1,4 @@
-/* Lets a standby request the URL of `setup` as a client does, in a child of `dqlitefs run`, so that no answer delays a failover.
+/* Lets each server request the URL of `setup` as a client does, in a child of `dqlitefs run`, so that no answer delays a failover.
  * The child tells the daemon what it has found, and the daemon judges that: daemon/app/url.h. [main thread] */
 #ifndef FUSEFS_SUPERVISE_RUN_URL_WATCH_H
 #define FUSEFS_SUPERVISE_RUN_URL_WATCH_H
