@@ -175,6 +175,8 @@ def test_start_that_times_out_ends_the_turn(site):
     wait("it has tried", lambda: starts(site))
     site.lead(MOUNT, keep=1)
     await_standby(site)
+    status = json.loads(site.sh(f"dqlitefs status {MOUNT} --json"))
+    assert status["facts"][status["node"]]["application"]["has_timed_out"]
 
 
 def test_wanted_units_run_only_beside_the_application(site):
