@@ -99,7 +99,8 @@ def test_an_expected_writer_gets_the_delegation_before_its_snapshot(three, pool)
 
 @pytest.mark.parametrize("node", [0, 1], ids=["same node", "other node"])
 def test_an_expected_writer_that_only_reads_blocks_nobody_and_is_forgotten(three, pool, db, node):
-    a = pool("wal")[0]
+    others = pool("wal")
+    a = others[0]
     with Connection(three.nodes[node], db) as b:
         write_often(b)
         b.execute("BEGIN")
@@ -110,9 +111,11 @@ def test_an_expected_writer_that_only_reads_blocks_nobody_and_is_forgotten(three
         a.execute("BEGIN IMMEDIATE")
         assert b.value("SELECT x FROM t") == b.value("SELECT x FROM t") == 9
         a.execute("COMMIT")
+        # b's first read has asked for the delegation. A commit on its node uses that grant, which could come late.
+        others[node].execute("UPDATE t SET x=x+1")
         write_often(a)
         before = three.nodes[node].status()["delegations"]["grants"]
-        assert b.value("SELECT x FROM t") == 12
+        assert b.value("SELECT x FROM t") == 13
         assert three.nodes[node].status()["delegations"]["grants"] == before
 
 
