@@ -79,6 +79,8 @@ services:
     <<: *common
     command: /usr/sbin/nginx -g "daemon off;"
     ports: ["8080:8080"]
+    # Docker asks the next DNS server for a container that is down. One that is silent would hold nginx up for seconds.
+    dns: 127.0.0.1
     volumes: ["/etc/nginx:/etc/nginx:ro", "/srv/faults:/srv/faults"]
   worker:
     <<: *common
