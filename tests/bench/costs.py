@@ -14,7 +14,7 @@ from site_load import load_site, start_sites
 from spread import ONE, STALL, THREE
 from stage import BASELINE, cpu_us, figures_of, resident_kib, succeed
 from unchanged import chown, reads, tree
-from usual import archive, usual, usual_site
+from usual import archive, usual, usual_import, usual_site
 from vacuum import vacuum
 
 FLOOR, TLS, LEADER = "the FUSE floor", "three nodes with TLS", "the leader of three"
@@ -264,5 +264,5 @@ def django(stage):
 
 
 PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
-PARTS += (everyday, import_slope, vacuum, idle, idle_setup, usual, usual_site, archive)
+PARTS += (everyday, import_slope, vacuum, idle, idle_setup, usual, usual_import, usual_site, archive)
 COSTS = {part.__name__: part for part in PARTS}

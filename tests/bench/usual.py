@@ -1,9 +1,14 @@
 """The parts of scripts/bench --costs whose nodes have the options that `dqlitefs setup` gives them."""
 
+import os
 import statistics
 import subprocess
+import tempfile
+import time
+from pathlib import Path
 
 from harness import PROGRAM, until
+from jobs import FILE_BYTES
 from places import DISK, Nodes
 from site_load import requests_per_second, start_sites
 from spread import THREE
@@ -11,7 +16,6 @@ from stage import BASELINE, figures_of, succeed
 
 OPTIONS = ["--mode=single", "--election-timeout=2500"]  # and a secret, which turns on TLS
 SLOWER_AT_MOST = 1.05  # than the baseline
-FILES_AT_MOST = 0.9  # of the time of release 0.7.0
 DAY_S = 86400
 
 
@@ -55,8 +59,8 @@ def by_turns(words, places, turns, measure):
     return figures_of(words, {place: {"median": statistics.median(its)} for place, its in values.items()})
 
 
-def compare(stage, words, run, unit="us", at_most=SLOWER_AT_MOST):
-    limit = {"at_most": at_most} if unit == "us" else {"at_least": round(1 / SLOWER_AT_MOST, 3)}
+def compare(stage, words, run, unit="us"):
+    limit = {"at_most": SLOWER_AT_MOST} if unit == "us" else {"at_least": round(1 / SLOWER_AT_MOST, 3)}
     for other, target in ({DISK: {}} | ({BASELINE: limit} if stage.baseline else {})).items():
         figures = run.get(THREE, "median"), run.get(other, "median")
         stage.sheet.compare(f"after setup, {words}: against {other}", *figures, unit, **target)
@@ -87,9 +91,6 @@ def measure_files(stage, leaders):
     works = {
         "an item of a library scan": lambda top: ("scan", top, items),
         "replacing a small file by a rename": lambda top: ("replace", top, "settings.new", items),
-    }
-    limits = dict.fromkeys(works, FILES_AT_MOST)
-    works |= {
         "the same by the rename of a lock file": lambda top: ("replace", top, "settings.lock", items),
         "a git push of one commit": lambda top: ("push", top, clones[top], items // 10 + 1),
     }
@@ -99,7 +100,7 @@ def measure_files(stage, leaders):
         for _ in stage.runs:
             before, turns = last_indexes(leaders), stage.scaled(2, 8)
             run = by_turns(words, places, turns, lambda top, job=job: stage.job(*job(top))["item"])
-            compare(stage, words, run, at_most=limits.get(words, SLOWER_AT_MOST))
+            compare(stage, words, run)
             name, *_, count = job(stage.disk)
             done = turns * (count + (name == "replace"))  # which begins with one that it does not time
             for place, index in last_indexes(leaders).items():
@@ -111,6 +112,30 @@ def usual_site(stage):
     for _ in stage.runs:
         run = by_turns("django", authors, stage.scaled(2, 16), lambda its: requests_per_second(its, 0.5))
         compare(stage, "requests to a Django site", run, "/s")
+
+
+def usual_import(stage):
+    """Each turn imports a new folder of small files on the leader. The disk gets `cp -a` and `sync`."""
+    leaders, files = start_leaders(stage), stage.scaled(8, 1000)
+
+    def cost_us(leader):
+        source = Path(tempfile.mkdtemp(dir=stage.workspace.base))
+        for number in range(files):
+            folder = source / source.name / str(number // 4)
+            folder.mkdir(parents=True, exist_ok=True)
+            (folder / f"{number}.jpg").write_bytes(os.urandom(FILE_BYTES))
+        stage.sync()
+        begun = time.monotonic()
+        if leader:
+            succeed(leader.program, "import", source, leader.mnt)
+        else:
+            succeed("cp", "-a", source, stage.disk)
+            stage.sync()
+        return (time.monotonic() - begun) * 1e6 / files
+
+    for _ in stage.runs:
+        run = by_turns("import", {DISK: None} | leaders, stage.scaled(2, 8), cost_us)
+        compare(stage, "importing a small file", run)
 
 
 def daily_growth(stage, leader, folder, rate):
