@@ -567,7 +567,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .check = FSD_CHECK_APPLICATION,
 	 .summary = "the application runs, but its URL has stopped answering the standbys",
 	 .remedy =
-		 "check the name's DNS record, the certificate, the proxy and the leader's network; "
+		 "check the name's DNS record, the standbys' /etc/hosts, the certificate, the proxy and the leader's network; "
 		 "to try another machine, run 'dqlitefs transfer {dir}' on the leader; if the site has moved, give 'dqlitefs setup' another --url"},
 	{.name = "application-failed",
 	 .find = fsd_find_application_failed,
