@@ -36,6 +36,11 @@ def test_invariant_holds_in_every_state_of_three_members():
     assert played > running > played / 2
 
 
+def test_stop_that_hangs_does_not_use_up_the_rest_after_a_failing_part():
+    code, printed = simulate("--first", "734845061", "--trace")
+    assert code == 0 and "has a failing part" in printed and "will hang" in printed, printed
+
+
 def test_every_plant_has_a_test():
     assert simulate("--plants")[1].split() == list(FINDINGS)
 

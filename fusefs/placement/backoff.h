@@ -18,7 +18,7 @@ struct fsd_backoff {
 	unsigned failures;	    /* in this turn */
 	unsigned turns;		    /* that reached the limit */
 	uint64_t restart_ms;	    /* the command does not start before */
-	uint64_t yielded_ms;	    /* the last failure at or above the limit, or 0 */
+	uint64_t yielded_ms;	    /* when it last gave up, or 0 */
 	uint64_t declines_until_ms; /* leadership should not come before */
 	uint64_t
 		handover_ms; /* since when `run` has waited for a handover without an instance, or 0 */

@@ -67,6 +67,9 @@ void fsd_turn_report(const struct fsd_turn *t, struct fsd_backoff *b,
 	report->partial = t->is_in_place && has_parts ? t->partial : FSD_PARTIAL_NO;
 	report->hindrance = hindrance_of(t, b, state);
 	report->failover = failover_of(t, b, report);
+	/* The turn of a failing part ends with its stop. Otherwise a slow stop would use up the rest that follows. */
+	if (state == FSD_APP_STOPPING && report->partial && report->failover == FSD_FAILOVER_YIELDS)
+		b->yielded_ms = t->now_ms;
 	report->operator_stop = t->is_paused ? FSD_OPERATOR_STOP_YES : FSD_OPERATOR_STOP_NO;
 	report->yielded_ago_s = fsd_backoff_yielded_ago_s(b, t->now_ms);
 	report->turns = MIN(b->turns, FSD_APP_TURNS_MAX);
