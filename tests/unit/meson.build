@@ -221,7 +221,7 @@ wrapped = {
   'test_walrepl_pause': raftlog_is_rig,
   'test_walrepl_failed_apply': raftlog_is_rig,
   'test_walrepl_dir_rename': raftlog_is_rig + ['-Wl,--wrap=mkdirat,--wrap=renameat,--wrap=fsync'],
-  'test_walrepl_large_file': raftlog_is_rig,
+  'test_walrepl_large_file': raftlog_is_rig + ['-Wl,--wrap=ftruncate64'],
   'test_walrepl_levels': raftlog_is_rig,
   'test_walrepl_races': raftlog_is_rig + ['-Wl,--wrap=wrep_db_attach,--wrap=wrep_wire_clear,--wrap=shutdown'],
   'test_walrepl_refused_commit': raftlog_is_rig,

@@ -92,6 +92,35 @@ static void late_commit_is_applied_from_the_discarded_overlay(void **state)
 	expect_file(f);
 }
 
+static struct wrep_file *_Atomic watched;
+static _Atomic ssize_t read_before_cut = -1;
+
+int __real_ftruncate64(int fd, off_t bytes);
+int __wrap_ftruncate64(int fd, off_t bytes);
+
+/* The applier writes whole pages, and then cuts the file to its size. */
+int __wrap_ftruncate64(int fd, off_t bytes)
+{
+	static uint8_t seen[FILE_BYTES + 1];
+	struct wrep_file *f = watched;
+
+	if (f && fd == f->fd && bytes == FILE_BYTES)
+		read_before_cut = wrep_file_read(f, seen, sizeof seen, 0);
+	return __real_ftruncate64(fd, bytes);
+}
+
+static void read_beside_the_applier_ends_at_the_previous_size(void **state)
+{
+	struct op sync;
+	struct wrep_file *f = send_parts(0, &sync);
+
+	watched = f;
+	commit_late(f, &sync);
+	expect_file(f);
+	watched = NULL;
+	assert_int_equal(read_before_cut, 0);
+}
+
 static void file_with_a_hole_gets_a_spool_of_its_own(void **state)
 {
 	struct op sync;
@@ -108,6 +137,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(whole_file_is_committed_without_a_second_copy,
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(late_commit_is_applied_from_the_discarded_overlay,
+						setup, teardown),
+		cmocka_unit_test_setup_teardown(read_beside_the_applier_ends_at_the_previous_size,
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(file_with_a_hole_gets_a_spool_of_its_own, setup,
 						teardown),

@@ -565,6 +565,7 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	db->local.half_applied |= f != NULL && !plain;
 	if (f && plain && !is_moving(g))
 		wrep_growth_hide(db, wrep_growth_size(db));
+	db->local.is_padded = f && plain;
 	pthread_mutex_unlock(&db->lock);
 	if (!f)
 		return rc ? rc : -ENOENT;
@@ -578,6 +579,7 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 		db->local.set_attributes |= WREP_ATTR_TIMES;
 	if (rc && rc != -EINPROGRESS)
 		db->local.half_applied = true;
+	db->local.is_padded &= rc == -EINPROGRESS;
 	wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_file_unref(f);

@@ -180,7 +180,8 @@ struct wrep_db_local {
 	bool lost;	   /* its backing file is a substitute, perhaps without a name */
 	bool damaged;	   /* nobody can open or read it until its repair (repair/mender.h) */
 	enum wrep_repair_state obstacle; /* why the last attempt at its repair has failed, or NONE */
-	bool is_suspect;   /* damage was reported, so no snapshot transfer keeps it */
+	bool is_suspect : 1; /* damage was reported, so no snapshot transfer keeps it */
+	bool is_padded : 1; /* the applier is writing this regular file, which may have zeros behind `users.shown_bytes` */
 	uint8_t set_attributes; /* WREP_ATTR_ bits of the entries applied since the mender asked a member */
 };
 

@@ -1,13 +1,29 @@
 /* An application reads a file. */
 #include <errno.h>
+#include <sys/param.h>
+#include <sys/stat.h>
 #include "db/db.h"
 #include "file/file.h"
 #include "pages/overlay.h"
 #include "repair/page_check.h"
 #include "whole.h"
 
+/* Where a read of a regular file that begins now has to end. The applier writes whole pages, a long run from its end, and then
+ * cuts the file. So the backing file can have zeros that no program wrote, and it can get them during the read. */
+static uint64_t readable_end(const struct wrep_file *f) REQUIRES(f->db->lock)
+{
+	struct stat st;
+
+	if (f->db->local.damaged || fstat(f->fd, &st) < 0)
+		return UINT64_MAX;
+	if (f->db->local.is_padded && f->db->files[WREP_DB] == f)
+		wrep_growth_limit(f->db, &st);
+	return (uint64_t)st.st_size;
+}
+
 ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 {
+	uint64_t end = UINT64_MAX;
 	struct wrep_db *db;
 	bool retired, damaged;
 	ssize_t n;
@@ -15,12 +31,16 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	f = wrep_file_now(f);
 	db = f->db;
 	if (f->kind == WREP_DB) {
+		const bool is_ordinary = wrep_file_is_ordinary(f);
+
 		pthread_mutex_lock(&db->lock);
 		if (db->overlay && db->files[WREP_DB] == f && !f->lost && db->life != WREP_RETIRED) {
 			n = wrep_overlay_read(db->overlay, f->fd, buf, len, off);
 			pthread_mutex_unlock(&db->lock);
 			return n;
 		}
+		if (is_ordinary || db->local.is_padded)
+			end = readable_end(f);
 		pthread_mutex_unlock(&db->lock);
 	}
 	n = rlog_read_some(f->fd, buf, len, off);
@@ -41,5 +61,7 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	if (damaged ||
 	    (f->kind == WREP_DB && !wrep_pages_are_sound(f, buf, n < 0 ? 0 : (size_t)n, len, off)))
 		return -EBADMSG;
-	return n == -EIO && f->kind == WREP_DB ? -EBADMSG : n;
+	if (n < 0)
+		return n == -EIO && f->kind == WREP_DB ? -EBADMSG : n;
+	return (ssize_t)MIN((uint64_t)n, end - MIN(end, off));
 }

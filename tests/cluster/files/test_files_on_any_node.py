@@ -203,6 +203,20 @@ def test_reader_that_follows_a_log_sees_no_zeros(programs):
     assert together(programs, code) == [b"a line\n" * 45] * 3
 
 
+def test_read_that_bypasses_the_cache_ends_with_the_file(programs):
+    """The other nodes write the last page whole, and then cut the file."""
+    code = """
+        fd = open('direct.log', O_RDWR | O_CREAT | O_APPEND)
+        for i in range(0 if me else 300):
+            write(fd, b'a line\\n')
+            fsync(fd)
+        result = b''
+        while len(result) < 300 * 7:
+            result += read(fd, 4096) if me else pread(fd, 4096, 0)
+        """
+    assert together(programs, code) == [b"a line\n" * 300] * 3
+
+
 # ---- creating ----
 
 
