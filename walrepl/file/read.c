@@ -3,6 +3,7 @@
 #include <sys/param.h>
 #include <sys/stat.h>
 #include "db/db.h"
+#include "db/files.h"
 #include "file/file.h"
 #include "pages/overlay.h"
 #include "repair/page_check.h"
