@@ -192,6 +192,7 @@ walrepl_sources = files(
   'pages/pagesum.c',
   'pages/playback.c',
   'pages/wal_chain.c',
+  'pages/wal_content.c',
   'record/entry.c',
   'record/manifest.c',
   'repair/feed.c',
