@@ -193,6 +193,7 @@ walrepl_sources = files(
   'pages/playback.c',
   'pages/wal_chain.c',
   'pages/wal_content.c',
+  'pages/wal_writes.c',
   'record/entry.c',
   'record/manifest.c',
   'repair/feed.c',

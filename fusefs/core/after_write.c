@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/handle.h"
@@ -351,7 +352,7 @@ void fsd_spoiled_push(struct fsd_pend *pend)
 	if (pend->op.spoiled.off >= behind(pend) && fsd_errands_push(pend->fs->ahead, pend))
 		return;
 	/* A store would wait for the page of this write, if that is locked. */
-	pend->write.stale_from = pend->off;
+	pend->write.stale_from = MIN(pend->off, pend->op.spoiled.off);
 	pend->op.forget_file = pend->op.spoiled.end > behind(pend);
 	fsd_refusals_push(pend, 0);
 }

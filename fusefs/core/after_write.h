@@ -32,7 +32,7 @@ void fsd_refusals_clean(struct fsd_pend *pend);
 
 /* ---- storing pages ahead ------------------------------------------------------------------------ */
 
-/* Updates the cache where a cached write to a -wal has changed later bytes (op.spoiled), and
+/* Updates the cache where a cached write to a -wal has changed other bytes (op.spoiled), and
  * answers the write, which has succeeded. [any thread; waits for nothing] */
 void fsd_spoiled_push(struct fsd_pend *pend);
 

@@ -9,6 +9,8 @@
  * with no line of the capture's: a recovery finds exactly the frames that were agreed on, byte by byte; and when
  * a transaction is agreed on, it is made of the pages that the frames it adds hold.
  *
+ * After that program an honest writer appends a transaction, in pieces of any size and order. It must commit.
+ *
  * With libFuzzer: build/sanitized/tests/fuzz/fuzz_capture -max_total_time=60.
  * Without: tests/unit/test_walrepl_capture_hostile.c runs inputs from a seed, and those in there that once came through.
  */
@@ -113,6 +115,7 @@ struct run {
 	struct log agreed_log;
 	uint8_t file[FILE_BYTES];
 	size_t file_len;
+	bool is_honest; /* the writer; nothing fails for it */
 };
 
 static _Noreturn void fail(const char *what)
@@ -185,7 +188,8 @@ static void lay_frames(struct run *r, struct plan *p, uint32_t first)
 		uint32_t kind = next(r);
 
 		put32(frame, 1 + kind % PAGES);
-		put32(frame + 4, kind & 64 ? 1 + kind / 8 % 8 : 0);
+		put32(frame + 4,
+		      (r->is_honest ? i + 1 == p->frames : kind & 64) ? 1 + kind / 8 % 8 : 0);
 		memcpy(frame + 8, p->bytes + 16, 8);
 		memset(frame + 24, kind & 128 ? (int)(kind % 7) : 0, p->page_size);
 		add_up(big, frame, 8, s);
@@ -290,7 +294,7 @@ static void decide(struct run *r, const struct wrep_wal_txn *txn, bool restart)
 		must(wrep_page_hash(images[i].pgno, page, page_size) == images[i].hash,
 		     "a page is read other than it was judged");
 	}
-	if (next(r) % 3 == 0) {
+	if (!r->is_honest && next(r) % 3 == 0) {
 		wrep_capture_refused(r->capture);
 		check(r, "what was refused is in the file");
 		return;
@@ -317,10 +321,11 @@ static void write_piece(struct run *r, const uint8_t *bytes, size_t len, uint64_
 		return;
 	}
 	if (rc < 0) {
+		must(!r->is_honest, "an honest write is refused");
 		check(r, "a write that was refused did something");
 		return;
 	}
-	if (next(r) % 8 == 7) { /* the disk is full */
+	if (!r->is_honest && next(r) % 8 == 7) { /* the disk is full */
 		size_t part = next(r) * len / 256;
 		uint8_t now[32];
 
@@ -409,6 +414,46 @@ static void step(struct run *r)
 	}
 }
 
+/* Appends a transaction to what is agreed on, or to a new log. */
+static void write_honestly(struct run *r)
+{
+	const struct log agreed = r->agreed_log;
+	struct plan *p = &r->plans[0];
+	struct piece {
+		size_t off, len;
+	} pieces[64];
+	uint32_t count = 0, first = agreed.frames;
+
+	r->is_honest = true;
+	must(wrep_capture_abandon(r->capture) == 0, "the last writer stays");
+	if (first && first < FRAMES && agreed.page_size <= 1024) {
+		memcpy(p->bytes, r->agreed, agreed.bytes);
+		p->page_size = agreed.page_size;
+		p->frames = first + 1 + next(r) % (FRAMES - first);
+		lay_frames(r, p, first);
+	} else {
+		first = 0;
+		truncate_file(r, 0);
+		lay_plan(r, p);
+		write_piece(r, p->bytes, 32, 0);
+	}
+	for (size_t off = frame_at(p, first), end = frame_at(p, p->frames); off < end; count++) {
+		const uint32_t place = next(r) % (count + 1), size = next(r);
+		const size_t len = size < 64 ? 1 + size : size * (size_t)5;
+
+		if (place < count)
+			pieces[count] = pieces[place];
+		pieces[place] =
+			(struct piece){off, len < end - off && count < 63 ? len : end - off};
+		off += pieces[place].len;
+	}
+	for (uint32_t i = 0; i < count; i++)
+		write_piece(r, p->bytes + pieces[i].off, pieces[i].len, pieces[i].off);
+	must(r->agreed_log.frames == p->frames &&
+		     memcmp(r->agreed, p->bytes, r->agreed_log.bytes) == 0,
+	     "an honest transaction is not committed");
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *input, size_t len)
 {
 	struct run *r = calloc(1, sizeof(*r));
@@ -427,6 +472,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *input, size_t len)
 		must(wrep_wal_content_position(r->capture, &at) == 0, "no position");
 		must(at.frame_count == r->agreed_log.frames, "another position");
 	}
+	r->input = input;
+	r->left = len;
+	write_honestly(r);
 	wrep_capture_close(r->capture);
 	close(r->fd);
 	free(r);

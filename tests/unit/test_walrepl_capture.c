@@ -24,6 +24,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "../rig/random.h"
+#include "../rig/reorder.h"
 #include "../rig/replica_wal.h"
 #include "pages/capture.h"
 #include "sqlite/formats.h"
@@ -38,7 +39,8 @@ static struct {
 	/* how the shim behaves */
 	enum split split;
 	unsigned refuse_percent, check_percent;
-	bool powersafe, refuse_next;
+	bool powersafe, refuse_next, reorders;
+	struct reorder reorder;
 	/* the -wal, while it is open */
 	struct wrep_capture *capture;
 	int wal_fd;
@@ -204,25 +206,27 @@ static int shim_close(sqlite3_file *file)
 		wrep_capture_close(h.capture);
 		h.capture = NULL;
 		close(h.wal_fd);
+		free(h.reorder.held);
+		h.reorder = (struct reorder){0};
 	}
 	return f->real->pMethods ? f->real->pMethods->xClose(f->real) : SQLITE_OK;
 }
 
 static int shim_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
 {
+	if (((struct shim_file *)file)->is_wal)
+		check(reorder_read(&h.reorder, (size_t)len, (uint64_t)off) == SQLITE_OK);
 	return REAL(file)->pMethods->xRead(REAL(file), buf, len, off);
 }
 
-static int write_piece(sqlite3_file *file, const uint8_t *buf, size_t len, uint64_t off)
+static int write_piece(const uint8_t *buf, size_t len, uint64_t off)
 {
 	const struct wrep_wal_txn *txn = NULL;
 	int rc;
 
 	rc = wrep_capture_write(h.capture, buf, len, off, &txn);
 	if (rc == 0) {
-		check(!wrep_capture_misses_commit(h.capture));
-		rc = REAL(file)->pMethods->xWrite(REAL(file), buf, (int)len, (sqlite3_int64)off);
-		check(rc == SQLITE_OK);
+		check(pwrite(h.wal_fd, buf, len, (off_t)off) == (ssize_t)len);
 		if (random_below(200) == 0)
 			wrep_capture_forget(h.capture);
 		check_recovery_sometimes();
@@ -265,16 +269,11 @@ static int write_piece(sqlite3_file *file, const uint8_t *buf, size_t len, uint6
 	return SQLITE_OK;
 }
 
-static int shim_write(sqlite3_file *file, const void *buf, int len, sqlite3_int64 off)
+static int write_split(void *unused, const uint8_t *p, size_t len, uint64_t off)
 {
-	const uint8_t *p = buf;
-	uint64_t pos = (uint64_t)off, end = (uint64_t)off + (uint64_t)len;
+	uint64_t pos = off, end = off + len;
 	enum split split = h.split == SPLIT_RANDOM ? random_below(3) : h.split;
 
-	if (!((struct shim_file *)file)->is_wal)
-		return REAL(file)->pMethods->xWrite(REAL(file), buf, len, off);
-	if (h.sum.page_size == 0)
-		adopt_database();
 	while (pos < end) {
 		uint64_t stop = end;
 		int rc;
@@ -287,7 +286,7 @@ static int shim_write(sqlite3_file *file, const void *buf, int len, sqlite3_int6
 			stop = WREP_WAL_HEADER_BYTES; /* lies within one page: never split */
 		if (stop > end)
 			stop = end;
-		rc = write_piece(file, p + (pos - (uint64_t)off), (size_t)(stop - pos), pos);
+		rc = write_piece(p + (pos - off), (size_t)(stop - pos), pos);
 		if (rc != SQLITE_OK)
 			return rc;
 		pos = stop;
@@ -295,8 +294,22 @@ static int shim_write(sqlite3_file *file, const void *buf, int len, sqlite3_int6
 	return SQLITE_OK;
 }
 
+static int shim_write(sqlite3_file *file, const void *buf, int len, sqlite3_int64 off)
+{
+	if (!((struct shim_file *)file)->is_wal)
+		return REAL(file)->pMethods->xWrite(REAL(file), buf, len, off);
+	if (h.sum.page_size == 0)
+		adopt_database();
+	if (!h.reorders)
+		return write_split(NULL, buf, (size_t)len, (uint64_t)off);
+	h.reorder.below = random_below;
+	h.reorder.write = write_split;
+	return reorder_write(&h.reorder, buf, (size_t)len, (uint64_t)off);
+}
+
 static int shim_truncate(sqlite3_file *file, sqlite3_int64 size)
 {
+	check(reorder_flush(&h.reorder) == SQLITE_OK);
 	if (((struct shim_file *)file)->is_wal &&
 	    wrep_capture_truncate(h.capture, (uint64_t)size) != 0) {
 		h.denied++;
@@ -309,7 +322,7 @@ static int shim_sync(sqlite3_file *file, int flags)
 {
 	(void)file;
 	(void)flags;
-	return SQLITE_OK;
+	return reorder_flush(&h.reorder);
 }
 
 static int shim_size(sqlite3_file *file, sqlite3_int64 *size)
@@ -765,7 +778,9 @@ static void random_history(uint32_t page_size, int steps)
 	h.powersafe = random_below(2);
 	h.refuse_percent = random_below(3) ? random_below(30) : 0;
 	h.check_percent = random_below(3);
-	db = new_database(page_size, "PRAGMA cache_size=2");
+	db = new_database(page_size, h.reorders && random_below(3) == 0
+					     ? "PRAGMA cache_size=2; PRAGMA locking_mode=EXCLUSIVE"
+					     : "PRAGMA cache_size=2");
 	while (run(db, "CREATE TABLE t(a INTEGER PRIMARY KEY, b)") != SQLITE_OK)
 		continue;
 	for (int step = 0; step < steps; step++) {
@@ -783,19 +798,30 @@ static void random_history(uint32_t page_size, int steps)
 	check(h.commits > 0);
 }
 
-static void random_histories_give_sqlites_own_database(void **state)
+static void random_histories(bool reorders)
 {
-	int rounds = getenv("WREP_TEST_ROUNDS") ? atoi(getenv("WREP_TEST_ROUNDS"))
-						 : ROUNDS(8, 16);
+	int rounds = getenv("WREP_TEST_ROUNDS") ? atoi(getenv("WREP_TEST_ROUNDS")) : ROUNDS(8, 16);
 
-	(void)state;
 	for (int round = 0; round < rounds; round++) {
 		uint32_t page_size = 512u << (round % 8);
 
-		begin_round(100 + round);
+		begin_round((reorders ? 100000 : 100) + round);
+		h.reorders = reorders;
 		random_history(page_size, page_size > 8192 ? ROUNDS(20, 40) : ROUNDS(60, 90));
 		end_round();
 	}
+}
+
+static void random_histories_give_sqlites_own_database(void **state)
+{
+	(void)state;
+	random_histories(false);
+}
+
+static void random_histories_in_any_order_of_writes_give_sqlites_own_database(void **state)
+{
+	(void)state;
+	random_histories(true);
 }
 
 /* ---- synthetic files ---------------------------------------------------------------------------- */
@@ -1060,7 +1086,6 @@ static void write_uncommitted(uint64_t off, uint64_t end, uint32_t frames)
 	const struct wrep_wal_txn *txn;
 
 	assert_int_equal(synth_write(off, end, &txn), 0);
-	assert_false(wrep_capture_misses_commit(s.c));
 	assert_int_equal(recovered_frames(), frames);
 }
 
@@ -1194,19 +1219,17 @@ static void page_applied_over_bytes_with_its_checksum_is_read_again(void **state
 }
 
 /* A write behind the scan position can make that frame valid, too, by the hole that it leaves. */
-static void hole_that_completes_a_frame_is_refused(void **state)
+static void hole_completes_no_frame(void **state)
 {
-	const struct wrep_wal_txn *txn;
-
 	(void)state;
 	synth_header(false, 1);
 	synth_frame(1, 1, 0);
 	synth_frame(2, 2, 'x');
-	assert_int_equal(synth_write(0, 32, &txn), 0);
-	assert_int_equal(synth_write(frame_at(0), frame_at(0) + 24, &txn), 0);
+	write_uncommitted(0, frame_at(0) + 24, 0);
 	assert_int_equal(wrep_capture_truncate(s.c, frame_at(1)), -EPERM);
-	assert_int_equal(synth_write(frame_at(1), frame_at(1) + 24, &txn), -EPERM);
-	write_commit(frame_at(0), frame_at(1), 0);
+	write_uncommitted(frame_at(1), frame_at(1) + 24, 0);
+	assert_int_equal(wrep_capture_spoiled(s.c).off, frame_at(1) - 1);
+	write_commit(frame_at(0) + 24, frame_at(1), 0);
 }
 
 /* After a refusal SQLite repeats the failed part of a split write: of a page, or of a header after a spill. */
@@ -1421,6 +1444,15 @@ static void commit_without_checksums_is_refused(void **state)
 		}
 		assert_int_equal(committed_frames(), 0);
 	}
+	synth_header(false, 4);
+	assert_int_equal(synth_write(0, 32, &txn), 0);
+	for (uint32_t i = 0; i < 3; i++) {
+		synth_frame(i + 1, i == 2 ? 3 : 0, 'a');
+		strip_checksum(i);
+		assert_int_equal(synth_write(frame_at(i) + 24, frame_at(i + 1), &txn), 0);
+		assert_int_equal(synth_write(frame_at(i), frame_at(i) + 24, &txn),
+				 i == 2 ? -EBADMSG : 0);
+	}
 }
 
 static void checksums_that_come_after_the_commit_frame_are_awaited(void **state)
@@ -1534,7 +1566,7 @@ static void appended_frames_are_told_from_those_of_another_transaction(void **st
 	wrep_capture_refused(s.c);
 	assert_int_not_equal(check_appended(2, 0), attempt);
 	/* a gap: nobody knows what is in there */
-	assert_int_equal(synth_write(frame_at(3), frame_at(3) + 100, &txn), 0);
+	assert_int_equal(synth_write(frame_at(3) + 24, frame_at(3) + 100, &txn), 0);
 	check_appended(2, 0);
 	/* a new generation */
 	attempt = check_appended(2, 0);
@@ -1542,6 +1574,230 @@ static void appended_frames_are_told_from_those_of_another_transaction(void **st
 	assert_int_equal(synth_write(0, 32, &txn), 0);
 	assert_int_not_equal(check_appended(0, 0), attempt);
 	free(frames);
+}
+
+/* Lays out a transaction of up to 4 frames behind the committed ones. Its pages are often those that lie there already. */
+static void synth_random_transaction(void)
+{
+	for (uint32_t n = random_below(4); n > 0; n--)
+		synth_frame(random_below(3) + 1, 0, (uint8_t)random_below(2));
+	synth_frame(random_below(3) + 1, 3, (uint8_t)random_below(2));
+}
+
+/* Writes [from, to) in pieces of any order, and stops before piece `stop`. Each but the last gives 0, and leaves the
+ * committed frames for a recovery to find. Returns the result of the last. */
+static int write_shuffled(uint64_t from, uint64_t to, uint32_t stop,
+			  const struct wrep_wal_txn **txn)
+{
+	const uint32_t committed = committed_frames();
+	struct {
+		uint64_t off, end;
+	} pieces[64];
+	uint32_t count = 0;
+
+	for (uint64_t off = from; off < to; count++) {
+		const uint64_t header_end = frame_at((uint32_t)((off - 32) / S_FRAME)) + 24;
+		const uint64_t border = off < header_end ? header_end : header_end + S_PAGE;
+		const uint64_t end = random_below(2) ? border : off + 1 + random_below(6000);
+		const uint32_t place = random_below(count + 1);
+
+		if (place < count)
+			pieces[count] = pieces[place];
+		pieces[place].off = off;
+		off = pieces[place].end = end < to && count < 63 ? end : to;
+	}
+	for (uint32_t i = 0; i + 1 < count; i++) {
+		if (i == stop)
+			return 0;
+		check(synth_write(pieces[i].off, pieces[i].end, txn) == 0);
+		check(recovered_frames() == committed);
+	}
+	return synth_write(pieces[count - 1].off, pieces[count - 1].end, txn);
+}
+
+/* In a reused file, exactly the last piece commits, whatever the order. With a wrong bit, exactly that piece fails. */
+static void last_piece_of_any_order_completes_the_transaction(void **state)
+{
+	(void)state;
+	synth_setup(NULL);
+	for (int round = 0; round < ROUNDS(300, 3000); round++) {
+		const struct wrep_wal_txn *txn = NULL;
+
+		random_round(round);
+		synth_header(random_below(2), (uint8_t)(1 + round % 255));
+		check(synth_write(0, 32, &txn) == 0);
+		for (int i = 0; i < 3; i++) {
+			const uint64_t from = frame_at(s.frames);
+
+			synth_random_transaction();
+			if (random_below(4) == 0) {
+				s.bytes[from + 16 + random_below(S_FRAME - 16)] ^= 0x40;
+				check(write_shuffled(from, frame_at(s.frames), 64, &txn) ==
+				      -EILSEQ);
+				check(wrep_capture_abandon(s.c) == 0);
+				check(wrep_capture_truncate(s.c, from) == 0);
+				check(ftruncate(s.fd, (off_t)from) == 0);
+				break;
+			}
+			check(write_shuffled(from, frame_at(s.frames), 64, &txn) == 1);
+			check(txn->end == frame_at(s.frames));
+			check(wrep_capture_committed(s.c) == 0);
+			check(recovered_frames() == s.frames);
+		}
+	}
+	synth_teardown(NULL);
+}
+
+/* The first writer dies at any piece. The second has any order too, and often the same frames. */
+static void dead_writer_costs_the_next_one_nothing(void **state)
+{
+	(void)state;
+	for (int round = 0; round < ROUNDS(1000, 10000); round++) {
+		const struct wrep_wal_txn *txn = NULL;
+		uint8_t file[4 * S_FRAME];
+		uint32_t commits = 0;
+
+		random_round(round);
+		synth_setup(NULL);
+		synth_header(false, 1);
+		check(synth_write(0, 32, &txn) == 0);
+		synth_random_transaction();
+		if (write_shuffled(32, frame_at(s.frames), random_below(12), &txn) == 1)
+			wrep_capture_refused(s.c);
+		check(wrep_capture_abandon(s.c) == 0);
+		if (random_below(2)) {
+			synth_header(false, 1);
+			synth_random_transaction();
+		}
+		for (uint32_t frame = 0; frame < s.frames; frame++) {
+			const uint32_t first = random_below(2);
+
+			for (uint32_t part = first; part < first + 2; part++) {
+				const int rc = part % 2 ? synth_write(frame_at(frame) + 24,
+								      frame_at(frame + 1), &txn)
+							: synth_write(frame_at(frame),
+								      frame_at(frame) + 24, &txn);
+
+				check(rc == (frame + 1 == s.frames && part > first));
+				check(recovered_frames() == 0);
+				commits += (uint32_t)rc;
+			}
+		}
+		check(commits == 1 && wrep_capture_committed(s.c) == 0);
+		check(pread(s.fd, file, frame_at(s.frames) - 32, 32) > 0);
+		check(memcmp(file, s.bytes + 32, frame_at(s.frames) - 32) == 0);
+		synth_teardown(NULL);
+	}
+}
+
+/* Writes the frame as SQLite 3.55 does, or as earlier versions do. Returns the result of the second write. */
+static int write_frame(uint32_t frame, bool is_page_first)
+{
+	const uint64_t start = frame_at(frame), page = start + 24, end = frame_at(frame + 1);
+	const struct wrep_wal_txn *txn;
+
+	write_uncommitted(is_page_first ? page : start, is_page_first ? end : page, 0);
+	return synth_write(is_page_first ? start : page, is_page_first ? page : end, &txn);
+}
+
+/* A rollback leaves frames that were written since the last commit. The commit frame falls on a page with its checksum. */
+static void rolled_back_page_does_not_count_for_a_commit_header(void **state)
+{
+	(void)state;
+	for (uint8_t is_page_first = 0; is_page_first < 2; is_page_first++) {
+		assert_int_equal(wrep_capture_truncate(s.c, 0), 0);
+		assert_int_equal(ftruncate(s.fd, 0), 0);
+		synth_header(false, 1);
+		write_uncommitted(0, 32, 0);
+		for (uint32_t i = 0; i < 3; i++) {
+			synth_frame(i + 1, 0, 0);
+			assert_int_equal(write_frame(i, is_page_first), 0);
+		}
+		synth_header(false, 1);
+		synth_frame(1, 1, 0);
+		collide(0, 8);
+		assert_int_equal(write_frame(0, is_page_first), 1);
+		assert_int_equal(wrep_capture_committed(s.c), 0);
+		assert_int_equal(file_byte(frame_at(0) + 24 + 8), 1);
+	}
+}
+
+/* An engine may commit by changing only the header of its last frame, or only the checksums that it has left out. */
+static void header_or_checksum_alone_completes_the_last_frame(void **state)
+{
+	const struct wrep_wal_txn *txn;
+	uint8_t sums[2][16];
+
+	(void)state;
+	synth_header(false, 1);
+	synth_frame(1, 0, 'a');
+	write_uncommitted(0, frame_at(1), 0);
+	synth_header(false, 1);
+	synth_frame(1, 1, 'a');
+	write_commit(frame_at(0), frame_at(0) + 24, 0);
+
+	synth_frame(1, 0, 'b');
+	synth_frame(2, 2, 'c');
+	for (uint32_t i = 0; i < 2; i++) {
+		memcpy(sums[i], s.bytes + frame_at(i + 1) + 8, 16);
+		strip_checksum(i + 1);
+	}
+	write_uncommitted(frame_at(1), frame_at(2), 1);
+	write_uncommitted(frame_at(1) + 24, frame_at(2), 1);
+	write_uncommitted(frame_at(2), frame_at(3), 1);
+	for (uint32_t i = 2; i > 0; i--) {
+		memcpy(s.bytes + frame_at(i) + 8, sums[i - 1], 16);
+		assert_int_equal(synth_write(frame_at(i) + 8, frame_at(i) + 24, &txn), i == 1);
+	}
+	commit_txn(txn);
+}
+
+/* The kernel has dropped the refused bytes, and so cuts the next write at the same offset differently. */
+static void transaction_may_begin_where_a_refused_one_ended(void **state)
+{
+	const struct wrep_wal_txn *txn;
+
+	(void)state;
+	synth_header(false, 1);
+	synth_frame(1, 1, 'a');
+	write_uncommitted(0, 32, 0);
+	assert_int_equal(synth_write(frame_at(0), frame_at(1), &txn), 1);
+	wrep_capture_refused(s.c);
+	assert_false(wrep_capture_is_retry(s.c, frame_at(0)));
+	write_uncommitted(frame_at(0), 4096, 0);
+	assert_int_equal(synth_write(4096, frame_at(1), &txn), 1);
+	wrep_capture_refused(s.c);
+	assert_true(wrep_capture_is_retry(s.c, 4096));
+	assert_false(wrep_capture_is_retry(s.c, frame_at(0) + 24));
+	assert_int_equal(write_frame(0, true), 1);
+	commit_txn(txn);
+}
+
+/* A shim that changes pages fails each commit, also the rest of a split write, and a shorter commit after that. */
+static void wrong_checksums_fail_each_attempt(void **state)
+{
+	const struct wrep_wal_txn *txn;
+
+	(void)state;
+	synth_header(false, 1);
+	write_uncommitted(0, 32, 0);
+	for (uint32_t attempt = 0; attempt < 6; attempt++) {
+		const uint32_t frames = 3 - attempt % 3;
+		const bool is_page_first = attempt < 3;
+		const uint64_t end = is_page_first ? frame_at(frames - 1) + 24 : frame_at(frames);
+
+		synth_header(false, 1);
+		for (uint32_t i = 0; i < frames; i++) {
+			synth_frame(i + 1, i + 1 == frames ? frames : 0, 'a');
+			s.bytes[frame_at(i) + 100] ^= 1;
+			assert_int_equal(write_frame(i, is_page_first),
+					 i + 1 == frames ? -EILSEQ : 0);
+		}
+		if (frames > 1 || !is_page_first)
+			assert_int_equal(synth_write(end - (is_page_first ? 24 : S_PAGE), end,
+						     &txn),
+					 -EILSEQ);
+	}
 }
 
 /* Frames written in any order, in pieces, some of them more than once: a recovery finds nothing until the transaction is
@@ -1590,15 +1846,18 @@ static void random_order_of_pieces_completes_exactly_once(void **state)
 
 /* ---- a writer that is no SQLite; tests/fuzz has more of him ---- */
 
-static void header_that_comes_last_commits_nothing(void **state)
+static void header_that_comes_last_is_refused(void **state)
 {
+	const struct wrep_wal_txn *txn;
+
 	(void)state;
 	synth_header(false, 1);
 	synth_frame(1, 0, 'a');
 	synth_frame(2, 2, 'b');
 	write_uncommitted(frame_at(0), frame_at(2), 0);
-	write_uncommitted(0, frame_at(0), 0);
-	write_commit(frame_at(1), frame_at(2), 1);
+	assert_int_equal(synth_write(0, frame_at(0), &txn), -EPERM);
+	assert_int_equal(recovered_frames(), 0);
+	write_commit(0, frame_at(2), 1);
 }
 
 static void same_header_again_leaves_no_frame_out(void **state)
@@ -1616,29 +1875,20 @@ static void same_header_again_leaves_no_frame_out(void **state)
 	commit_txn(txn);
 }
 
-static void hole_of_a_refused_write_completes_nothing(void **state)
+static void hole_in_an_earlier_frame_is_awaited(void **state)
 {
-	const struct wrep_wal_txn *txn;
-	uint64_t inside = frame_at(1) - 100;
-	uint8_t page[S_PAGE];
+	const uint64_t inside = frame_at(1) - 100;
 
 	(void)state;
 	synth_header(false, 1);
 	synth_frame(1, 0, 0);
 	synth_frame(2, 2, 'b');
-	/* The rest of the first page would be in the hole. */
-	assert_int_equal(synth_write(0, inside, &txn), 0);
-	assert_int_equal(synth_write(frame_at(1), frame_at(2), &txn), 1);
-	assert_int_equal(txn->image_count, 2);
-	assert_int_equal(wrep_capture_image(s.c, &txn->images[0], page), 0);
-	wrep_capture_refused(s.c);
-	/* It is not there yet: what completes the frame is looked at, and so is what comes behind it. */
-	s.bytes[inside] = 'x';
-	assert_int_equal(synth_write(inside, frame_at(1), &txn), 0);
-	assert_int_equal(synth_write(frame_at(1), frame_at(2), &txn), 0);
-	s.bytes[inside] = 0;
-	write_uncommitted(inside, frame_at(1), 0);
-	write_commit(frame_at(1), frame_at(2), 1);
+	write_uncommitted(0, inside, 0);
+	write_uncommitted(frame_at(1), frame_at(2), 0);
+	write_uncommitted(inside + 1, frame_at(1), 0);
+	assert_int_equal(wrep_capture_spoiled(s.c).off, inside);
+	assert_int_equal(wrep_capture_spoiled(s.c).end, inside + 1);
+	write_commit(inside, inside + 1, 1);
 }
 
 static void half_a_write_completes_nothing(void **state)
@@ -1652,7 +1902,7 @@ static void half_a_write_completes_nothing(void **state)
 	assert_int_equal(synth_write(0, frame_at(1), &txn), 1);
 	commit_txn(txn);
 	/* All of the second frame is there but its first page's bytes, which come with something that spoils it. */
-	assert_int_equal(synth_write(frame_at(1) + 50, frame_at(2), &txn), 0);
+	put_behind_the_capture(frame_at(1) + 50, frame_at(2));
 	s.bytes[frame_at(1) + 60] ^= 1;
 	assert_int_equal(wrep_capture_write(s.c, s.bytes + frame_at(1), 61, frame_at(1), &txn), 0);
 	assert_int_equal(pwrite(s.fd, s.bytes + frame_at(1), 50, (off_t)frame_at(1)), 50);
@@ -1679,21 +1929,27 @@ int main(void)
 		synth_test(commit_frame_of_a_dead_writer_commits_nothing),
 		synth_test(header_over_a_dead_writers_unsummed_frame_is_no_rewrite),
 		synth_test(page_applied_over_bytes_with_its_checksum_is_read_again),
-		synth_test(hole_that_completes_a_frame_is_refused),
+		synth_test(hole_completes_no_frame),
 		synth_test(held_back_bytes_written_again_are_held_back_again),
 		synth_test(writes_below_the_committed_end_are_refused),
 		synth_test(header_written_in_pieces_starts_a_generation),
 		synth_test(invalid_headers_are_ordinary_writes),
 		synth_test(forgetting_reads_what_other_hands_wrote),
 		synth_test(frame_that_comes_again_may_be_padding),
-		synth_test(header_that_comes_last_commits_nothing),
+		synth_test(header_that_comes_last_is_refused),
 		synth_test(same_header_again_leaves_no_frame_out),
-		synth_test(hole_of_a_refused_write_completes_nothing),
+		synth_test(hole_in_an_earlier_frame_is_awaited),
 		synth_test(half_a_write_completes_nothing),
 		synth_test(lock_page_and_pages_beyond_the_end_are_no_images),
 		synth_test(commit_without_checksums_is_refused),
 		synth_test(checksums_that_come_after_the_commit_frame_are_awaited),
 		synth_test(appended_frames_are_told_from_those_of_another_transaction),
+		synth_test(rolled_back_page_does_not_count_for_a_commit_header),
+		synth_test(header_or_checksum_alone_completes_the_last_frame),
+		synth_test(transaction_may_begin_where_a_refused_one_ended),
+		synth_test(wrong_checksums_fail_each_attempt),
+		cmocka_unit_test(last_piece_of_any_order_completes_the_transaction),
+		cmocka_unit_test(dead_writer_costs_the_next_one_nothing),
 		cmocka_unit_test(random_order_of_pieces_completes_exactly_once),
 		cmocka_unit_test(insert_then_update_after_a_spill_is_one_transaction),
 		cmocka_unit_test(padding_is_no_transaction),
@@ -1701,6 +1957,7 @@ int main(void)
 		cmocka_unit_test(page_size_changed_by_vacuum_is_followed),
 		cmocka_unit_test(rollback_to_savepoint_after_a_spill_is_no_silent_loss),
 		cmocka_unit_test(random_histories_give_sqlites_own_database),
+		cmocka_unit_test(random_histories_in_any_order_of_writes_give_sqlites_own_database),
 	};
 
 	return cmocka_run_group_tests_name("walrepl_capture", tests, group_setup, NULL);

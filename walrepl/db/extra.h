@@ -70,6 +70,9 @@ struct wrep_extra {
 	pid_t refused_tid;		  /* was refused the -shm, and has not tried again; or 0 */
 	/* A mounted descriptor that holds RESERVED, for the next connection, or -1. */
 	int reserved;
+	/* The last write to the -wal: wal.c. The handle may be closed. */
+	const struct wrep_handle *wal_handle;
+	pid_t wal_tid;
 	/* A -wal that grows: long_wal.c. */
 	uint64_t long_wal_bytes;
 	bool long_wal_told;

@@ -211,12 +211,11 @@ static int judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
 	rc = wrep_capture_write(db->capture, buf, len, off, txn);
 	if (rc == 1)
 		return check_pages(db, *txn);
-	/* SQLite before 3.50.2 after a spill and a ROLLBACK TO: see capture.c */
+	/* SQLite before 3.50.2 after a spill and a ROLLBACK TO: see pages/wal_writes.c */
 	if (rc == -EBADMSG)
 		return refuse_commit(db, "this SQLite wrote a transaction that no recovery would "
 					 "find; use a newer SQLite, or a larger PRAGMA cache_size");
-	if (rc == 0 && wrep_capture_misses_commit(db->capture)) {
-		wrep_capture_forget(db->capture);
+	if (rc == -EILSEQ) {
 		if (wrep_encrypted_is_stored(db))
 			return wrep_encrypted_refuse(db, WREP_CIPHER_LEGACY_WAL);
 		return refuse_commit(db,
@@ -243,6 +242,30 @@ static bool starts_over(struct wrep_file *f, const uint8_t *buf, size_t len, uin
 		return false;
 	part = sizeof header - off < len ? sizeof header - (size_t)off : len;
 	return memcmp(header + off, buf, part) != 0;
+}
+
+/* Does `op` come from another process than the last write, and through another handle? */
+static bool is_other_writer(const struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
+{
+	const struct wrep_config *config = &db->w->config;
+
+	if (op->handle == db->extra->wal_handle && (!op->handle || op->handle->wrote_wal))
+		return false;
+	return !op->tid || config->host.process_of(config->host_ctx, op->tid) !=
+				   config->host.process_of(config->host_ctx, db->extra->wal_tid);
+}
+
+/* Keeps what a killed writer has left from completing the next writer's transaction. 0 or -EBUSY. */
+static int follow_writer(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
+{
+	if (wrep_capture_is_begun(db->capture) && is_other_writer(db, op) &&
+	    wrep_capture_abandon(db->capture))
+		return -EBUSY;
+	wrep_db_extra(db)->wal_handle = op->handle;
+	wrep_db_extra(db)->wal_tid = op->tid;
+	if (op->handle)
+		op->handle->wrote_wal = true;
+	return 0;
 }
 
 /* Admits a write to the -wal. 0; WREP_PENDING: it has to wait until the manifest no longer needs the -wal; -errno. */
@@ -351,7 +374,9 @@ static int wal_write(const struct wrep_write *w)
 			     ? wrep_file_write_later(db, w->op)
 			     : wrep_unjournaled_yield(db, wrep_exclusive_released(db), w->op);
 	} else {
-		rc = admit_to_wal(f, w->bytes, w->len, w->off);
+		rc = follow_writer(db, w->op);
+		if (!rc)
+			rc = admit_to_wal(f, w->bytes, w->len, w->off);
 		put_off = rc == WREP_PENDING;
 		if (!rc)
 			rc = capture_wal(db, w, &unfit);

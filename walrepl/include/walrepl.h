@@ -199,6 +199,7 @@ struct wrep_handle {
 	LIST_ENTRY(wrep_handle) writers;
 	bool writes;	/* it is among the writers of the transaction */
 	unsigned roles; /* what it is taken for: a set of enum wrep_role (kind/role.h) */
+	bool wrote_wal; /* it has written to a -wal */
 	bool began_journal; /* it has written the header of a -journal */
 	bool wrote_record; /* and then a page number alone, as SQLite does */
 	uint64_t journal_end; /* of its writes to a -journal, in bytes */
@@ -268,7 +269,7 @@ struct wrep_op {
 	uint64_t offset; /* out, only if an append has not used the caller's offset */
 	/* out, of a write to a -wal that returned 0: the file was made longer behind it, by zeros, to this size; or 0 */
 	uint64_t longer;
-	/* out, of a write to a -wal: the bytes [off, end) behind it have got this value, unless `off` is 0. The kernel's cache
+	/* out, of a write to a -wal: the bytes [off, end) outside it have got this value, unless `off` is 0. The kernel's cache
 	 * must not keep the previous ones beyond the answer. */
 	struct wrep_spoiled {
 		uint64_t off, end;

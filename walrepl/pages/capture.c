@@ -1,13 +1,13 @@
 /* Judges each write to a -wal: does it complete a transaction?
  *
- * The good case: SQLite appends frames, each as a 24-byte header and a page. The chain (wal_chain.h) knows
+ * The good case: a writer appends frames, each a 24-byte header and a page. The chain (wal_chain.h) knows
  * where the next frame belongs, the scan position, and the running checksum there. A write that makes the
  * frame at the scan position whole and valid moves the scan on; a frame that names a database size makes it
  * a transaction, and that write is held back.
  *
  * The judgement is: were this write put into the backing file, would a recovery find one more
- * commit frame there? If so, and the write is the last one of that frame, it is held back. If the writer has more of the
- * frame to write, the frame is spoiled (await_writer()). So the backing file alone never holds a transaction
+ * commit frame there? If so, and the writer has written all of the transaction (wal_writes.h), the write is held back. If it
+ * has more to write, one of those bytes is spoiled (await_writer()). So the backing file alone never holds a transaction
  * that was not agreed, whatever the writer does. The invariant, between any two calls:
  *
  *   In the backing file the frames before the scan position are valid, no commit frame is among those
@@ -39,6 +39,7 @@
 #include "pages/inside.h"
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
+#include "pages/wal_writes.h"
 #include "scope.h"
 #include "sqlite/formats.h"
 #include "whole.h"
@@ -46,36 +47,6 @@
 #define RESERVE_BYTES (256u << 10) /* of room in the backing file, ahead */
 #define KERNEL_PAGE_BYTES 4096u	   /* every page size of Linux is a multiple */
 #define SPOIL_BYTES (64u << 10)	   /* a multiple of every such size */
-
-/* ---- what is appended ------------------------------------------------------------------------- */
-
-/* How often the chain was dropped or loaded. After either, none of its frames counts as seen appended. */
-static uint64_t chain_changes(const struct wrep_capture *c)
-{
-	return c->chain.drops + c->chain.loads;
-}
-
-static uint64_t append_start(const struct wrep_capture *c)
-{
-	return c->chain.header_valid ? wrep_wal_chain_offset(&c->chain, c->chain.committed) : 0;
-}
-
-/* Forgets the appended frames if the chain was dropped or loaded since. */
-static void follow_chain(struct wrep_capture *c)
-{
-	if (c->append_changes == chain_changes(c))
-		return;
-	c->append_changes = chain_changes(c);
-	c->append_end = append_start(c);
-}
-
-/* Forgets the appended frames, so that the next ones count as another transaction's. */
-static void begin_appends(struct wrep_capture *c)
-{
-	c->append_changes = chain_changes(c);
-	c->append_end = append_start(c);
-	c->attempt++;
-}
 
 /* ---- opening, and what went wrong -------------------------------------------------------------- */
 
@@ -86,7 +57,6 @@ int wrep_capture_open(struct wrep_capture **out, int fd)
 	if (c == NULL)
 		return -ENOMEM;
 	c->chain.fd = fd;
-	c->overwritten = UINT32_MAX;
 	*out = c;
 	return 0;
 }
@@ -96,6 +66,7 @@ void wrep_capture_close(struct wrep_capture *c)
 	if (c == NULL)
 		return;
 	wrep_wal_chain_close(&c->chain);
+	wrep_wal_writes_close(&c->writes);
 	free(c->held);
 	free(c->txn.images);
 	free(c->content.slots);
@@ -116,7 +87,7 @@ int wrep_capture_write_failed(struct wrep_capture *c, uint64_t off)
 	int rc;
 
 	assert(!c->undecided);
-	c->append.unsummed = 0;
+	wrep_wal_writes_fail(&c->writes, off);
 	wrep_wal_chain_reset(&c->chain);
 	rc = wrep_wal_chain_load(&c->chain);
 	if (rc != 0 || !c->chain.header_valid)
@@ -295,173 +266,97 @@ static bool concerns_scan(const struct wrep_capture *c, const struct wrep_wal_wr
 	return old_size < end && c->chain.size >= end;
 }
 
-static bool covers(const struct wrep_wal_write *w, uint64_t off)
+/* Reads `len` bytes at `off`. Those behind the end of the file are zeros, like the hole that the held write leaves. */
+static int read_or_zeros(int fd, uint8_t *bytes, size_t len, uint64_t off)
 {
-	return w->off <= off && off < wrep_wal_write_end(w);
-}
+	ssize_t n = rlog_read_some(fd, bytes, len, off);
 
-/* Notes that `frame` is appended, because its page follows its header. If it was there before, SQLite went
- * back (ROLLBACK TO). If it is the first, the transaction restarts or is another one. */
-static void follow_append(struct wrep_capture *c, uint64_t frame)
-{
-	uint64_t page = wrep_wal_chain_offset(&c->chain, frame) + WREP_FRAME_HEADER_BYTES;
-
-	if (c->append_end <= page)
-		return;
-	if (frame <= c->chain.committed)
-		begin_appends(c);
-	c->append_end = page;
-}
-
-/* Tell appended frames, a header and then its page, from pages overwritten in place. */
-static void follow_overwrites(struct wrep_capture *c, const struct wrep_wal_write *w,
-			      uint64_t first)
-{
-	follow_chain(c);
-	for (uint64_t frame = first;
-	     wrep_wal_chain_offset(&c->chain, frame) < wrep_wal_write_end(w); frame++) {
-		uint64_t start = wrep_wal_chain_offset(&c->chain, frame);
-		const uint8_t *header = NULL;
-
-		if (covers(w, start))
-			c->appending = frame + 1;
-		if (!covers(w, start + WREP_FRAME_HEADER_BYTES))
-			continue;
-		if (c->appending != frame + 1) {
-			if (frame < c->overwritten)
-				c->overwritten = (uint32_t)frame;
-			continue;
-		}
-		c->appending = 0;
-		follow_append(c, frame);
-		if (frame != c->chain.scanned)
-			continue;
-		if (covers(w, start))
-			header = w->data + (start - w->off);
-		else if (c->chain.cached >= WREP_FRAME_HEADER_BYTES)
-			header = c->chain.cache;
-		if (header != NULL && !wrep_wal_frame_is_unsummed(header))
-			c->overwritten = UINT32_MAX;
-	}
-	if (w->off <= c->append_end && wrep_wal_write_end(w) > c->append_end)
-		c->append_end = wrep_wal_write_end(w);
-}
-
-/* Returns -EBADMSG if the write completes a commit frame whose transaction will never get its
- * checksums; else 0 or -EIO.
- *
- * After a cache spill that overwrote a frame, SQLite appends frames without checksums, and computes
- * them at the end, from the lowest overwritten frame on. After a ROLLBACK TO a savepoint before
- * that frame, older versions (3.40 is one) go on appending without checksums below it, but still
- * compute only from it on. No recovery would ever find that transaction. */
-static int check_checksums_will_come(struct wrep_capture *c, const struct wrep_wal_write *w)
-{
-	uint64_t bytes = wrep_wal_frame_bytes(c->chain.header.page_size);
-	uint8_t header[WREP_FRAME_HEADER_BYTES];
-	uint64_t frame = c->chain.scanned;
-
-	if (c->chain.cached < sizeof(header) || !wrep_wal_frame_is_unsummed(c->chain.cache) ||
-	    c->overwritten <= c->chain.scanned)
-		return 0;
-	if (w->off > wrep_wal_chain_offset(&c->chain, frame))
-		frame = (w->off - WREP_WAL_HEADER_BYTES) / bytes;
-	for (; wrep_wal_chain_offset(&c->chain, frame + 1) <= wrep_wal_write_end(w); frame++) {
-		static const uint8_t no_commit[4];
-
-		memset(header, 0, sizeof(header));
-		if (frame == c->chain.scanned)
-			memcpy(header, c->chain.cache, sizeof(header));
-		else if (rlog_read_some(c->chain.fd, header, sizeof(header),
-					wrep_wal_chain_offset(&c->chain, frame)) < 0)
-			return -EIO;
-		wrep_wal_write_overlay(w, header, wrep_wal_chain_offset(&c->chain, frame),
-				       sizeof(header));
-		if (wrep_wal_frame_is_unsummed(header) && memcmp(header + 4, no_commit, 4) != 0)
-			return -EBADMSG;
-	}
+	if (n < 0)
+		return (int)n;
+	memset(bytes + n, 0, len - (size_t)n);
 	return 0;
 }
 
-/* Makes a frame invalid from its byte `last` on, which lies behind `w`.
+/* Changes the byte at `gap`, which lies outside `w`. That makes its frame invalid.
  *
  * The kernel's cache needs the change too, which delays the reply. A program that repeats its pages would pay that at each
  * commit, so the old frames that follow are overwritten at the same time. The exception is a byte in the kernel's page of
  * `w`, because then the cache can only be dropped (fusefs/core/after_write.c). */
-static int spoil(struct wrep_capture *c, const struct wrep_wal_write *w, uint64_t last)
+static int spoil(struct wrep_capture *c, const struct wrep_wal_write *w, uint64_t gap)
 {
 	const bool is_alone =
-		c->append.is_rewrite ||
-		last / KERNEL_PAGE_BYTES == (wrep_wal_write_end(w) - 1) / KERNEL_PAGE_BYTES;
-	const uint64_t ahead = is_alone ? last + 1 : (last / SPOIL_BYTES + 2) * SPOIL_BYTES;
+		gap / KERNEL_PAGE_BYTES <= (wrep_wal_write_end(w) - 1) / KERNEL_PAGE_BYTES ||
+		!wrep_wal_writes_end_before(&c->writes, gap);
+	const uint64_t ahead = is_alone ? gap + 1 : (gap / SPOIL_BYTES + 2) * SPOIL_BYTES;
 	const uint64_t end = ahead < c->chain.size ? ahead : c->chain.size;
-	AUTO_FREE uint8_t *bytes = malloc(end - last);
-	const int rc = bytes ? rlog_read_exact(c->chain.fd, bytes, 1, last) : -ENOMEM;
+	AUTO_FREE uint8_t *bytes = malloc(end - gap);
+	const int rc = bytes ? read_or_zeros(c->chain.fd, bytes, 1, gap) : -ENOMEM;
 
 	if (rc != 0)
 		return rc;
-	c->spoiled = (struct wrep_spoiled){last, end, (uint8_t)(bytes[0] + 1)};
-	memset(bytes, c->spoiled.byte, end - last);
-	return rlog_write_all(c->chain.fd, bytes, end - last, last);
+	if (c->size_before < end) /* the gap is in a hole before `w` */
+		c->size_before = end;
+	c->spoiled = (struct wrep_spoiled){gap, end, (uint8_t)(bytes[0] + 1)};
+	memset(bytes, c->spoiled.byte, end - gap);
+	return rlog_write_all(c->chain.fd, bytes, end - gap, gap);
 }
 
-/* Leaves in `*commits` only the commit frames that the writer has ended.
+/* Leaves in `*commits` only the transactions of which the writer has written each byte.
  *
  * A frame can be valid earlier, with bytes that an older frame has left in its place. They are mostly what the writer is about
  * to write, but the checksum does not prove that: on a little-endian machine, only 16 of its bits tell two lists of small page
- * numbers apart. Nor may such a frame stay valid, since a recovery would find it if the writer died. So the last byte that the
+ * numbers apart. Nor may such a frame stay valid, since a recovery would find it if the writer died. So a byte that the
  * writer has yet to write is changed, which always changes the checksum. The frame becomes valid again with that byte.
  *
- * 0; -EPERM if there is no such byte, which takes another order of writes than SQLite's; or the -errno of the file. */
+ * 0; -EPERM if no byte can be changed; or the -errno of the file. */
 static int await_writer(struct wrep_capture *c, const struct wrep_wal_write *w, uint32_t *commits)
 {
 	const uint32_t found = *commits;
 	uint32_t frame = c->chain.committed;
-	uint64_t start, last;
+	uint64_t gap = 0;
 
 	for (*commits = frame; frame < found; frame++) {
-		if (c->chain.frames[frame].page_count && frame >= c->ended)
+		const bool is_commit = c->chain.frames[frame].page_count != 0;
+
+		gap = wrep_wal_writes_gap(&c->writes, frame, is_commit);
+		if (gap)
 			break;
-		if (c->chain.frames[frame].page_count)
+		if (is_commit)
 			*commits = frame + 1;
 	}
-	if (frame == found)
+	if (!gap)
 		return 0;
-	start = wrep_wal_chain_offset(&c->chain, frame);
-	last = c->append.is_rewrite && c->append.start == start
-		       ? start + WREP_FRAME_HEADER_BYTES - 1
-		       : wrep_wal_chain_offset(&c->chain, (uint64_t)frame + 1) - 1;
-	/* Until a new header is in the file, the bytes behind it are committed ones. */
-	if (last < wrep_wal_write_end(w) || c->before_committed > c->chain.committed) {
+	/* Until a new header is in the file, the bytes behind it are committed ones. Writes before any header were not followed. */
+	if ((w->off <= gap && gap < wrep_wal_write_end(w)) || !c->before_valid ||
+	    c->before_committed > c->chain.committed) {
 		wrep_wal_chain_reset(&c->chain);
 		return -EPERM;
 	}
 	wrep_wal_chain_set_scan(&c->chain, frame);
-	return spoil(c, w, last);
+	return spoil(c, w, gap);
 }
 
 /* Follows the uncommitted frames in the write, and raises `*commits` if a transaction is complete. 0 or -errno. */
-static int write_frames(struct wrep_capture *c, const struct wrep_wal_write *w, uint64_t old_size,
-			uint32_t *commits)
+static int write_frames(struct wrep_capture *c, const struct wrep_wal_write *w, uint32_t *commits)
 {
 	uint64_t from = w->off > wrep_wal_chain_committed_end(&c->chain)
 				? w->off
 				: wrep_wal_chain_committed_end(&c->chain);
 	uint64_t first = 0;
-	int rc = 0;
+	int rc = wrep_wal_writes_add(&c->writes, &c->chain, w);
 
 	if (from > WREP_WAL_HEADER_BYTES)
 		first = (from - WREP_WAL_HEADER_BYTES) /
 			wrep_wal_frame_bytes(c->chain.header.page_size);
 	if (first < c->chain.scanned)
 		wrep_wal_chain_set_scan(&c->chain, (uint32_t)first);
-	follow_overwrites(c, w, first);
-	if (concerns_scan(c, w, old_size))
+	if (rc == 0 && concerns_scan(c, w, c->size_before))
 		rc = wrep_wal_chain_advance(&c->chain, w, commits);
 	if (rc == 0)
-		rc = await_writer(c, w, commits);
+		rc = wrep_wal_writes_judge(&c->writes, &c->chain);
 	if (rc == 0)
-		rc = wrep_wal_chain_absorb(&c->chain, w);
-	return rc != 0 || *commits > c->chain.committed ? rc : check_checksums_will_come(c, w);
+		rc = await_writer(c, w, commits);
+	return rc != 0 ? rc : wrep_wal_chain_absorb(&c->chain, w);
 }
 
 /* Does the work of wrep_capture_write(), without its cleanup. After any error but -EPERM the chain
@@ -469,11 +364,11 @@ static int write_frames(struct wrep_capture *c, const struct wrep_wal_write *w, 
 static int judge(struct wrep_capture *c, const struct wrep_wal_write *w,
 		 const struct wrep_wal_txn **txn)
 {
-	uint64_t old_size = c->chain.size;
 	bool restart = false;
 	uint32_t commits;
 	int rc = 0;
 
+	c->size_before = c->chain.size;
 	if (w->off < WREP_WAL_HEADER_BYTES)
 		rc = write_header(c, w, &restart);
 	else if (w->off < wrep_wal_chain_committed_end(&c->chain))
@@ -482,17 +377,11 @@ static int judge(struct wrep_capture *c, const struct wrep_wal_write *w,
 		return rc;
 	if (c->chain.size < wrep_wal_write_end(w))
 		c->chain.size = wrep_wal_write_end(w);
-	if (!c->chain.header_valid)
+	if (!c->chain.header_valid ||
+	    wrep_wal_write_end(w) <= wrep_wal_chain_committed_end(&c->chain))
 		return 0;
-	c->ended = wrep_wal_append_follow(&c->append, &c->chain, w);
-	if (wrep_wal_write_end(w) <= wrep_wal_chain_committed_end(&c->chain))
-		return 0;
-	/* The bug of check_checksums_will_come() can also leave a transaction's only frame without a checksum. If its writer
-	 * failed now, the next transaction's first header would look like that checksum, and could commit this page. */
-	if (c->append.unsummed == append_start(c))
-		return -EBADMSG;
 	commits = c->chain.committed;
-	rc = write_frames(c, w, old_size, &commits);
+	rc = write_frames(c, w, &commits);
 	if (rc != 0)
 		return rc;
 	if (commits == c->chain.committed)
@@ -501,7 +390,6 @@ static int judge(struct wrep_capture *c, const struct wrep_wal_write *w,
 	if (rc != 0)
 		return rc;
 	c->held_restart = restart;
-	c->size_before = old_size;
 	rc = hold_back(c, w, commits);
 	if (rc != 0)
 		return rc;
@@ -517,7 +405,6 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
 
 	if (c->undecided)
 		return -EBUSY;
-	c->ended = 0;
 	c->spoiled = (struct wrep_spoiled){0};
 	if (len == 0)
 		return 0;
@@ -530,8 +417,8 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
 	memcpy(c->before, c->chain.header_bytes, sizeof(c->before));
 	c->before_committed = c->chain.committed;
 	rc = judge(c, &w, txn);
-	if (rc < 0) /* no checksums will follow */
-		c->append.unsummed = 0;
+	if (rc < 0)
+		wrep_wal_writes_fail(&c->writes, off);
 	if (rc < 0 && rc != -EPERM)
 		wrep_wal_chain_reset(&c->chain);
 	return rc;
@@ -543,9 +430,22 @@ bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off)
 	       !c->chain.header_valid;
 }
 
-bool wrep_capture_misses_commit(const struct wrep_capture *c)
+bool wrep_capture_is_retry(const struct wrep_capture *c, uint64_t off)
 {
-	return c->ended > c->chain.committed;
+	return wrep_wal_writes_is_retry(&c->writes, off);
+}
+
+bool wrep_capture_is_begun(const struct wrep_capture *c)
+{
+	return c->writes.count || c->writes.has_failed;
+}
+
+int wrep_capture_abandon(struct wrep_capture *c)
+{
+	if (c->undecided)
+		return -EBUSY;
+	wrep_wal_writes_abandon(&c->writes);
+	return 0;
 }
 
 struct wrep_spoiled wrep_capture_spoiled(const struct wrep_capture *c)
@@ -564,15 +464,13 @@ uint64_t wrep_capture_uncommitted(struct wrep_capture *c, size_t len, uint64_t o
 uint64_t wrep_capture_appended(const struct wrep_capture *c, uint32_t *first, uint32_t *count,
 			       uint32_t *page_size)
 {
-	uint64_t bytes = 0;
+	const bool is_known =
+		c->chain.loaded && c->chain.header_valid && c->writes.base == c->chain.committed;
 
 	*first = c->chain.committed;
 	*page_size = c->chain.header.page_size;
-	if (c->append_changes == chain_changes(c) && c->chain.loaded && c->chain.header_valid &&
-	    c->append_end > wrep_wal_chain_offset(&c->chain, c->chain.committed))
-		bytes = c->append_end - wrep_wal_chain_offset(&c->chain, c->chain.committed);
-	*count = bytes ? (uint32_t)(bytes / wrep_wal_frame_bytes(c->chain.header.page_size)) : 0;
-	return c->attempt + chain_changes(c);
+	*count = is_known ? c->writes.appended - c->writes.base : 0;
+	return c->writes.attempt + c->chain.drops + c->chain.loads;
 }
 
 int wrep_capture_read_frames(const struct wrep_capture *c, uint32_t first, uint32_t count,
@@ -589,17 +487,6 @@ uint32_t wrep_capture_frame_pgno(const struct wrep_capture *c, const uint8_t *he
 
 	if (wrep_wal_frame_is_unsummed(header) || memcmp(header + 8, c->chain.header.salt, 8) == 0)
 		return pgno;
-	return 0;
-}
-
-/* Reads `len` bytes at `off`. Those behind the end of the file are zeros, like the hole that the held write leaves. */
-static int read_or_zeros(int fd, uint8_t *bytes, size_t len, uint64_t off)
-{
-	ssize_t n = rlog_read_some(fd, bytes, len, off);
-
-	if (n < 0)
-		return (int)n;
-	memset(bytes + n, 0, len - (size_t)n);
 	return 0;
 }
 
@@ -663,7 +550,7 @@ int wrep_capture_committed(struct wrep_capture *c)
 	}
 	assert(c->chain.committed < c->held_committed && c->held_committed <= c->chain.scanned);
 	c->chain.committed = c->held_committed;
-	begin_appends(c);
+	wrep_wal_writes_commit(&c->writes, c->chain.committed);
 	return 0;
 }
 
@@ -675,6 +562,7 @@ void wrep_capture_refused(struct wrep_capture *c)
 
 	assert(c->undecided);
 	c->undecided = false;
+	wrep_wal_writes_fail(&c->writes, c->held_off);
 	if (c->held_restart) {
 		wrep_wal_chain_reset(
 			&c->chain); /* the former generation is still in the backing file */
@@ -691,7 +579,6 @@ void wrep_capture_refused(struct wrep_capture *c)
 		wrep_wal_chain_set_scan(&c->chain, (uint32_t)first);
 	/* The frame that the write would have overwritten may have been valid before. */
 	c->chain.recheck = true;
-	begin_appends(c);
 }
 
 int wrep_capture_truncate(struct wrep_capture *c, uint64_t size)
@@ -711,9 +598,7 @@ int wrep_capture_truncate(struct wrep_capture *c, uint64_t size)
 		c->reserved = size;
 	old_size = c->chain.size;
 	c->chain.size = size;
-	follow_chain(c);
-	if (size < c->append_end)
-		begin_appends(c);
+	wrep_wal_writes_cut(&c->writes, size);
 	if (size < WREP_WAL_HEADER_BYTES) {
 		wrep_wal_chain_drop_frames(&c->chain);
 		return 0;

@@ -1,9 +1,8 @@
 /* Which of the writes to a -wal completes a transaction. Private to walrepl.
  *
  * A transaction is complete when two things hold. The chain of frame checksums is valid from the last committed frame through
- * a frame whose "database size" field is not zero (SQLite's file format, section 4). And the writer has written all of that
- * frame: its header and then its page, or, after a cache spill, its header once more (wal_chain.h). The kernel may split
- * these writes anywhere.
+ * a frame whose "database size" field is not zero (SQLite's file format, section 4). And the writer has written each byte of
+ * those frames, in any order and in any pieces (wal_writes.h).
  *
  * The caller serialises all calls on one capture (the database's lock).
  */
@@ -51,12 +50,13 @@ void wrep_capture_forget(struct wrep_capture *c);
  *   1         it completes the transaction `*txn` (owned by the capture, valid until committed or
  *             refused): hold the bytes back;
  *   -EPERM    it would change what is committed (a whole header that starts a new WAL generation at
- *             offset 0 is allowed; so is writing again the same bytes), or make a commit frame valid that was
- *             not written in order;
+ *             offset 0 is allowed; so is writing again the same bytes), or start a generation in which frames
+ *             that are there already would commit;
  *   -EBUSY    a transaction is undecided;
  *   -EBADMSG  it ends a transaction whose frames have no checksums and never will, or whose only frame has none: the work of an
  *             older SQLite (3.40 is one) after a cache spill and a ROLLBACK TO. The application sees
  *             an I/O error and rolls back; a larger `PRAGMA cache_size` avoids it. Log it;
+ *   -EILSEQ   it ends a transaction whose checksums are wrong. Its writer would publish it all the same;
  *   -EFBIG, -EIO, -ENOMEM, -ENOSPC. */
 int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint64_t off,
 		       const struct wrep_wal_txn **txn);
@@ -65,10 +65,18 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
  * file, and would publish frames that no capture can find. */
 bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off);
 
-/* Would SQLite publish a transaction after the last write, although wrep_capture_write() has returned 0 for it? */
-bool wrep_capture_misses_commit(const struct wrep_capture *c);
+/* Would a write at `off` repeat one that has failed in the middle of a transaction? A program does that with the rest of a
+ * write that the kernel has split. */
+bool wrep_capture_is_retry(const struct wrep_capture *c, uint64_t off);
 
-/* The bytes behind the last write that wrep_capture_write() has changed in the backing file, if any, to keep
+/* Has anything been written since the last commit, or has a write failed? */
+bool wrep_capture_is_begun(const struct wrep_capture *c);
+
+/* Tells the capture that the next write is another program's, which completes no commit frame of the previous one. 0, or
+ * -EBUSY: a transaction is undecided. */
+int wrep_capture_abandon(struct wrep_capture *c);
+
+/* The bytes outside the last write that wrep_capture_write() has changed in the backing file, if any, to keep
  * a commit frame invalid until the writer has written it. The kernel's cache needs them too. */
 struct wrep_spoiled wrep_capture_spoiled(const struct wrep_capture *c);
 

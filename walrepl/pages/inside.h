@@ -4,6 +4,7 @@
 
 #include "pages/capture.h"
 #include "pages/wal_chain.h"
+#include "pages/wal_writes.h"
 
 struct wrep_capture {
 	struct wrep_wal_chain chain;
@@ -16,20 +17,8 @@ struct wrep_capture {
 		uint32_t indexed;
 	} content;
 
-	/* Where SQLite ends its transactions. */
-	struct wrep_wal_append append;
-	uint64_t ended; /* the frames up to the commit frame that the last write has ended, or 0 */
+	struct wrep_wal_writes writes;
 	struct wrep_spoiled spoiled; /* by the last write */
-
-	/* The frame (+ 1) whose header SQLite has written and whose page is next; and the lowest
-	 * frame whose page it has overwritten since it last appended a frame with a checksum. */
-	uint64_t appending;
-	uint32_t overwritten;
-
-	/* The open transaction has appended everything from the committed end up to here. */
-	uint64_t append_end;
-	uint64_t attempt;	 /* counts transactions that have begun to append */
-	uint64_t append_changes; /* chain_changes() for which `append_end` holds */
 
 	/* The header, and the number of committed frames, before the last write. */
 	bool before_valid;

@@ -820,10 +820,7 @@ fail:
 
 int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off)
 {
-	struct wrep_wal_position at;
-
-	if (db->extra->wal_ended && (off == 0 || wrep_wal_content_position(db->capture, &at) < 0 ||
-				     off == wrep_wal_frame_offset(at.page_size, at.frame_count)))
+	if (db->extra->wal_ended && !wrep_capture_is_retry(db->capture, off))
 		wrep_db_extra(db)->wal_ended = 0;
 	return db->extra->wal_ended;
 }

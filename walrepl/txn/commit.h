@@ -112,13 +112,12 @@ void wrep_commit_end(struct wrep_commit *c, int result);
 /* Starts the commit of `txn`, which the write `op` has completed. WREP_PENDING or -errno. wrep_txn_unlock() is to follow. */
 int wrep_commit_wal(struct wrep_db *db, const struct wrep_wal_txn *txn, struct wrep_op *op)
 	REQUIRES(db->lock);
-/* Returns the error of a failed WAL transaction if the write at `off` continues it, or else 0.
+/* Returns the error of a failed WAL transaction if the write at `off` repeats its last one, or else 0.
  *
  * If the kernel split a write, SQLite was told that the first piece succeeded, and goes on. It
- * would complete the transaction a second time, and wait for Raft as long again. So all writes fail
- * until one begins a new transaction, with a header or the frame behind the committed end. That
- * also holds if Raft commits the failed one after all: the end has then moved, and the wal-index
- * has told the writer. The error is repeated because SQLite tells a full disk from an I/O error. */
+ * would complete the transaction a second time, and wait for Raft as long again. So the failed write fails
+ * again, until another one begins a new transaction. The error is repeated because SQLite tells a full
+ * disk from an I/O error. */
 int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off) REQUIRES(db->lock);
 /* Starts the commit `c` of the overlay, when the application removes, truncates or zeroes its
  * journal, or ends a transaction without one. WREP_PENDING: `c` is the undecided commit, and

@@ -360,7 +360,7 @@ static void store_zeros(struct inode *inode, uint64_t off, uint64_t end)
 static void store_spoiled(struct inode *inode, uint64_t end, struct wrep_spoiled spoiled)
 {
 	sim_count("WAL frames that were valid before they were written");
-	if (spoiled.off / PAGE_BYTES == (end - 1) / PAGE_BYTES) {
+	if (spoiled.off / PAGE_BYTES <= (end - 1) / PAGE_BYTES) {
 		inode_invalidate(inode, spoiled.off, spoiled.end - spoiled.off);
 		return;
 	}

@@ -27,6 +27,7 @@ world_sources += files(
   'publish.c',
   'refs.c',
   'relay.c',
+  'reordering.c',
   'requests.c',
   'residents.c',
   'sql.c',

@@ -15,6 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "clients/history.h"
+#include "clients/reordering.h"
 #include "clients/sys.h"
 
 /* The world's fsync() calls this for a descriptor of an application. */
@@ -22,7 +23,9 @@ int clients_sync(int fd);
 
 int clients_sync(int fd)
 {
-	return sys_fsync(fd);
+	const int rv = reordering_flush(fd);
+
+	return rv ? rv : sys_fsync(fd);
 }
 
 /* ---- shared locks ---- */
@@ -126,11 +129,14 @@ static int os_open(const char *path, int flags, int mode)
 
 	if (fd >= 0 && may_share_locks())
 		note_open(fd, path + 1);
+	if (fd >= 0)
+		reordering_open(fd, path);
 	return (int)as_libc(fd);
 }
 
 static int os_close(int fd)
 {
+	reordering_close(fd);
 	return (int)as_libc(sys_close(fd));
 }
 
@@ -158,7 +164,9 @@ static int os_fstat(int fd, struct stat *st)
 
 static int os_ftruncate(int fd, off_t size)
 {
-	return (int)as_libc(sys_ftruncate(fd, (uint64_t)size));
+	const int rv = reordering_flush(fd);
+
+	return (int)as_libc(rv ? rv : sys_ftruncate(fd, (uint64_t)size));
 }
 
 static int os_fcntl(int fd, int command, ...)
@@ -170,6 +178,7 @@ static int os_fcntl(int fd, int command, ...)
 
 	if (command != F_SETLK && command != F_GETLK)
 		return 0;
+	reordering_lock();
 	va_start(args, command);
 	lock = va_arg(args, struct flock *);
 	va_end(args);
@@ -185,15 +194,16 @@ static int os_fcntl(int fd, int command, ...)
  * error instead. */
 static ssize_t os_pread(int fd, void *buf, size_t len, off_t off)
 {
+	const int error = reordering_read(fd, len, (uint64_t)off);
 	const bool was_being_cut = sys_is_being_cut(fd);
-	const ssize_t rv = sys_pread(fd, buf, len, (uint64_t)off);
+	const ssize_t rv = error ? error : sys_pread(fd, buf, len, (uint64_t)off);
 
 	return as_libc(was_being_cut || sys_is_being_cut(fd) ? -ESTALE : rv);
 }
 
 static ssize_t os_pwrite(int fd, const void *buf, size_t len, off_t off)
 {
-	return as_libc(sys_pwrite(fd, buf, len, (uint64_t)off));
+	return as_libc(reordering_write(fd, buf, len, (uint64_t)off));
 }
 
 static int os_fchmod(int fd, mode_t mode)

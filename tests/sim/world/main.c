@@ -33,6 +33,7 @@ static const char usage[] =
 	"  --plants          list those faults\n"
 	"  --set NAME=N      fix a choice of the seed, such as nodes=3, faults=0 or seconds=30;\n"
 	"                    cluster-locks=1 mounts with --locks=cluster;\n"
+	"                    reorders=1 reorders, splits and merges the writes to a -wal;\n"
 	"                    tiebreaker=1 adds a tiebreaker, and settings=1 changes the cluster's\n"
 	"                    settings; only seeds from 10000000 on choose these two by themselves\n"
 	"  --jobs N          run N seeds at once; 1\n"
