@@ -12,6 +12,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#ifndef REORDER_REALLOC
+#define REORDER_REALLOC realloc
+#endif
+
 struct reorder {
 	uint32_t (*below)(uint32_t n); /* a random number */
 	/* Writes all bytes. 0, or an error, which is passed on. */
@@ -122,7 +126,7 @@ static inline int reorder_write(struct reorder *r, const void *bytes, size_t len
 		r->held_off = off;
 	if (is_page || !r->frame_bytes)
 		r->frame_bytes = len + REORDER_HEADER;
-	r->held = realloc(r->held, r->held_bytes + len);
+	r->held = REORDER_REALLOC(r->held, r->held_bytes + len);
 	if (!r->held)
 		abort();
 	memcpy(r->held + r->held_bytes, bytes, len);

@@ -1773,6 +1773,18 @@ static void transaction_may_begin_where_a_refused_one_ended(void **state)
 	commit_txn(txn);
 }
 
+/* The daemon lengthens a -wal while it is written, and the new end may lie within a large frame. */
+static void new_size_within_a_frame_keeps_what_is_written(void **state)
+{
+	(void)state;
+	synth_header(false, 1);
+	synth_frame(1, 1, 'a');
+	write_uncommitted(0, 100, 0);
+	assert_int_equal(wrep_capture_truncate(s.c, 2000), 0);
+	assert_int_equal(ftruncate(s.fd, 2000), 0);
+	write_commit(100, frame_at(1), 0);
+}
+
 /* A shim that changes pages fails each commit, also the rest of a split write, and a shorter commit after that. */
 static void wrong_checksums_fail_each_attempt(void **state)
 {
@@ -1947,6 +1959,7 @@ int main(void)
 		synth_test(rolled_back_page_does_not_count_for_a_commit_header),
 		synth_test(header_or_checksum_alone_completes_the_last_frame),
 		synth_test(transaction_may_begin_where_a_refused_one_ended),
+		synth_test(new_size_within_a_frame_keeps_what_is_written),
 		synth_test(wrong_checksums_fail_each_attempt),
 		cmocka_unit_test(last_piece_of_any_order_completes_the_transaction),
 		cmocka_unit_test(dead_writer_costs_the_next_one_nothing),

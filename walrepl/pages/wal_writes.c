@@ -162,8 +162,8 @@ void wrep_wal_writes_cut(struct wrep_wal_writes *ws, uint64_t size)
 	if (!ws->page_size || size >= start_of(ws, MAX(ws->base + ws->count, ws->left)))
 		return;
 	if (size > start_of(ws, frames))
-		frames = (uint32_t)((size - WREP_WAL_HEADER_BYTES) /
-				    wrep_wal_frame_bytes(ws->page_size));
+		frames = (uint32_t)howmany(size - WREP_WAL_HEADER_BYTES,
+					   wrep_wal_frame_bytes(ws->page_size));
 	ws->count = MIN(ws->count, frames - ws->base);
 	ws->piece_count = piece_after(ws, start_of(ws, frames));
 	ws->whole = MIN(ws->whole, frames);

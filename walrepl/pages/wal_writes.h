@@ -66,7 +66,7 @@ bool wrep_wal_writes_is_retry(const struct wrep_wal_writes *ws, uint64_t off);
 void wrep_wal_writes_abandon(struct wrep_wal_writes *ws);
 /* Records that the first `frames` frames are committed. */
 void wrep_wal_writes_commit(struct wrep_wal_writes *ws, uint32_t frames);
-/* Records that the file is cut to `size` bytes. */
+/* Records that the file gets `size` bytes. A frame in which it then ends keeps what was written of it. */
 void wrep_wal_writes_cut(struct wrep_wal_writes *ws, uint64_t size);
 
 /* Judges the last write, after the chain has advanced over it. Returns

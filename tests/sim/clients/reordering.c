@@ -1,9 +1,12 @@
 /* See reordering.h. */
 #include "clients/reordering.h"
 
-#include "../../rig/reorder.h"
+#include <errno.h>
 #include "clients/sys.h"
 #include "seeds.h"
+
+#define REORDER_REALLOC sim_realloc /* the memory is not the daemon's */
+#include "../../rig/reorder.h"
 
 /* A -wal that a process has opened. It stays in the list, since the process' leftovers outlast its descriptors. */
 struct wal {
@@ -22,7 +25,7 @@ static uint32_t below(uint32_t n)
 	return (uint32_t)(sim_random() % n);
 }
 
-/* Continues after a short write, as SQLite does. */
+/* Continues after a short write or EINTR, as SQLite does. */
 static int write_all(void *ctx, const uint8_t *bytes, size_t len, uint64_t off)
 {
 	const struct wal *wal = ctx;
@@ -30,9 +33,9 @@ static int write_all(void *ctx, const uint8_t *bytes, size_t len, uint64_t off)
 	for (size_t done = 0; done < len;) {
 		const ssize_t rv = sys_pwrite(wal->fd, bytes + done, len - done, off + done);
 
-		if (rv < 0)
+		if (rv < 0 && rv != -EINTR)
 			return (int)rv;
-		done += (size_t)rv;
+		done += rv > 0 ? (size_t)rv : 0;
 	}
 	return 0;
 }
@@ -104,7 +107,8 @@ int reordering_read(int fd, size_t len, uint64_t off)
 {
 	struct wal *wal = find(fd);
 
-	return wal ? report(wal, reorder_read(&wal->reorder, len, off)) : 0;
+	/* SQLite would take the EIO of a read for damage. */
+	return wal && report(wal, reorder_read(&wal->reorder, len, off)) ? -ESTALE : 0;
 }
 
 int reordering_flush(int fd)
