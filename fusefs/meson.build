@@ -261,6 +261,7 @@ fusefs_sources = files(
   'monitor/http.c',
   'monitor/installed.c',
   'monitor/metrics.c',
+  'monitor/missed.c',
   'monitor/readings.c',
   'monitor/redact.c',
   'monitor/status.c',

@@ -241,6 +241,7 @@ walrepl_sources = files(
   'txn/joined.c',
   'txn/journal_guard.c',
   'txn/lost.c',
+  'txn/missed.c',
   'txn/outdated.c',
   'txn/plain.c',
   'txn/proposal.c',

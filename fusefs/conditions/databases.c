@@ -100,6 +100,21 @@ void fsd_find_writes_uncommitted(struct fsd_inquiry *q)
 	find_database(q, "uncommitted", "", q->row->summary);
 }
 
+void fsd_find_commit_missed(struct fsd_inquiry *q)
+{
+	const json_t *missed = json_array_get(fsd_at(q->status, "missed_commits"), 0);
+
+	if (fsd_string_at(missed, "wal"))
+		fsd_found(q, NULL, "a commit of %s to %s has returned success, but is lost; see %s",
+			  fsd_text_at(missed, "program"), fsd_text_at(missed, "name"),
+			  fsd_text_at(missed, "wal"));
+	else if (fsd_number_at(missed, "pid"))
+		fsd_found(q, NULL, "a commit of %s to %s has returned success, but is lost",
+			  fsd_text_at(missed, "program"), fsd_text_at(missed, "name"));
+	else
+		fsd_found_if(q, missed != NULL);
+}
+
 void fsd_find_cannot_open(struct fsd_inquiry *q)
 {
 	const json_t *failure = fsd_at(q->status, "cannot_open");

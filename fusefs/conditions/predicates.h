@@ -42,6 +42,7 @@ void fsd_find_repair_waits(struct fsd_inquiry *q);
 void fsd_find_encryption_refused(struct fsd_inquiry *q);
 void fsd_find_wal_grows(struct fsd_inquiry *q);
 void fsd_find_writes_uncommitted(struct fsd_inquiry *q);
+void fsd_find_commit_missed(struct fsd_inquiry *q);
 void fsd_find_cannot_open(struct fsd_inquiry *q);
 void fsd_find_revoked_in_use(struct fsd_inquiry *q);
 void fsd_find_revoked_held(struct fsd_inquiry *q);

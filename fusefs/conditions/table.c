@@ -103,6 +103,16 @@ const struct fsd_condition fsd_conditions[] = {
 	 .code = FSD_REVOKED,
 	 .summary = "a process keeps using revoked file handles or a previous mount",
 	 .remedy = "restart it"},
+	{.name = "commit-missed",
+	 .find = fsd_find_commit_missed,
+	 .scope = FSD_OF_NODE,
+	 .severity = FSD_CRITICAL,
+	 .warns_every_check = true,
+	 .is_private = true,
+	 .summary = "a commit has returned success, but is lost",
+	 .remedy =
+		 "give that program PRAGMA journal_mode=DELETE, repeat its last transaction, and report the fault; "
+		 "then move .dqlitefs/missed out of that node's data directory"},
 	{.name = "reader-delays",
 	 .find = fsd_find_reader_delays,
 	 .scope = FSD_OF_NODE,

@@ -33,6 +33,7 @@
 #include "daemon/wish.h"
 #include "locals.h"
 #include "locks.h"
+#include "monitor/missed.h"
 #include "mount/clone.h"
 #include "mount/locks.h"
 #include "mount/locktrace.h"
@@ -235,6 +236,13 @@ static bool expires_names(void *ctx)
 static bool recall(void *ctx, unsigned slot, uint64_t name, bool is_urgent)
 {
 	return fsd_name_cache_recall(slot, name, is_urgent);
+}
+
+static void missed_commit(void *ctx, const struct wrep_missed_commit *commit)
+{
+	const struct fsd *fs = ctx;
+
+	fsd_missed_keep(fs->daemon->state_fd, fs->data_path, commit);
 }
 
 static pid_t process_of(void *ctx, pid_t tid)
@@ -515,6 +523,7 @@ const struct wrep_host fsd_host_calls = {
 	.prune = prune,
 	.expires_names = expires_names,
 	.recall = recall,
+	.missed_commit = missed_commit,
 	.process_of = process_of,
 	.parent_of = parent_of,
 	.lock_holder = lock_holder,

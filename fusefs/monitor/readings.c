@@ -9,6 +9,7 @@
 #include <time.h>
 #include "core/catch_up.h"
 #include "monitor/internal.h"
+#include "monitor/missed.h"
 #include "scope.h"
 
 #define LOOK_NS (250 * RLOG_NS_PER_MS)
@@ -41,6 +42,7 @@ static void take(const struct fsd_monitor *m, struct fsd_readings *r)
 	r->commit_delays = wrep_commit_delays(w);
 	r->log_write_delays = rlog_write_delays(wrep_log(w));
 	r->archives = fsd_archives_json(m->state_fd);
+	r->missed_commits = fsd_missed_json(m->state_fd);
 }
 
 /* ---- on a node that hangs ---- */
@@ -167,6 +169,7 @@ void fsd_readings_clear(struct fsd_readings *r)
 {
 	free(r->databases);
 	json_decref(r->archives);
+	json_decref(r->missed_commits);
 	json_decref(r->revoked);
 	fsd_expected_clear(&r->expected);
 	json_decref(r->paths);

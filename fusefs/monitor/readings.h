@@ -90,6 +90,7 @@ struct fsd_readings {
 	struct fsd_space space;
 	struct fsd_expected expected;
 	json_t *archives;			    /* reported by the archivers: archives.c */
+	json_t *missed_commits;			    /* missed.h */
 	bool leads, can_write;			    /* only for the status */
 	char opens_wait_for[FSD_OPENS_REASON_SIZE]; /* the same; or empty */
 

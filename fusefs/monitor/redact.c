@@ -55,6 +55,7 @@ static const char *const public_keys[] = {
 	"lost_own_file",
 	"maintenance",
 	"members",
+	"missed_commits",
 	"mode",
 	"network",
 	"node",
@@ -262,6 +263,9 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "hasty"));
 	redact_hints(fsd_at(status, "locks.hints"));
+	FSD_EACH(missed, json_object_get(status, "missed_commits"))
+		json_object_update_new(missed, json_pack("{s:n, s:s, s:s, s:n}", "pid", "name",
+							 HIDDEN, "program", HIDDEN, "wal"));
 	keep_own_processes(user, fsd_at(status, "revoked.processes"));
 	if (json_string_length(json_object_get(damage, "last")))
 		json_object_set_new(damage, "last", json_string(HIDDEN));

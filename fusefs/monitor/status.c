@@ -462,6 +462,7 @@ static json_t *whole_json(const struct fsd_monitor *m, const struct fsd_readings
 	json_object_set_new(status, "facts", json_incref(r->facts));
 	json_object_set_new(status, "tour", json_incref(r->tour));
 	json_object_set_new(status, "archives", json_incref(r->archives));
+	json_object_set_new(status, "missed_commits", json_incref(r->missed_commits));
 	if (r->lists_databases)
 		json_object_update_new(status, json_pack("{s:o, s:{s:o, s:o}}", "databases",
 							 databases_json(r), "files", "count",

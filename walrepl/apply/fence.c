@@ -45,6 +45,7 @@
 #include "sqlite/conn.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
+#include "txn/missed.h"
 #include "txn/plain.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
@@ -339,11 +340,12 @@ static int close_fence(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	/* A writer that waits for Raft keeps its lock. If it has lost the lock, the fence still waits for it, and also for
 	 * a writer that has just begun to roll a dead writer's journal back, which takes no RESERVED. */
-	if (db->pending || (db->overlay && !alone && (!wal_mode || wrep_txn_lacks_journal(db))))
+	if (db->pending || (db->overlay && !alone && (!wal_mode || wrep_txn_lacks_journal(db))) ||
+	    wrep_missed_check_index(db, NULL))
 		rc = -EBUSY;
 	else
 		wrep_db_fence(db);
-	pthread_mutex_unlock(&db->lock);
+	wrep_txn_unlock(db);
 	if (rc) {
 		wrep_conn_fence_open(db->conn);
 		return rc;

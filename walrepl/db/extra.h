@@ -24,6 +24,18 @@ struct wrep_source;
 struct wrep_streaming;
 struct wrep_watched;
 
+/* The writes to the -wal that have succeeded without a commit: txn/missed.c. */
+struct wrep_acknowledged {
+	uint32_t committed, salt[2]; /* they lie behind so many frames of that generation */
+	uint32_t first, end;	     /* the frames that they have touched */
+	uint32_t commit;	     /* the frames up to the newest commit header */
+	uint32_t suspect;	     /* the writer may take so many frames for committed; or 0 */
+	pid_t tid;		     /* wrote last */
+	uint64_t spoiled_off;	     /* the last byte that the capture has changed, or 0 */
+	uint8_t spoiled_byte;
+	bool is_missed; /* a commit; the applier has yet to revoke the handles */
+};
+
 /* The last use of the -journal. */
 struct wrep_journal_use {
 	pid_t tid;    /* opened it for writing, or wrote its header */
@@ -70,15 +82,13 @@ struct wrep_extra {
 	pid_t refused_tid;		  /* was refused the -shm, and has not tried again; or 0 */
 	/* A mounted descriptor that holds RESERVED, for the next connection, or -1. */
 	int reserved;
-	/* The last write to the -wal: wal.c. The handle may be closed. */
-	const struct wrep_handle *wal_handle;
-	pid_t wal_tid;
 	/* A -wal that grows: long_wal.c. */
 	uint64_t long_wal_bytes;
 	bool long_wal_told;
 
 	/* ---- changed by txn/ ---- */
 	int wal_ended; /* how a transaction in the -wal failed, if none has begun since: its rest may come */
+	struct wrep_acknowledged acknowledged;
 	struct wrep_journal_use journal;
 	struct wrep_journal_author author;
 	struct wrep_watched *watched; /* exclusive.c: for the end of the session, or NULL */
@@ -102,6 +112,9 @@ struct wrep_extra {
 	uint64_t lost_ns; /* when writes to the regular file were last taken back, or 0 */
 
 	/* ---- changed by file/ ---- */
+	/* The last write to the -wal: wal.c. The handle may be closed. */
+	const struct wrep_handle *wal_handle;
+	pid_t wal_tid;
 	struct wrep_query_report { /* unqueried.c */
 		uint64_t version, leader;
 		uint64_t since_ms, due_ms; /* of the first note about these two, and of the next */

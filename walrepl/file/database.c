@@ -26,6 +26,7 @@
 #include "txn/fate.h"
 #include "txn/journal_guard.h"
 #include "txn/lost.h"
+#include "txn/missed.h"
 #include "txn/outdated.h"
 #include "txn/plain.h"
 #include "txn/side_files.h"
@@ -172,6 +173,7 @@ static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIR
 {
 	struct wrep_file *f = w->file;
 	bool outside, wal;
+	int rc;
 
 	if (wrep_file_is_unlinked(f) || f->lost) {
 		/* The applier may not have dropped the writer's pages yet. */
@@ -196,9 +198,14 @@ static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIR
 		db->sync.unsynced = true;
 		return rlog_write_all(f->fd, w->bytes, w->len, w->off);
 	}
+	rc = wal ? wrep_missed_check_checkpoint(db,
+						&(struct wrep_wal_write){w->bytes, w->len, w->off},
+						w->op)
+		 : 0;
+	if (rc)
+		return rc;
 	if (wal && wrep_wal_has_frames(db)) {
-		const int rc = wrep_reencrypted_write(db, w);
-
+		rc = wrep_reencrypted_write(db, w);
 		return rc == -EPERM ? refuse_write(db, "content that no transaction has committed")
 				    : rc;
 	}

@@ -9,6 +9,7 @@
 #include "file/ops.h"
 #include "pages/capture.h"
 #include "sqlite/wal_index.h"
+#include "txn/missed.h"
 #include "txn/sender.h"
 
 static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIRES(f->db->lock)
@@ -86,12 +87,15 @@ static void recover_if_writer_died(struct wrep_file *f, struct wrep_op *op) UNCH
 
 static int shm_flush(struct wrep_file *f, struct wrep_op *op)
 {
+	int rc;
+
 	pthread_mutex_lock(&f->db->lock);
 	if (wrep_handle_may_write(op->handle) && !wrep_file_is_unlinked(f))
 		wrep_sides_closing(f->db);
 	recover_if_writer_died(f, op);
+	rc = wrep_missed_check_index(f->db, op);
 	wrep_txn_unlock(f->db);
-	return 0;
+	return rc;
 }
 
 static int shm_admit_unlink(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)

@@ -20,6 +20,7 @@
 #include "txn/commit.h"
 #include "txn/encrypted.h"
 #include "txn/exclusive.h"
+#include "txn/missed.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
 #include "txn/unjournaled.h"
@@ -335,8 +336,12 @@ static int capture_wal(struct wrep_db *db, const struct wrep_write *w, bool *unf
 {
 	struct wrep_file *f = w->file;
 	const struct wrep_wal_txn *txn;
-	int rc = judge(db, w->bytes, w->len, w->off, &txn);
+	const struct wrep_wal_write frames = {w->bytes, w->len, w->off};
+	int rc = wrep_missed_check_frames(db, &frames, w->op);
 
+	if (rc)
+		return rc;
+	rc = judge(db, w->bytes, w->len, w->off, &txn);
 	w->op->spoiled = wrep_capture_spoiled(db->capture);
 	if (rc == 1 && txn->repeats && is_unpublished(db)) {
 		rc = wrep_space_asked(db->w, wrep_capture_committed(db->capture));
@@ -352,6 +357,7 @@ static int capture_wal(struct wrep_db *db, const struct wrep_write *w, bool *unf
 			*unfit = wrep_capture_write_failed(db->capture, w->off) < 0;
 			return rc;
 		}
+		wrep_missed_note_frames(db, &frames, w->op);
 		wrep_streaming_wrote_wal(db);
 		w->op->longer = lengthen(f, w->off + w->len);
 	}

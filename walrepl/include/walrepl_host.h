@@ -25,6 +25,16 @@ struct wrep_lock_call {
 };
 
 #define WREP_PROCESS_SIZE 64
+
+/* A WAL commit that has returned success, and that the Raft log lacks. */
+struct wrep_missed_commit {
+	const char *name; /* of the database */
+	pid_t tid;	  /* of the writer, or 0 */
+	int wal_fd;	  /* the backing -wal, or -1; stays walrepl's */
+	/* Unless the offset is 0: if the byte there still has that value, walrepl has added 1 to it. */
+	uint64_t spoiled_off;
+	uint8_t spoiled_byte;
+};
 /* As `known` of wrep_host's blocker: the answer is for a decision. Any other may be a second old, or miss a lock. */
 #define WREP_ANY_BLOCKER (-2)
 
@@ -98,6 +108,8 @@ struct wrep_host {
 	 * `is_urgent`: do not wait for a lock of the kernel's that a request may hold. Waits for nothing, calls nothing of
 	 * walrepl's, and may be NULL. [any thread] */
 	bool (*recall)(void *ctx, unsigned slot, uint64_t name, bool is_urgent);
+	/* Reports a missed commit, and keeps its -wal. May wait for the disk, and may be NULL. [applier; no lock held] */
+	void (*missed_commit)(void *ctx, const struct wrep_missed_commit *commit);
 	/* The process that thread `tid` belongs to. [any, even under a database's lock: asks the kernel] */
 	pid_t (*process_of)(void *ctx, pid_t tid);
 	/* The parent of a process, or 0. May be NULL. [as process_of] */

@@ -139,6 +139,15 @@ uint32_t wrep_wal_index_frames(const struct wrep_wal_index_head *head,
 	return index.h[0].max_frame;
 }
 
+uint32_t wrep_wal_index_frames_of(const struct wrep_wal_index_head *head, const uint32_t salt[2])
+{
+	struct shm_head index;
+
+	return parse(head, &index) && memcmp(index.h[0].salt, salt, sizeof(index.h[0].salt)) == 0
+		       ? index.h[0].max_frame
+		       : 0;
+}
+
 /* Has SQLite started the wal-index over since that generation? It does so only when all frames are copied, and before it
  * changes the -wal. Each attempt adds 1 to the first salt, and a TRUNCATE checkpoint that fails can be repeated. */
 static bool header_is_restarted(const struct shm_header *h, const uint32_t salt[2])

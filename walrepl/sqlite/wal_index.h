@@ -37,6 +37,9 @@ bool wrep_wal_index_lags(const struct wrep_wal_index_head *head, uint32_t frames
 uint32_t wrep_wal_index_frames(const struct wrep_wal_index_head *head,
 			       bool old[WREP_SHM_READERS_COUNT]);
 
+/* How many frames of the generation with `salt` the wal-index names; 0 if it is invalid, or of another generation. */
+uint32_t wrep_wal_index_frames_of(const struct wrep_wal_index_head *head, const uint32_t salt[2]);
+
 /* Does the wal-index say that the first `frames` frames of that generation have all been copied into
  * the database file (nBackfill), or has it started over since? False also when there is no valid wal-index. */
 bool wrep_wal_index_copied(const struct wrep_wal_index_head *head, uint32_t frames,

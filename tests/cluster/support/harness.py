@@ -585,6 +585,7 @@ class Node:
         self.process = None
         self.paused = False
         self.crashes_wanted = 0
+        self.misses_commits = False
         workspace.nodes.append(self)
 
     def __repr__(self):
@@ -687,6 +688,7 @@ class Node:
             for found in re.finditer("a signal ends the daemon", text)
         ]
         assert len(crashes) <= self.crashes_wanted, f"{self} has crashed:\n" + "\n...\n".join(crashes)
+        assert self.misses_commits or "is not replicated, and is lost" not in text, f"{self} has missed a commit"
 
     def lose_power(self):
         """Ends the daemon and what it waits for; its disk has no power from now on."""

@@ -149,6 +149,11 @@ static bool is_younger(void *ctx, pid_t tid)
 	return tid != 0;
 }
 
+static void missed_commit(void *ctx, const struct wrep_missed_commit *commit)
+{
+	sim_finding("the daemon has noticed a missed commit to %s", commit->name);
+}
+
 static pid_t process_of(void *ctx, pid_t tid)
 {
 	const struct process *p = process_find(ctx, tid);
@@ -345,6 +350,7 @@ const struct wrep_host mount_host = {
 	.dir_moved = name_changed,
 	.file_moved = file_moved,
 	.recall = names_recall,
+	.missed_commit = missed_commit,
 	.process_of = process_of,
 	.lock_holder = lock_holder,
 	.is_write_locked = is_write_locked,
