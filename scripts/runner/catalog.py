@@ -48,6 +48,7 @@ SECONDS = {
     "test_create_elsewhere": 20,
     "test_crowd": 15,
     "test_durable_points": 30,
+    "test_engines": 35,
     "test_failover": 20,
     "test_flock_faults": 50,
     "test_footguns": 50,
