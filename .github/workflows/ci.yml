@@ -6,12 +6,15 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 4 * * 1"
 
 permissions:
   contents: read
 
 jobs:
   test:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container:
@@ -25,6 +28,18 @@ jobs:
       - run: ./scripts/test --lint
       - run: ./scripts/test
         if: ${{ !cancelled() }}
+
+  engines: # SQLite changes without a commit here. This job fails if it cannot get the newest version.
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      options: --privileged --init
+    steps:
+      - run: apt-get update && apt-get install -y git ca-certificates
+      - uses: actions/checkout@v4
+      - run: .ci/release engines
 
   package:
     if: github.ref_type == 'tag'
