@@ -137,7 +137,9 @@ class Application:
     def commit_through(self, fault, chance, which=is_durable):
         """Calls fault() while the program commits to one database after another. Then kills the program."""
         self.close(lambda setting: not is_durable(setting))
-        databases = [db for db in self.databases if which(db.setting)]
+        databases = [db for db in self.databases if which(db.setting) and self.engine.reports_errors]
+        if not databases:  # the fault comes between two transactions
+            fault()
         chance.shuffle(databases)
         for db in databases[1:]:  # SQLite takes a lock call that fails on a dead mount for a busy lock
             self.execute(db, "PRAGMA busy_timeout=0")

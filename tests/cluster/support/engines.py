@@ -43,6 +43,7 @@ class Engine(NamedTuple):
     adapt: Callable = lambda setting: setting  # the nearest setting that the engine has, or None
     cache_pages: int = 10  # the smallest cache
     can_roll_back: bool = True  # what it has written to the database
+    reports_errors: bool = True  # of a commit's writes and syncs
     locks_with_directory: bool = False  # NAME.lock, which a killed program leaves behind, on any disk
 
 
@@ -104,8 +105,9 @@ ALL = [
     Engine("newest", library(sqlite_builds.newest)),
     # Written anew in Rust.
     Engine("turso", npm_package("@tursodatabase/database", "0.8.4", "@tursodatabase/database-common"), for_turso, 200),
-    # A port of SQLite to Java. On a local disk too, a rollback of its spilled pages corrupts the database.
-    Engine("sqljet", sqljet, for_sqljet, can_roll_back=False),
+    # A port of SQLite to Java. On a local disk too, a rollback of its spilled pages corrupts the database, and its
+    # commit succeeds although write or fsync has failed with EIO.
+    Engine("sqljet", sqljet, for_sqljet, can_roll_back=False, reports_errors=False),
     # SQLite's C as WebAssembly, on a VFS in JavaScript.
     Engine("wasm", npm_package("node-sqlite3-wasm", "0.8.62"), for_wasm, locks_with_directory=True),
 ]
