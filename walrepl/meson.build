@@ -245,6 +245,7 @@ walrepl_sources = files(
   'txn/outdated.c',
   'txn/plain.c',
   'txn/proposal.c',
+  'txn/proxy.c',
   'txn/recast.c',
   'txn/retry.c',
   'txn/sender.c',

@@ -38,6 +38,7 @@
 #include "scope.h"
 #include "txn/lost.h"
 #include "txn/plain.h"
+#include "txn/proxy.h"
 #include "txn/sender.h"
 #include "txn/txn.h"
 #include "txn/unjournaled.h"
@@ -128,10 +129,15 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 
 	if (rc)
 		return rc;
-	if (f->kind == WREP_JOURNAL && !internal && (flags & O_ACCMODE) != O_RDONLY) {
+	if (!internal && op->handle)
+		op->handle->opener = op->tid;
+	if (f->kind == WREP_JOURNAL && !internal && (flags & O_ACCMODE) != O_RDONLY &&
+	    !(f->db->overlay && wrep_proxy_flags(flags))) {
 		if (op->tid) /* an unseen thread is refused when it creates or removes the file */
 			wrep_lost_bars_open(f->db->w, f->name, op->tid);
 		wrep_txn_note_journal(f->db, op->tid, false);
+		if (op->handle && (flags & O_ACCMODE) == O_RDWR)
+			wrep_proxy_note_writer(f->db, op->handle);
 	}
 	if (f->fd < 0) /* it has lost its name, and the last who had it open is gone */
 		rc = -ESTALE;

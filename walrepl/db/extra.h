@@ -91,6 +91,7 @@ struct wrep_extra {
 	struct wrep_acknowledged acknowledged;
 	struct wrep_journal_use journal;
 	struct wrep_journal_author author;
+	pid_t writers_opener;	      /* the thread that opened the last writer's files: proxy.h */
 	struct wrep_watched *watched; /* exclusive.c: for the end of the session, or NULL */
 	struct {
 		uint64_t index; /* of the COMMIT of the last copy over it on this node */

@@ -22,6 +22,7 @@
 #include "reads.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
+#include "txn/base_pages.h"
 #include "txn/commit.h"
 #include "txn/fate.h"
 #include "txn/journal_guard.h"
@@ -29,6 +30,8 @@
 #include "txn/missed.h"
 #include "txn/outdated.h"
 #include "txn/plain.h"
+#include "txn/proxy.h"
+#include "txn/shape.h"
 #include "txn/side_files.h"
 #include "txn/streaming.h"
 #include "txn/super_journal.h"
@@ -272,7 +275,8 @@ static bool cuts_padding(const struct wrep_db *db, const struct wrep_write *w) R
 	uint32_t page_count = db->state.sum.page_count;
 	uint8_t head[WREP_DB_HEADER_BYTES];
 
-	if (!wrep_has_role(w->op->handle, WREP_ROLE_SQLITE) || db->local.wal_mode)
+	if (!(w->is_by_proxy || wrep_has_role(w->op->handle, WREP_ROLE_SQLITE)) ||
+	    db->local.wal_mode)
 		return false;
 	if (!wrep_db_is_current(db) && (rlog_read_exact(w->file->fd, head, sizeof head, 0) ||
 					!wrep_db_header_parse(head, &page_size, &page_count)))
@@ -298,7 +302,7 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 		return -EIO;
 	if (wrep_file_rollback_pending(db))
 		return wrep_file_write_later(db, w->op);
-	if (wrep_journal_admit_page(db, w->op))
+	if (!w->is_by_proxy && wrep_journal_admit_page(db, w->op))
 		return -EPERM;
 	if (fstat(f->fd, &st) < 0)
 		return opened ? wrep_writer_failed(db, w, -errno) : -errno;
@@ -323,9 +327,25 @@ static int truncate_locked(struct wrep_db *db, const struct wrep_write *w) REQUI
 	return truncate_uncommitted(db, w);
 }
 
+/* Does a proxy truncate for SQLite? Outside a transaction, SQLite cuts off no page that the header counts. */
+static bool is_proxys_cut(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	struct wrep_base_header h;
+
+	if (!w->op->handle || db->opens < 2 || !wrep_proxy_acts(db, w->op))
+		return false;
+	if (db->overlay)
+		return db->txn.kind == WREP_TXN_JOURNALED || db->txn.lock == WREP_HOLD_OPEN;
+	return wrep_base_header(db, false, &h) > 0 && h.page_count &&
+	       w->off >= (uint64_t)h.page_count * h.page_size;
+}
+
 static int database_truncate(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
-	return wrep_unseen_change(db, w, truncate_locked);
+	struct wrep_write cut = *w;
+
+	cut.is_by_proxy = !wrep_file_is_unlinked(w->file) && is_proxys_cut(db, w);
+	return wrep_unseen_change(db, &cut, truncate_locked);
 }
 
 /* ---- close and fsync --------------------------------------------------------------------------- */

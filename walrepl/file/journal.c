@@ -10,6 +10,7 @@
 #include "sqlite/formats.h"
 #include "txn/commit.h"
 #include "txn/journal_guard.h"
+#include "txn/proxy.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
 #include "txn/super_journal.h"
@@ -26,7 +27,7 @@ static int admit_open(struct wrep_file *f, int flags, struct wrep_op *op) REQUIR
 	if (!wrep_opens_as(flags, WREP_ANY_READER) && !(flags & O_TRUNC) &&
 	    (db->overlay || wrep_journal_is_hot(db)) && wrep_users_may_mistake(db, op->tid))
 		rc = wrep_side_refuse_stranger(f, flags, "the -journal", op);
-	if (rc || (flags & O_ACCMODE) == O_RDONLY)
+	if (rc || (flags & O_ACCMODE) == O_RDONLY || wrep_proxy_reopens(f, flags, op->tid))
 		return rc;
 	return wrep_journal_admit_open(db, wrep_opens_as(flags, WREP_COPIER) ? -EBUSY : -EISDIR,
 				       op);

@@ -12,6 +12,7 @@
 #include "file/leftover.h"
 #include "file/ops.h"
 #include "file/pair.h"
+#include "txn/proxy.h"
 #include "txn/waits.h"
 
 #define RELEASE_POLL_MS 5
@@ -67,7 +68,8 @@ static int open_checked(struct wrep_file *f, int flags, struct wrep_op *op,
 
 	/* No SQLite opens a -wal only for writing. A program that has just copied the database still counts as its user, but the
 	 * daemon's wal-index would not know the copied frames. */
-	if (!rc && f->kind == WREP_WAL && (flags & O_ACCMODE) == O_WRONLY && f->db->opens)
+	if (!rc && f->kind == WREP_WAL && (flags & O_ACCMODE) == O_WRONLY && f->db->opens &&
+	    !wrep_proxy_reopens(f, flags, op->tid))
 		rc = wrep_side_refuse_stranger(f, flags, "the -wal", op);
 	if (!rc)
 		rc = checks->admit(f, flags, op);

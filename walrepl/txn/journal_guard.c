@@ -17,6 +17,7 @@
 #include "txn/abort.h"
 #include "txn/base_pages.h"
 #include "txn/encrypted.h"
+#include "txn/proxy.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
 #include "txn/waits.h"
@@ -111,6 +112,7 @@ static int admit_header(struct wrep_db *db, const struct wrep_journal_header *h,
 	    base.page_count <= db->state.sum.page_count)
 		return refuse_outdated(db);
 	handle->began_journal = true;
+	wrep_proxy_note_writer(db, handle);
 	wrep_db_extra(db)->author = (struct wrep_journal_author){.handle = handle,
 								 .file = db->files[WREP_JOURNAL],
 								 .is_at_work = true,
@@ -242,6 +244,17 @@ static bool is_authors_end(struct wrep_db *db, const struct wrep_op *op) REQUIRE
 	return (!has_author(db) || wrep_overlay_holds(db->overlay, 0)) && !is_other_process(db, op);
 }
 
+/* Does the author's proxy end a complete transaction? The journal may still be open, so the other signs must all be there:
+ * page 1 as above, and a sync of the database if the author syncs at all. */
+static bool is_proxys_commit(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
+{
+	const struct wrep_handle *owner = wrep_txn_owner(db);
+
+	return owner && !db->txn.is_taken_over &&
+	       (op->handle || !has_author(db) || wrep_overlay_holds(db->overlay, 0)) &&
+	       (owner->was_synced || !wrep_journal_author_syncs(db)) && wrep_proxy_acts(db, op);
+}
+
 /* May any connection end the journal? Yes after a rollback, and where a super-journal decides (super_journal.c). 1, 0 or -errno. */
 static int is_settled(struct wrep_db *db) REQUIRES(db->lock)
 {
@@ -272,9 +285,14 @@ int wrep_journal_admit_sync(struct wrep_db *db, struct wrep_op *op)
 	return discard(db, op);
 }
 
-static int admit_other_end(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+/* `interrupts`: the author is at work, and would still need the pages that it has spilled behind the database's end. */
+static int admit_other_end(struct wrep_db *db, bool interrupts, struct wrep_op *op)
+	REQUIRES(db->lock)
 {
-	const int rc = is_settled(db);
+	const struct wrep_journal_author *a = &db->extra->author;
+	const bool has_grown =
+		wrep_overlay_size(db->overlay) > (uint64_t)a->page_count * a->page_size;
+	const int rc = interrupts && has_grown ? 0 : is_settled(db);
 
 	if (rc)
 		return rc < 0 ? rc : 0;
@@ -304,14 +322,17 @@ static bool is_of_previous_mount(struct wrep_db *db, const struct wrep_op *op) R
 
 int wrep_journal_admit_end(struct wrep_db *db, struct wrep_op *op)
 {
+	const bool is_own = is_author(db, op->handle), interrupts = !is_own && is_in_use(db);
+	int rc = 0;
+
 	if (is_of_previous_mount(db, op))
 		return refuse(db, "the commit of a transaction of a previous mount", -EIO);
-	if (is_author(db, op->handle))
-		wrep_db_extra(db)->author.is_at_work = false;
-	else if (is_in_use(db))
+	if (interrupts && !wrep_proxy_acts(db, op))
 		return refuse(db, "the end of another connection's journal", -EBUSY);
-	if (db->txn.kind != WREP_TXN_JOURNALED || db->pending || !db->files[WREP_DB] ||
-	    is_authors_end(db, op))
-		return 0;
-	return admit_other_end(db, op);
+	if (db->txn.kind == WREP_TXN_JOURNALED && !db->pending && db->files[WREP_DB] &&
+	    (interrupts || !is_authors_end(db, op)) && !is_proxys_commit(db, op))
+		rc = admit_other_end(db, interrupts, op);
+	if (is_own || (interrupts && !rc))
+		wrep_db_extra(db)->author.is_at_work = false;
+	return rc;
 }

@@ -9,7 +9,7 @@
  *     page 1 with its change counter, so one that has read an older state cannot commit.
  *  3. Only the author's end of the journal commits. Any other end must complete a rollback.
  *
- * Each refusal is logged. Callers unlock by wrep_txn_unlock().
+ * The author's proxy (proxy.h) may end the journal in its place. Each refusal is logged. Callers unlock by wrep_txn_unlock().
  */
 #ifndef WALREPL_TXN_JOURNAL_GUARD_H
 #define WALREPL_TXN_JOURNAL_GUARD_H

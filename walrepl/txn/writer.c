@@ -29,6 +29,7 @@
 #include "txn/journal_guard.h"
 #include "txn/lost.h"
 #include "txn/outdated.h"
+#include "txn/proxy.h"
 #include "txn/shape.h"
 #include "txn/side_files.h"
 #include "txn/txn.h"
@@ -109,6 +110,11 @@ bool wrep_writer_is_sqlite(struct wrep_db *db, const struct wrep_write *w,
 	return wrep_role_judge(purpose, &e);
 }
 
+static bool is_same_process(struct wrep_db *db, pid_t a, pid_t b)
+{
+	return a == b || wrep_users_process_of(db, a) == wrep_users_process_of(db, b);
+}
+
 /* Gives the handle SQLite's role if it has earned that. 1, 0 or WREP_LOCK_UNKNOWN. Sets `*lock` where the write may begin a
  * transaction without a journal. */
 static int decide_role(struct wrep_db *db, const struct wrep_write *w, bool hot,
@@ -117,13 +123,17 @@ static int decide_role(struct wrep_db *db, const struct wrep_write *w, bool hot,
 	struct wrep_handle *handle = w->op->handle;
 	const pid_t tid = w->op->tid, author = db->extra->journal.tid;
 
+	if (w->is_by_proxy) {
+		*lock = WREP_HOLD_OPEN;
+		return 1;
+	}
 	if (!handle || (handle->flags & O_ACCMODE) == O_WRONLY)
 		return 0;
 	if (wrep_has_role(handle, WREP_ROLE_SQLITE) && (hot || handle->writes))
 		return 1;
-	/* A hot journal that the same process has opened is proof enough. */
-	if (!hot || (tid != author &&
-		     wrep_users_process_of(db, tid) != wrep_users_process_of(db, author))) {
+	/* A hot journal that the same process has opened is proof enough. A proxy opens both files (proxy.h). */
+	if (!hot || !(is_same_process(db, tid, author) ||
+		      (handle->opener && is_same_process(db, handle->opener, author)))) {
 		struct wrep_write locked = *w;
 
 		*lock = locked.listed_lock = lock_of(db, w);
@@ -215,6 +225,9 @@ static int admit_sqlite(struct wrep_db *db, struct wrep_op *op, bool hot, enum w
 	if (rc)
 		return rc;
 	wrep_txn_join(db, op);
+	op->handle->was_synced = false;
+	if (wrep_opens_as(op->handle->flags, WREP_UPDATER))
+		wrep_proxy_note_writer(db, op->handle);
 	if (hot && !wrep_journal_author_syncs(db))
 		wrep_lost_expect_commit(db, op->handle);
 	if (!hot && begins)
@@ -254,6 +267,9 @@ int wrep_writer_admit(struct wrep_db *db, const struct wrep_write *w)
 		wrep_txn_join(db, w->op);
 		return 0;
 	}
+	/* The truncation is a part of the owner's transaction. */
+	if (w->is_by_proxy && db->txn.state == WREP_TXN_WRITING)
+		return 0;
 	hot = db->txn.kind == WREP_TXN_JOURNALED ? 1 : wrep_journal_check_hot(db);
 	if (hot < 0)
 		return hot;

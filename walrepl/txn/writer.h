@@ -14,7 +14,8 @@ struct wrep_write {
 	size_t len;
 	uint64_t off;
 	struct wrep_op *op;
-	bool only_grows; /* a truncation of a regular file that leaves a longer file as it is */
+	bool only_grows;  /* a truncation of a regular file that leaves a longer file as it is */
+	bool is_by_proxy; /* a truncation that counts as SQLite's, whatever its handle (proxy.h) */
 	enum wrep_hold listed_lock; /* if it is known, as by wrep_writer_find_lock() */
 };
 
