@@ -98,6 +98,15 @@ static bool conn_is_taken(void *ctx, const char *name)
 	return wrep_is_namesake(db->w, name);
 }
 
+static void conn_maps_shm(void *ctx, bool maps)
+{
+	struct wrep_db *db = ctx;
+
+	pthread_mutex_lock(&db->lock);
+	wrep_db_extra(db)->maps_shm = maps;
+	pthread_mutex_unlock(&db->lock);
+}
+
 static void conn_creating(void *ctx, bool begins)
 {
 	struct wrep_db *db = ctx;
@@ -136,6 +145,7 @@ int wrep_db_attach(struct wrep_db *db)
 		.removed = conn_removed,
 		.is_taken = conn_is_taken,
 		.creating = conn_creating,
+		.maps_shm = conn_maps_shm,
 		.ctx = db,
 	};
 	struct wrep_conn *conn = NULL;

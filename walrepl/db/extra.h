@@ -85,6 +85,7 @@ struct wrep_extra {
 	/* A -wal that grows: long_wal.c. */
 	uint64_t long_wal_bytes;
 	bool long_wal_told;
+	bool maps_shm; /* the daemon's connection has the -shm mapped: attach.c */
 
 	/* ---- changed by txn/ ---- */
 	int wal_ended; /* how a transaction in the -wal failed, if none has begun since: its rest may come */

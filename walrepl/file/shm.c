@@ -1,6 +1,7 @@
 /* The -shm of a database. No write comes here: the kernel passes them through to the backing file. A close shows whether a
  * writer has died between its commit and the wal-index. */
 #include <errno.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include "base/report.h"
 #include "db/shm.h"
@@ -8,6 +9,7 @@
 #include "db/users.h"
 #include "file/ops.h"
 #include "pages/capture.h"
+#include "scope.h"
 #include "sqlite/wal_index.h"
 #include "txn/missed.h"
 #include "txn/sender.h"
@@ -40,9 +42,24 @@ static int shm_file_open(struct wrep_file *f, int flags, bool internal, struct w
 	return wrep_side_open(f, flags, internal, op, &checks);
 }
 
+/* SQLite shortens the -shm only if it finds no other user's lock. A program that cannot see locks, as in gVisor, does so beside
+ * the daemon's connection, whose next access would end the daemon with SIGBUS. */
 static int shm_truncate(const struct wrep_write *w)
 {
-	return ftruncate(w->file->fd, (off_t)w->off) < 0 ? -errno : 0;
+	struct wrep_file *f = w->file;
+	struct stat st;
+	LOCK_SCOPE(f->db->lock);
+
+	if (f->db->extra->maps_shm && !wrep_file_is_unlinked(f) &&
+	    (fstat(f->fd, &st) < 0 || w->off < (uint64_t)st.st_size)) {
+		wrep_logf(
+			f->db->w, 'W',
+			"refused to shorten a -shm that is in use; a program without working locks "
+			"needs the database on one node at a time database=%s",
+			f->db->name);
+		return -EBUSY;
+	}
+	return ftruncate(f->fd, (off_t)w->off) < 0 ? -errno : 0;
 }
 
 /* Does the wal-index lack the last commit of the -wal? The kernel writes a cached -shm back before it reports a close, so the

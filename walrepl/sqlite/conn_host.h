@@ -24,6 +24,8 @@ struct wrep_conn_host {
 	bool (*is_taken)(void *ctx, const char *name);
 	/* Called with true before the backing -wal is created, and with false afterwards. May be NULL. */
 	void (*creating)(void *ctx, bool begins);
+	/* Called with true before the -shm is mapped, and with false after that has ended. May be NULL. */
+	void (*maps_shm)(void *ctx, bool maps);
 	void *ctx;
 };
 

@@ -541,6 +541,8 @@ static void vfs_detach(struct wrep_vfs *v)
 	free(v->regions);
 	v->regions = NULL;
 	v->region_count = 0;
+	if (v->shm_fd >= 0 && v->host.maps_shm)
+		v->host.maps_shm(v->host.ctx, false);
 	if (v->shm_fd >= 0)
 		close(v->shm_fd);
 	if (v->shm_lock_fd >= 0)
@@ -571,6 +573,8 @@ static int shm_open_locked(struct wrep_vfs *v)
 		rc = SQLITE_IOERR_NOMEM;
 	if (rc)
 		vfs_detach(v);
+	else if (v->host.maps_shm)
+		v->host.maps_shm(v->host.ctx, true);
 	return rc;
 }
 

@@ -97,6 +97,19 @@ def test_sandbox_beside_a_writer_on_another_node_loses_nothing(shared_cluster, d
     shared_cluster.check_sound(db)
 
 
+def test_sandbox_cannot_shorten_the_wal_index_under_the_daemon(cluster, db, sandbox):
+    leader, follower = cluster.wait_leader(), cluster.followers()[0]
+    sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x)")
+    with Connection(leader, db, busy_ms=5000) as writer, Connection(follower, db, busy_ms=5000) as reader:
+        reader.execute("SELECT x FROM t")
+        writer.execute("INSERT INTO t VALUES(1)")
+        with pytest.raises(SqlError, match="disk I/O error"):
+            sql(follower, db, "SELECT x FROM t", env=sandbox)
+        assert "refused to shorten a -shm" in warnings(follower, db)[0]
+        writer.execute("INSERT INTO t VALUES(2)")
+        assert reader.execute("SELECT x FROM t") == [(1,), (2,)]
+
+
 def test_idle_connection_does_not_let_its_process_cut_the_database(shared_node, db):
     program = f"""import os, sqlite3, sys
 connection = sqlite3.connect(sys.argv[1], isolation_level=None)
