@@ -136,12 +136,26 @@ static void only_a_whole_record_at_the_end_names_a_super_journal(void **state)
 	close(fd);
 }
 
+static void sum_of_a_super_journals_name_may_be_signed_or_not(void **state)
+{
+	const uint32_t sums[] = {'/' + 0xc3 + 0xa4, '/' + 0xc3 + 0xa4 - 2 * 256};
+	uint8_t journal[1024];
+	const size_t len = fill_journal(journal, "/\xc3\xa4");
+
+	(void)state;
+	for (size_t i = 0; i < 2; i++) {
+		put32(journal + len - 12, sums[i]);
+		assert_true(wrep_journal_ends_with_super(journal, len));
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(journal_is_hot_while_it_begins_with_the_magic),
 		cmocka_unit_test(header_of_impossible_sizes_is_none),
 		cmocka_unit_test(only_a_whole_record_at_the_end_names_a_super_journal),
+		cmocka_unit_test(sum_of_a_super_journals_name_may_be_signed_or_not),
 	};
 
 	return cmocka_run_group_tests_name("walrepl_journal_format", tests, NULL, NULL);

@@ -360,6 +360,22 @@ static int database_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_o
 	return !wrep_file_is_unlinked(f) || op->handle->writes ? wrep_unjournaled_flush(db, op) : 0;
 }
 
+/* Answers an fsync by the writer's process through another handle, beside a transaction without a journal. That fsync need not
+ * come between two transactions, so it commits nothing itself. It succeeds only if the writer has released its lock. */
+static int sync_beside_writer(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	wrep_unjournaled_look(db);
+	if (db->pending)
+		return wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, op);
+	if (!db->txn.kind)
+		return 0;
+	wrep_logf(db->w, 'W',
+		  "fsync refused: without a journal, only an fsync of the descriptor that has "
+		  "written commits database=%s",
+		  db->name);
+	return -EIO;
+}
+
 static int database_sync(struct wrep_db *db, struct wrep_file *f, struct wrep_op *op)
 	REQUIRES(db->lock)
 {
@@ -374,6 +390,9 @@ static int database_sync(struct wrep_db *db, struct wrep_file *f, struct wrep_op
 	/* Any handle of the file commits a copy. */
 	if (op->handle->writes || (db->txn.kind == WREP_TXN_COPY && !wrep_file_is_unlinked(f)))
 		return wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, op);
+	if (db->txn.kind == WREP_TXN_UNJOURNALED && !wrep_file_is_unlinked(f) && op->tid &&
+	    wrep_users_process_of(db, op->tid) == db->txn.process)
+		return sync_beside_writer(db, op);
 	return 0;
 }
 

@@ -65,21 +65,42 @@ static int end_journal(struct wrep_db *db, const struct wrep_commit *how, struct
 	return rc ? rc : wrep_commit_journaled(db, how, op);
 }
 
-/* Admits a write to the -journal. With journal_mode=PERSIST, zeros at the start are the commit. Returns as end_journal(). */
+/* Does the write end the journal? With journal_mode=PERSIST, SQLite zeroes the header. But any change that makes the header of a
+ * transaction's journal invalid has the same effect: nobody can roll back any more. The author's further pieces of that change
+ * count too, because they must not fail after the commit. 1, 0 or -errno. */
+static int is_ending(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
+		     const struct wrep_op *op) REQUIRES(db->lock)
+{
+	static const uint8_t zero[WREP_JOURNAL_MAGIC_BYTES];
+	uint8_t head[WREP_JOURNAL_HEADER_BYTES] = {0};
+	struct wrep_journal_header header;
+
+	if (off >= sizeof head || (!off && wrep_journal_header_parse(buf, len, &header)))
+		return 0;
+	if (db->txn.kind != WREP_TXN_JOURNALED &&
+	    (!op->handle->began_journal || wrep_journal_begins(buf, len)))
+		return !off && len >= sizeof zero && !memcmp(buf, zero, sizeof zero);
+	if (rlog_read_some(db->files[WREP_JOURNAL]->fd, head, sizeof head, 0) < 0)
+		return -EIO;
+	memcpy(head + off, buf, len < sizeof head - off ? len : sizeof head - off);
+	return !wrep_journal_begins(head, sizeof head) ||
+	       !wrep_journal_header_parse(head, sizeof head, &header);
+}
+
+/* Admits a write to the -journal, which may be the commit. Returns as end_journal(). */
 static int admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
 		       struct wrep_op *op) REQUIRES(db->lock)
 {
-	static const uint8_t zero[WREP_JOURNAL_MAGIC_BYTES];
 	const struct wrep_commit how = {.trigger = WREP_TRIGGER_WRITE,
 					.journal.bytes = buf,
-					.journal.len = len};
+					.journal.len = len,
+					.journal.off = off};
 	const bool has_magic = wrep_journal_begins(buf, len);
 	struct wrep_journal_header header;
-	int rc;
+	int rc = is_ending(db, buf, len, off, op);
 
-	if (!off && len >= sizeof zero && !memcmp(buf, zero, sizeof zero) &&
-	    !wrep_journal_header_parse(buf, len, &header))
-		return end_journal(db, &how, op);
+	if (rc)
+		return rc < 0 ? rc : end_journal(db, &how, op);
 	if (wrep_links_admit_sqlite(db))
 		return -EMLINK;
 	/* What a stranger begins belongs to another file, and the next SQLite to open this one would play it back. */
@@ -137,6 +158,8 @@ static int journal_truncate(const struct wrep_write *w)
 		rc = -EIO; /* it may be a commit */
 	else if (w->off < WREP_JOURNAL_MAGIC_BYTES)
 		rc = end_journal(db, &how, w->op);
+	else
+		rc = wrep_journal_admit_cut(db, w->off);
 	if (!rc && ftruncate(f->fd, (off_t)w->off) < 0)
 		rc = -errno;
 	wrep_txn_unlock(db);

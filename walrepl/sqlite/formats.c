@@ -258,13 +258,17 @@ static uint32_t super_length(const uint8_t *tail, uint64_t room)
 	return len < WREP_SUPER_PATH_MAX && len <= room ? len : 0;
 }
 
+/* SQLite sums the bytes as `char`, whose sign depends on its build: WebAssembly differs from its host on ARM. */
 static bool super_is_valid(const uint8_t *tail, const char *path, uint32_t len)
 {
-	uint32_t sum = 0;
+	const uint32_t stored = rlog_get_be32(tail + 4);
+	uint32_t as_signed = 0, as_unsigned = 0;
 
-	for (uint32_t i = 0; i < len; i++)
-		sum += (uint32_t)path[i]; /* signed or not, as SQLite on this machine */
-	return sum == rlog_get_be32(tail + 4) && path[0] != '\0';
+	for (uint32_t i = 0; i < len; i++) {
+		as_signed += (uint32_t)(int8_t)path[i];
+		as_unsigned += (uint8_t)path[i];
+	}
+	return (stored == as_signed || stored == as_unsigned) && path[0] != '\0';
 }
 
 bool wrep_journal_ends_with_super(const uint8_t *bytes, size_t len)

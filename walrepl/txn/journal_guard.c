@@ -4,7 +4,8 @@
  *
  *	| page number, 4 bytes | the page before the transaction | checksum, 4 bytes |
  *
- * Records begin at multiples of 8. The kernel may split the page, but not the numbers.
+ * Records begin at multiples of 8. The kernel may split the page, but not the numbers. An engine that cuts its writes in
+ * another way needs SQLite's locks.
  */
 #include "txn/journal_guard.h"
 
@@ -162,8 +163,34 @@ static int admit_page_bytes(struct wrep_db *db, const uint8_t *buf, size_t len, 
 	return -EPERM;
 }
 
-static int admit_record(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off)
-	REQUIRES(db->lock)
+/* Admits bytes that may belong to a page whose number is unknown, so that they cannot be compared. The writer's SHARED lock then
+ * has to prove that it has read the present state. 0 or -EPERM. */
+static int admit_unjudged(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock)
+{
+	if (!wrep_users_lock_byte(db, op->tid, WREP_SHARED_FIRST)) {
+		wrep_logf(
+			db->w, 'W',
+			"write refused: a program without SQLite's locks writes the -journal in "
+			"other pieces than SQLite; use PRAGMA journal_mode=WAL, or copy both files "
+			"with cp database=%s",
+			db->name);
+		return -EPERM;
+	}
+	op->handle->wrote_record = true;
+	return 0;
+}
+
+/* Is it one of SQLite's writes between the pages: a number, a further header or its magic, or the zero that hides an old one? */
+static bool is_between_pages(const uint8_t *buf, size_t len)
+{
+	struct wrep_journal_header h;
+
+	return len <= NUMBER_BYTES || wrep_journal_header_parse(buf, len, &h) ||
+	       wrep_journal_begins(buf, len);
+}
+
+static int admit_record(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
+			const struct wrep_op *op) REQUIRES(db->lock)
 {
 	struct wrep_journal_author *a = &wrep_db_extra(db)->author;
 
@@ -179,7 +206,9 @@ static int admit_record(struct wrep_db *db, const uint8_t *buf, size_t len, uint
 	a->page_at = len == NUMBER_BYTES && off % 8 == 0 ? off + len : 0;
 	if (a->page_at)
 		a->pgno = rlog_get_be32(buf);
-	return 0;
+	return is_between_pages(buf, len) || a->pgno == wrep_lock_page(a->page_size)
+		       ? 0
+		       : admit_unjudged(db, op);
 }
 
 int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
@@ -199,8 +228,28 @@ int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len,
 	if (!off && wrep_journal_header_parse(buf, len, &h))
 		return admit_header(db, &h, op->handle);
 	if (is_own)
-		return admit_record(db, buf, len, off);
-	return op->handle->began_journal ? refuse_outdated(db) : 0;
+		return admit_record(db, buf, len, off, op);
+	if (op->handle->began_journal)
+		return refuse_outdated(db);
+	/* The header has come in pieces, or is yet to come. */
+	return off && db->state.sum.page_count && wrep_opens_as(op->handle->flags, WREP_ANY_UPDATER)
+		       ? admit_unjudged(db, op)
+		       : 0;
+}
+
+int wrep_journal_admit_cut(struct wrep_db *db, uint64_t size)
+{
+	struct wrep_journal_header h;
+
+	/* Without its records the journal undoes nothing, so its writer may take this for a commit. */
+	if (db->txn.kind != WREP_TXN_JOURNALED ||
+	    (wrep_journal_read_header(db->files[WREP_JOURNAL]->fd, 0, &h) > 0 && size > h.sector))
+		return 0;
+	wrep_logf(db->w, 'W',
+		  "refused to cut the -journal down to its header: only a truncation to zero "
+		  "commits database=%s",
+		  db->name);
+	return -EPERM;
 }
 
 int wrep_journal_admit_close(struct wrep_file *f, const struct wrep_handle *handle)

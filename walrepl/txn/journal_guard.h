@@ -21,6 +21,8 @@ int wrep_journal_admit_open(struct wrep_db *db, int error, struct wrep_op *op) R
 /* May `len` bytes that do not end the -journal be written at `off`? 0, -EPERM or -errno. */
 int wrep_journal_admit_write(struct wrep_db *db, const uint8_t *buf, size_t len, uint64_t off,
 			     const struct wrep_op *op) REQUIRES(db->lock);
+/* May the -journal be cut to `size` bytes, which leave its magic? 0 or -EPERM. */
+int wrep_journal_admit_cut(struct wrep_db *db, uint64_t size) REQUIRES(db->lock);
 /* May the request write or truncate the database file? 0 or -EPERM. */
 int wrep_journal_admit_page(struct wrep_db *db, const struct wrep_op *op) REQUIRES(db->lock);
 /* May the request remove, truncate or zero the -journal? 0, WREP_AGAIN, -EBUSY or -errno; WREP_PENDING: it fails later. */
