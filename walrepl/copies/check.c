@@ -138,7 +138,9 @@ int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE])
 	if (!rv)
 		rv = wrep_raw_open(&raw, c.db, problem);
 	if (raw) {
-		rv = check_ciphertext(raw, problem);
+		snprintf(problem, WREP_PROBLEM_SIZE,
+			 "its header names a file format that SQLite cannot read");
+		rv = raw->is_foreign ? WREP_CHECKED_IN_PART : check_ciphertext(raw, problem);
 		wrep_raw_close(raw);
 		sqlite3_close(c.db);
 		return rv;

@@ -24,6 +24,13 @@ static int read_at(sqlite3_file *file, void *bytes, size_t len, uint64_t off)
 	return file->pMethods->xRead(file, bytes, (int)len, (sqlite3_int64)off);
 }
 
+/* Has the database a format that SQLite refuses to read? */
+static bool is_unreadable(const uint8_t *header)
+{
+	return wrep_db_header_is_foreign(header) && header[19] > 2 &&
+	       wrep_page_size_valid(wrep_page1_page_size(header));
+}
+
 /* SQLite's handle of the -wal. NULL: the last transaction used none. */
 static sqlite3_file *wal_of(sqlite3 *db, const uint8_t *header)
 {
@@ -43,18 +50,20 @@ int wrep_raw_open(struct wrep_raw **out, sqlite3 *db, char problem[WREP_PROBLEM_
 
 	*out = NULL;
 	sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, (void *)&r.file);
-	if (!r.file || !r.file->pMethods || read_at(r.file, header, sizeof header, 0) ||
-	    !wrep_cipher_header_has_room(header))
+	if (!r.file || !r.file->pMethods || read_at(r.file, header, sizeof header, 0))
 		return 0;
 	r.page_size = wrep_page1_page_size(header);
 	r.reserved_bytes = header[WREP_DB_RESERVED_AT];
+	r.is_foreign = is_unreadable(header);
+	if (!r.is_foreign && !wrep_cipher_header_has_room(header))
+		return 0;
 	page = malloc(r.page_size);
 	if (!page)
 		return wrep_connection_fail(NULL, SQLITE_NOMEM, problem);
-	if (read_at(r.file, page, r.page_size, 0) ||
-	    !wrep_cipher_page1_is_encrypted(page, r.page_size))
+	if (!r.is_foreign && (read_at(r.file, page, r.page_size, 0) ||
+			      !wrep_cipher_page1_is_encrypted(page, r.page_size)))
 		return 0;
-	rc = sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL);
+	rc = r.is_foreign ? SQLITE_OK : sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL);
 	if (rc != SQLITE_OK)
 		return wrep_connection_fail(db, rc, problem);
 	r.wal = wal_of(db, header);
@@ -122,7 +131,11 @@ int wrep_raw_begin(struct wrep_raw *r, char problem[WREP_PROBLEM_SIZE])
 {
 	int rc = SQLITE_BUSY;
 
-	for (int i = 0; i < ATTEMPTS && rc == SQLITE_BUSY; i++) {
+	if (r->is_foreign) {
+		rc = r->file->pMethods->xLock(r->file, SQLITE_LOCK_SHARED);
+		rc = rc == SQLITE_OK ? measure(r) : rc;
+	}
+	for (int i = 0; i < ATTEMPTS && !r->is_foreign && rc == SQLITE_BUSY; i++) {
 		rc = sqlite3_exec(r->db, "BEGIN; PRAGMA schema_version", NULL, NULL, NULL);
 		if (rc != SQLITE_OK)
 			return wrep_connection_fail(r->db, rc, problem);

@@ -3,6 +3,9 @@
  * SQLite cannot load the schema of such a database, so no query returns a page. But it can hold a read transaction, which needs
  * only the header. Meanwhile this reader gets each page from the -wal or from the database file, through SQLite's own
  * descriptors: closing any other would end the process's locks.
+ *
+ * The same goes for a database in a foreign format (sqlite/formats.h). SQLite's SHARED lock stands in for its transaction, and
+ * only the database file is read.
  */
 #ifndef WALREPL_COPIES_RAW_H
 #define WALREPL_COPIES_RAW_H
@@ -15,6 +18,7 @@ struct wrep_raw {
 	uint32_t page_size;
 	uint32_t page_count; /* from wrep_raw_begin() on */
 	uint8_t reserved_bytes;
+	bool is_foreign; /* and not encrypted */
 	/* private */
 	sqlite3 *db;
 	sqlite3_file *file, *wal;	/* `wal` is NULL with a rollback journal */
@@ -22,8 +26,8 @@ struct wrep_raw {
 	uint32_t *newest;		/* by page number: 1 + its newest of these frames, or 0 */
 };
 
-/* Is the connection's database encrypted, with a plaintext header? Returns 0 if not, and then has run no statement. Returns 1
- * with `*out`, which holds no lock yet; or -errno with a line. The connection must outlast the reader. */
+/* Is the connection's database foreign, or encrypted with a plaintext header? Returns 0 if not, and then has run no statement.
+ * Returns 1 with `*out`, which holds no lock yet; or -errno with a line. The connection must outlast the reader. */
 int wrep_raw_open(struct wrep_raw **out, sqlite3 *db, char problem[WREP_PROBLEM_SIZE]);
 bool wrep_raw_is_in_wal_mode(const struct wrep_raw *r);
 /* Begins the read transaction, which lasts until the connection is closed. Reads no frame. 0, or -errno with a line. */

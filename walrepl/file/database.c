@@ -161,6 +161,9 @@ static int write_uncommitted(struct wrep_db *db, const struct wrep_write *w) REQ
 {
 	int rc = wrep_writer_admit(db, w);
 
+	/* The commit checks the format too, but a writer without a journal may not wait for it. */
+	if (!rc && !w->off && w->len >= WREP_DB_HEADER_BYTES && db->txn.kind != WREP_TXN_COPY)
+		rc = wrep_admit_format(db, w->bytes);
 	if (!rc && wrep_outdated_refuses_write(db, w->bytes, w->len, w->off))
 		rc = -EIO;
 	if (!rc) {

@@ -22,6 +22,7 @@
 #include "txn/exclusive.h"
 #include "txn/missed.h"
 #include "txn/sender.h"
+#include "txn/shape.h"
 #include "txn/streaming.h"
 #include "txn/unjournaled.h"
 #include "whole.h"
@@ -164,16 +165,24 @@ static int refuse_commit(struct wrep_db *db, const char *why)
 	return -EIO;
 }
 
-/* Checks that a transaction in the -wal does not end WAL mode. 0; -EPROTO: it does; -errno. SQLite uses a -wal that it
- * finds, whatever page 1 says. So where the -wal has stayed, it would go on with it, while the other nodes write the
- * database file. */
-static int check_mode(struct wrep_capture *capture, const struct wrep_wal_txn *txn)
+/* Checks that a transaction in the -wal does not end WAL mode. 0; -EPROTO: it does; -errno, as for a foreign format.
+ * SQLite uses a -wal that it finds, whatever page 1 says. So where the -wal has stayed, it would go on with it, while the other
+ * nodes write the database file. */
+static int check_mode(struct wrep_db *db, const struct wrep_wal_txn *txn) REQUIRES(db->lock)
 {
+	const struct wrep_file *f = db->files[WREP_DB];
+	uint8_t head[WREP_DB_HEADER_BYTES];
+
+	if (!db->state.wal_mode && f && !rlog_read_exact(f->fd, head, sizeof head, 0) &&
+	    wrep_admit_format(db, head))
+		return -EIO;
 	if (!txn->image_count || txn->images[0].pgno != 1)
 		return 0;
 	AUTO_FREE uint8_t *page = malloc(txn->page_size);
-	const int rc = page ? wrep_capture_image(capture, txn->images, page) : -ENOMEM;
+	int rc = page ? wrep_capture_image(db->capture, txn->images, page) : -ENOMEM;
 
+	if (!rc)
+		rc = wrep_admit_format(db, page);
 	return rc || wrep_page1_is_wal(page) ? rc : -EPROTO;
 }
 
@@ -181,7 +190,7 @@ static int check_mode(struct wrep_capture *capture, const struct wrep_wal_txn *t
 static int check_pages(struct wrep_db *db, const struct wrep_wal_txn *txn) REQUIRES(db->lock)
 {
 	const struct wrep_file *f = db->files[WREP_DB];
-	int rc = check_mode(db->capture, txn);
+	int rc = check_mode(db, txn);
 
 	if (!rc && f)
 		rc = wrep_wal_stamps_check(db->capture, txn, f->fd);

@@ -44,12 +44,19 @@ bool wrep_db_header_parse(const uint8_t bytes[WREP_DB_HEADER_BYTES], uint32_t *p
 	return memcmp(bytes, magic, sizeof magic) == 0 && wrep_page_size_valid(*page_size);
 }
 
+static const uint8_t fractions[] = {64, 32, 32};
+
 bool wrep_db_header_is_usable(const uint8_t bytes[WREP_DB_HEADER_BYTES])
 {
-	static const uint8_t fractions[] = {64, 32, 32};
-
 	return bytes[18] <= 2 && bytes[19] <= 2 && wrep_page1_page_size(bytes) - bytes[20] >= 480 &&
 	       memcmp(bytes + 21, fractions, sizeof fractions) == 0;
+}
+
+bool wrep_db_header_is_foreign(const uint8_t *bytes)
+{
+	return wrep_first_bytes(bytes, WREP_MAGIC_BYTES, 0) == WREP_CONTENT_DATABASE &&
+	       !memcmp(bytes + 21, fractions, sizeof fractions) && bytes[19] > 1 &&
+	       !wrep_page1_is_wal(bytes);
 }
 
 static bool note_leaves(const uint8_t *trunk, uint32_t page_size, uint32_t page_count,

@@ -50,6 +50,9 @@ bool wrep_db_header_parse(const uint8_t bytes[WREP_DB_HEADER_BYTES], uint32_t *p
 			  uint32_t *page_count);
 /* Would SQLite read and write a database with this parsed header? See its file format, 1.3.3 to 1.3.5. */
 bool wrep_db_header_is_usable(const uint8_t bytes[WREP_DB_HEADER_BYTES]);
+/* Do the first 24 bytes of a database name another way to commit than a rollback journal or a -wal? The versions at offsets 18
+ * and 19 tell ("Database File Format", 1.3.3). Turso's MVCC has 255, and SQLite's wal2 branch has 3. */
+bool wrep_db_header_is_foreign(const uint8_t *bytes);
 
 /* The leaf pages of the freelist of the database in `fd`, to be freed: page N is bit N % 8 of byte N / 8. NULL: the file has
  * another shape than the given one, it cannot be read, its freelist is malformed, or memory ran out. */

@@ -945,6 +945,11 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 	rc = c->mode == WREP_COMMIT_ROLLBACK && c->page_count
 		     ? wrep_encrypted_admit_commit(db, head)
 		     : 0;
+	/* An engine would commit to a copy through further files, which may be local ones. */
+	if (rc == 0 && c->page_count &&
+	    (c->mode == WREP_COMMIT_ROLLBACK ||
+	     (c->mode == WREP_COMMIT_REPLACE && !db->w->config.replicates_files)))
+		rc = wrep_admit_format(db, head);
 	if (rc == 0)
 		rc = reserve(c);
 	if (rc == 0)

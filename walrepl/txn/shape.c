@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include "base/array.h"
+#include "base/report.h"
 #include "db/db.h"
 #include "pages/overlay.h"
 #include "pages/pagesum.h"
@@ -77,6 +78,27 @@ bool wrep_overlay_has_magic(struct wrep_db *db)
 					: rlog_read_some(fd, head, sizeof head, 0);
 
 	return got == sizeof head && wrep_first_bytes(head, sizeof head, 0) == WREP_CONTENT_DATABASE;
+}
+
+int wrep_admit_format(struct wrep_db *db, const uint8_t *head)
+{
+	const struct wrep_file *f = db->files[WREP_DB];
+	uint8_t stored[WREP_DB_HEADER_BYTES];
+
+	if (!wrep_db_header_is_foreign(head))
+		return 0;
+	wrep_logf(db->w, 'W',
+		  "commit refused: dqlitefs cannot replicate SQLite's file format version %u/%u, such "
+		  "as Turso's journal_mode=mvcc; %s database=%s",
+		  head[18], head[19],
+		  f && !rlog_read_exact(f->fd, stored, sizeof stored, 0) &&
+				  wrep_db_header_is_foreign(stored)
+			  ? "the database has that format already: copy it out with 'dqlitefs "
+			    "export', run PRAGMA journal_mode=WAL on the copy, remove the original, "
+			    "and import the copy"
+			  : "the database keeps its format: use PRAGMA journal_mode=WAL",
+		  db->name);
+	return -EIO;
 }
 
 bool wrep_overlay_is_image(struct wrep_db *db)

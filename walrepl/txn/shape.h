@@ -13,6 +13,9 @@ bool wrep_overlay_header_and_shape(struct wrep_db *db, uint8_t *head, uint32_t *
 				   uint32_t *page_count, bool *whole) REQUIRES(db->lock);
 /* Does the file begin with the magic of a database? It need not have an overlay. */
 bool wrep_overlay_has_magic(struct wrep_db *db) REQUIRES(db->lock);
+/* Refuses a transaction after which the database would begin with the WREP_DB_HEADER_BYTES at `head`, if they name a foreign
+ * format (sqlite/formats.h). 0, or -EIO with a log line. */
+int wrep_admit_format(struct wrep_db *db, const uint8_t *head) REQUIRES(db->lock);
 /* Is it a complete database, with a header that SQLite accepts? */
 bool wrep_overlay_is_image(struct wrep_db *db) REQUIRES(db->lock);
 /* Would the checksum of that database count a lock page from its time as a regular file? No entry could drop that page. */

@@ -1,8 +1,11 @@
-"""An engine that writes SQLite's format with other habits gets a commit or an error."""
+"""An engine that writes SQLite's format with other habits gets a commit or an error. Another format is refused."""
+
+import os
+import shutil
 
 import pytest
 
-from harness import PYTHON, WORKERS, Connection, run, sql, sql_file
+from harness import PROGRAM, PYTHON, WORKERS, Connection, Node, run, sql, sql_file
 
 ROWS = "SELECT count(*), sum(n) FROM t"
 FILL = """CREATE TABLE t(n, pad); WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20)
@@ -65,6 +68,11 @@ def check_everywhere(cluster, db, rows):
         assert sql(node, db, f"PRAGMA integrity_check; {ROWS}", busy_ms=5000) == f"ok\n{rows}"
 
 
+def set_versions(image, write, read):
+    with open(image, "r+b") as file:
+        os.pwrite(file.fileno(), bytes([write, read]), 18)
+
+
 @pytest.mark.parametrize("habits", COMMITTED)
 def test_commit_with_other_habits_reaches_every_node(shared_cluster, db, images, habits):
     assert commit(shared_cluster, db, images, habits) == "committed"
@@ -95,3 +103,40 @@ os.pwrite(os.open(sys.argv[1], os.O_RDWR), page[:2048], 0)"""
         assert "not permitted" in run([PYTHON, "-c", program, leader.path(db)]).err
         writer.execute("UPDATE t SET n = 5")
     check_everywhere(shared_cluster, db, "20|100")
+
+
+@pytest.mark.parametrize("habits", ["", "no-journal", "pages-split pages-reversed"])
+@pytest.mark.parametrize("versions", [(255, 255), (3, 3), (1, 2)], ids=["mvcc", "wal2", "mixed"])
+def test_switch_to_a_foreign_format_is_refused(shared_cluster, db, images, habits, versions):
+    set_versions(images[1], *versions)
+    assert commit(shared_cluster, db, images, habits) == "EIO"
+    lines = [line for line in shared_cluster.wait_leader().log_text().splitlines() if f"database={db}" in line]
+    assert any("version {}/{}".format(*versions) in line and "keeps its format" in line for line in lines)
+    check_everywhere(shared_cluster, db, BEFORE)
+
+
+def test_database_in_a_foreign_format_is_exported_as_the_refusal_says(node, tmp_path):
+    before, after = tmp_path / "before", tmp_path / "after"
+    sql(node, "a.db", FILL)
+    sql_file(before, FILL)
+    shutil.copy(before, after)
+    sql_file(after, CHANGE)
+    for image in (before, after):
+        set_versions(image, 255, 255)
+    assert run(["cp", before, node.path("a.db")]).code == 0
+    assert run([PYTHON, WORKERS / "other_engine.py", node.path("a.db"), before, after, "no-journal"]).out == "EIO\n"
+    assert "copy it out with 'dqlitefs export'" in node.log_text()
+
+    exported = run([PROGRAM, "export", node.mnt, tmp_path / "exported"])
+    assert exported.code == 0, exported
+    assert (tmp_path / "exported/a.db").read_bytes() == before.read_bytes()
+    backed_up = run([PROGRAM, "backup", node.mnt, tmp_path / "backup"])
+    assert backed_up.code == 0, backed_up
+
+
+def test_copy_in_a_foreign_format_is_refused_where_its_other_files_would_be_local(workspace, tmp_path):
+    node = Node(workspace, "n1", options=["--files=local"]).start()
+    sql_file(tmp_path / "a.db", FILL)
+    set_versions(tmp_path / "a.db", 255, 255)
+    assert "Input/output error" in run(["cp", tmp_path / "a.db", node.mnt]).err
+    assert "version 255/255" in node.log_text()
