@@ -403,8 +403,14 @@ static int host_open(void *ctx, const char *name, int flags)
 	return fd < 0 ? -errno : fd;
 }
 
+void (*_Atomic on_invalidate)(struct wrep_file *file);
+
 static void host_invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len)
 {
+	void (*const notice)(struct wrep_file *) = on_invalidate;
+
+	if (notice)
+		notice(file);
 }
 
 static int host_settle(void *ctx, struct wrep_file *file, int fd)

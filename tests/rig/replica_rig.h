@@ -85,6 +85,9 @@ extern _Atomic unsigned latecomers;
 /* So many more times the kernel does not accept a file's new size. */
 extern _Atomic unsigned refused_sizes;
 
+/* Called when the kernel is to drop pages of the file; or NULL. */
+extern void (*_Atomic on_invalidate)(struct wrep_file *file);
+
 /* An operation that somebody waits for. */
 struct op {
 	struct wrep_op op;

@@ -206,6 +206,54 @@ static void writer_of_a_removed_database_does_not_read_back_previous_pages(void 
 	close_database(file);
 }
 
+static struct wrep_file *watched;
+static _Atomic bool was_hidden_in_time;
+
+static void note_drop(struct wrep_file *file)
+{
+	uint8_t page[PAGE];
+
+	if (file == watched && !faccessat(dir_fd, "a.db-journal", F_OK, 0) &&
+	    wrep_file_read(file, page, PAGE, PAGE) < 0)
+		was_hidden_in_time = true;
+}
+
+/* Only the hot journal keeps an open connection from the uncommitted pages, in the overlay and in the kernel's cache. */
+static void check_pages_go_before_the_journal(enum wrep_entry_type type)
+{
+	struct wrep_entry e = {.type = type, .name = "a.db"};
+	struct rlog_buf *buf;
+	struct op o;
+
+	lead();
+	watched = make_database("a.db");
+	e.db_id = type == WREP_ENTRY_RENAME ? foreign_database("b.db") : watched->db->id;
+	assert_int_equal(write_transaction(watched, 2, 1, &o), WREP_PENDING);
+	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
+	assert_int_equal(wait_op(&o), 0);
+	assert_int_equal(write_uncommitted(watched, 2, 2), 0);
+	was_hidden_in_time = false;
+	on_invalidate = note_drop;
+	buf = wrep_entry_encode(&e);
+	deliver_buf(buf, NULL);
+	rlog_buf_unref(buf);
+	while (!faccessat(dir_fd, "a.db-journal", F_OK, 0))
+		usleep(500);
+	on_invalidate = NULL;
+	close_database(watched);
+	assert_true(was_hidden_in_time);
+}
+
+static void removal_hides_uncommitted_pages_before_the_journal_goes(void **state)
+{
+	check_pages_go_before_the_journal(WREP_ENTRY_UNLINK);
+}
+
+static void rename_over_a_database_hides_uncommitted_pages_before_the_journal_goes(void **state)
+{
+	check_pages_go_before_the_journal(WREP_ENTRY_RENAME);
+}
+
 /* The journal goes with the database, so nothing else keeps a reader from the pages of the commit. */
 static void commit_behind_an_applied_removal_is_never_read(void **state)
 {
@@ -415,6 +463,11 @@ int main(void)
 			commit_behind_an_applied_removal_is_never_read, setup,
 			teardown),
 		cmocka_unit_test_setup_teardown(failed_rest_of_a_committed_write_invalidates_the_wal_index, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			removal_hides_uncommitted_pages_before_the_journal_goes, setup, teardown),
+		cmocka_unit_test_setup_teardown(
+			rename_over_a_database_hides_uncommitted_pages_before_the_journal_goes,
+			setup, teardown),
 		cmocka_unit_test_setup_teardown(unreadable_journal_acknowledges_no_commit, setup,
 						teardown),
 		cmocka_unit_test_setup_teardown(
