@@ -22,7 +22,7 @@ struct reorder {
 	int (*write)(void *ctx, const uint8_t *bytes, size_t len, uint64_t off);
 	void *ctx;
 	/* Frames of a rolled-back transaction may count as written up to this offset. A commit frame has to come last there
-	 * (docs/reference/sqlite.md). */
+	 * (docs/internals/invariants.md). */
 	uint64_t leftovers_end;
 	bool has_failed; /* the next transaction must not begin with the write that has failed */
 
