@@ -874,7 +874,9 @@ static json_t *answer_token(struct fsd *fs, const json_t *request)
 		for (unsigned i = 0; i < status.member_count; i++)
 			taken = taken || status.members[i].id == id;
 	} while (taken);
-	rlog_token_make(fs->daemon->identity.cluster, id, (uint32_t)expires, &token);
+	if (!rlog_token_make(fs->daemon->identity.cluster, id, (uint32_t)expires, &token))
+		return error_answer("OpenSSL refuses HMAC-SHA-256, which a token needs: check the "
+				    "providers in this machine's openssl.cnf");
 	rlog_token_print(&token, text);
 	return json_pack("{s:s}", "token", text);
 }

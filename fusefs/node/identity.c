@@ -40,8 +40,11 @@ uint64_t fsd_identity_random64(void)
 	uint64_t value = 0;
 
 	while (!value) {
-		if (getrandom(&value, sizeof(value), 0) != (ssize_t)sizeof(value))
-			abort(); /* cannot fail for so few bytes once the machine is up */
+		if (getrandom(&value, sizeof(value), 0) >= 0 || errno == EINTR)
+			continue;
+		fprintf(stderr, "dqlitefs: getrandom() failed (%s): allow that system call\n",
+			strerror(errno));
+		_exit(EXIT_FAILURE);
 	}
 	return value;
 }

@@ -1,7 +1,6 @@
 /* See token.h. The text is the node's number, the time and the proof, each in hexadecimal digits. */
 #include "token.h"
 
-#include <assert.h>
 #include <inttypes.h>
 #include <openssl/crypto.h>
 #include <openssl/evp.h>
@@ -10,10 +9,11 @@
 #include <string.h>
 #include "bytes.h"
 
-void rlog_token_make(uint64_t cluster_id, uint32_t node, uint32_t expires, struct rlog_token *out)
+bool rlog_token_make(uint64_t cluster_id, uint32_t node, uint32_t expires, struct rlog_token *out)
 {
 	static const char purpose[] = "dqlitefs member token";
-	uint8_t key[8], said[sizeof purpose + 8], proof[EVP_MAX_MD_SIZE];
+	/* HMAC pads a short key with zeros anyway (RFC 2104), and a FIPS module refuses one below 14 bytes. */
+	uint8_t key[32] = {0}, said[sizeof purpose + 8], proof[EVP_MAX_MD_SIZE];
 	unsigned len = 0;
 
 	memcpy(said, purpose, sizeof purpose);
@@ -21,10 +21,11 @@ void rlog_token_make(uint64_t cluster_id, uint32_t node, uint32_t expires, struc
 	rlog_put32(said + sizeof purpose + 4, expires);
 	rlog_put64(key, cluster_id);
 	if (HMAC(EVP_sha256(), key, sizeof key, said, sizeof said, proof, &len) == NULL)
-		assert(!"HMAC-SHA-256 is there");
+		return false;
 	out->node = node;
 	out->expires = expires;
 	memcpy(out->proof, proof, sizeof out->proof);
+	return true;
 }
 
 bool rlog_token_is_good(const struct rlog_token *token, uint64_t cluster_id, uint64_t id,
@@ -34,8 +35,8 @@ bool rlog_token_is_good(const struct rlog_token *token, uint64_t cluster_id, uin
 
 	if (token->expires <= now || token->node != id)
 		return false;
-	rlog_token_make(cluster_id, token->node, token->expires, &right);
-	return CRYPTO_memcmp(right.proof, token->proof, sizeof right.proof) == 0;
+	return rlog_token_make(cluster_id, token->node, token->expires, &right) &&
+	       CRYPTO_memcmp(right.proof, token->proof, sizeof right.proof) == 0;
 }
 
 void rlog_token_print(const struct rlog_token *token, char text[RLOG_TOKEN_TEXT])

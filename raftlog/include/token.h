@@ -18,8 +18,8 @@ struct rlog_token {
 	uint8_t proof[16];
 };
 
-/* [any thread] */
-void rlog_token_make(uint64_t cluster_id, uint32_t node, uint32_t expires, struct rlog_token *out);
+/* False: OpenSSL refuses HMAC-SHA-256. Then no token is good either. [any thread] */
+bool rlog_token_make(uint64_t cluster_id, uint32_t node, uint32_t expires, struct rlog_token *out);
 /* Is it one of this cluster, for node `id`, and good at `now`, in seconds since 1970? */
 bool rlog_token_is_good(const struct rlog_token *token, uint64_t cluster_id, uint64_t id,
 			uint64_t now);

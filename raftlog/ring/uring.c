@@ -1,7 +1,6 @@
 /* The io_uring backend: one system call begins a batch of operations and waits for the next completion. */
 #include "ring/uring.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <liburing.h>
@@ -18,6 +17,7 @@
 struct rlog_uring {
 	struct io_uring ring;
 	unsigned queued; /* entries that are not submitted yet */
+	int error;	 /* -errno of a submission for which an operation was dropped; or 0 */
 };
 
 /* ---- is it usable? ------------------------------------------------------------------------- */
@@ -191,7 +191,10 @@ void rlog_uring_queue(struct rlog_uring *u, struct rlog_op *op, const struct rlo
 	while (sqe == NULL) {
 		const int rv = io_uring_submit(&u->ring);
 
-		assert(rv > 0 || rv == -EINTR || rv == -EAGAIN || rv == -EBUSY);
+		if (rv < 0 && rv != -EINTR && rv != -EAGAIN && rv != -EBUSY) {
+			u->error = rv; /* the next rlog_uring_enter() stops the node */
+			return;
+		}
 		sqe = io_uring_get_sqe(&u->ring);
 	}
 	prepare(sqe, io);
@@ -217,7 +220,7 @@ int rlog_uring_enter(struct rlog_uring *u, int wait_ms)
 	u->queued = 0;
 	if (rv < 0 && rv != -ETIME && rv != -EINTR && rv != -EAGAIN && rv != -EBUSY)
 		return rv;
-	return 0;
+	return u->error;
 }
 
 void rlog_uring_complete(struct rlog_uring *u)

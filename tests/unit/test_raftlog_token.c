@@ -33,6 +33,8 @@ static void token_is_read_as_it_was_printed(void **state)
 	(void)state;
 	rlog_token_make(CLUSTER, NODE, NOON, &token);
 	rlog_token_print(&token, text);
+	/* As earlier releases make it, whose key has only the 8 bytes of the cluster's ID. */
+	assert_string_equal(text, "0000f00d6b49d200f9e540be231967bc560611cc9ac051a8");
 	assert_int_equal(strlen(text), RLOG_TOKEN_TEXT - 1);
 	assert_true(rlog_token_parse(text, &read));
 	assert_true(rlog_token_is_good(&read, CLUSTER, NODE, NOON - 1));

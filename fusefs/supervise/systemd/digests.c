@@ -54,6 +54,14 @@ const char **fsd_digests_own_names(const char *floating)
 	return names;
 }
 
+/* Without that, all files would get the same digest. */
+static bool openssl_accepts(const char *key)
+{
+	uint8_t mac[EVP_MAX_MD_SIZE];
+
+	return HMAC(EVP_sha256(), key, (int)strlen(key), (const uint8_t *)"", 0, mac, NULL);
+}
+
 bool fsd_digester_open(struct fsd_digester *d, const char *mountpoint, const char *floating)
 {
 	char path[PATH_MAX];
@@ -68,7 +76,7 @@ bool fsd_digester_open(struct fsd_digester *d, const char *mountpoint, const cha
 		if (line[0] && line[0] != '#')
 			d->key = line;
 	}
-	if (!d->key) {
+	if (!d->key || !openssl_accepts(d->key)) {
 		free(d->secrets);
 		return false;
 	}

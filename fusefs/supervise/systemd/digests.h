@@ -13,7 +13,7 @@ struct fsd_digester {
 };
 
 /* Reads the secret that setup has made for the mount point. The `floating` addresses, as in its record, are not this machine's.
- * False: there is no such secret, and nothing to close. */
+ * False: there is no such secret, or OpenSSL refuses it; then there is nothing to close. */
 bool fsd_digester_open(struct fsd_digester *d, const char *mountpoint, const char *floating);
 void fsd_digester_close(struct fsd_digester *d);
 
