@@ -282,6 +282,7 @@ fusefs_sources = files(
   'mount/place.c',
   'mount/session.c',
   'mount/status_socket.c',
+  'mount/transport.c',
   'mount/users.c',
   'node/addr.c',
   'node/child.c',
@@ -479,7 +480,7 @@ command_table = custom_target('command_table',
 
 fusefs_lib = static_library('fusefs', fusefs_sources, page, command_table,
   c_args: lock_check,
-  dependencies: [walrepl, libfuse, libxxhash, jansson, libarchive, microhttpd, openssl, threads])
+  dependencies: [walrepl, libfuse, liburing, libxxhash, jansson, libarchive, microhttpd, openssl, threads])
 
 fusefs = declare_dependency(
   link_with: fusefs_lib,

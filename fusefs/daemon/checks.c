@@ -404,9 +404,8 @@ static int listen_at(struct fsd_start *st)
 
 	st->listen_fd = fsd_addr_listen("listen", address, !apart, actual, st->errmsg);
 	/* The kernel takes io_uring's files away from a daemon that was killed a moment after it has
-	 * ended: wait for the former one's port. */
-	for (int waited_ms = 0;
-	     st->listen_fd == -EADDRINUSE && st->has_identity && waited_ms < PORT_PATIENCE_MS;
+	 * ended: wait for the former one's port. That daemon may have had no time to save an identity. */
+	for (int waited_ms = 0; st->listen_fd == -EADDRINUSE && waited_ms < PORT_PATIENCE_MS;
 	     waited_ms += 50) {
 		usleep(50000);
 		st->listen_fd = fsd_addr_listen("listen", address, !apart, actual, st->errmsg);

@@ -39,6 +39,7 @@
 #include "mount/lost_commits.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
+#include "mount/session.h"
 #include "node/log.h"
 #include "node/owners.h"
 #include "node/paths.h"
@@ -539,6 +540,14 @@ static void tell_of_voters(const struct fsd *fs, const struct fsd_options *optio
 		   options->member.voters, number, fs->mountpoint, options->member.voters);
 }
 
+static void tell_of_transport(const struct fsd *fs, const struct fsd_options *options)
+{
+	if (fs->uring && !fsd_session_is_over_uring(fs->session))
+		fsd_notice(options, 'W',
+			   "FUSE over io_uring did not become ready, so requests use /dev/fuse: "
+			   "--fuse-uring=off skips the attempt");
+}
+
 /* Waits until the leader has raised the format level of a new log, at whose first level calls such as `link` fail. */
 static void await_format_level(const struct fsd *fs, const struct fsd_options *options)
 {
@@ -609,6 +618,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	if (!rv) {
 		fsd_revoked_start(fs->daemon->revoked, options);
 		fsd_start_warn_of_loopback(&st);
+		tell_of_transport(fs, options);
 		tell_of_lead(fs, options);
 		tell_of_voters(fs, options);
 		remember(&st, beneath_fd);

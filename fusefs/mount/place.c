@@ -19,6 +19,7 @@
 #include "mount/session.h"
 #include "mount/status_socket.h"
 #include "mount/syscalls.h"
+#include "mount/transport.h"
 #include "node/log.h"
 
 struct fsd_place {
@@ -161,6 +162,11 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 	rv = fsd_session_start(fs, errmsg);
 	if (rv)
 		return rv;
+	rv = fs->uring ? fsd_transport_await(aside, fsd_session_device(fs->session)) : 0;
+	if (rv)
+		return fsd_fail(errmsg, rv,
+				"FUSE over io_uring did not start (%s): mount with --fuse-uring=off",
+				strerror(-rv));
 	rv = fsd_clone_open(fs, aside);
 	if (rv)
 		return fsd_fail(errmsg, rv, "cannot clone the mount: %s", strerror(-rv));

@@ -1,0 +1,53 @@
+"""A start ends and the daemon keeps running, whatever the machine's libraries count or refuse."""
+
+import os
+import socket
+
+import pytest
+from harness import PROGRAM, Node, over_io_uring, run, sql, until
+from preloads import preloaded
+
+SCRIPT = "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(7); SELECT a FROM t"
+
+
+def test_node_falls_back_if_a_processor_gets_no_queue(workspace, tmp_path_factory):
+    if not over_io_uring() or os.sysconf("SC_NPROCESSORS_CONF") < 2:
+        pytest.skip("needs FUSE over io_uring, and two processors")
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'fewer_processors')}"]
+    node = Node(workspace, "n1", options=["--fuse-uring=auto"], prefix=prefix).start()
+    assert sql(node, "a.db", SCRIPT, busy_ms=5000).split() == ["wal", "7"]
+    assert node.status()["paths"]["fuse"] == "/dev/fuse"
+    assert "FUSE over io_uring did not become ready" in node.log_text()
+    node.stop()
+
+
+def test_first_start_waits_for_the_port_of_a_killed_daemon(workspace):
+    node = Node(workspace, "n1")
+    host, port = node.address.split(":")
+    with socket.create_server((host, int(port))):
+        node.launch()
+
+        def sleeps():
+            with open(f"/proc/{node.process.pid}/wchan") as place:
+                return "nanosleep" in place.read()
+
+        until("the daemon waits or ends", lambda: node.process.poll() is not None or sleeps())
+    node.wait_mounted()
+
+
+def with_strict_hmac(workspace, tmp_path_factory, key_bytes):
+    library = preloaded(tmp_path_factory, "strict_hmac")
+    return Node(workspace, "n1", prefix=["env", f"LD_PRELOAD={library}", f"HMAC_KEY_BYTES={key_bytes}"]).start()
+
+
+def test_token_is_made_in_fips_mode(workspace, tmp_path_factory):
+    node = with_strict_hmac(workspace, tmp_path_factory, 14)
+    result = run([PROGRAM, "member", "token", node.mnt])
+    assert result.code == 0 and result.out, result
+
+
+def test_token_that_openssl_refuses_is_an_error(workspace, tmp_path_factory):
+    node = with_strict_hmac(workspace, tmp_path_factory, 1000)
+    result = run([PROGRAM, "member", "token", node.mnt])
+    assert result.code == 1 and "openssl.cnf" in result.err and not result.out, result
+    assert sql(node, "a.db", SCRIPT, busy_ms=5000).split() == ["wal", "7"]
