@@ -103,11 +103,31 @@ def test_source_archive_has_the_source_of_each_part_that_a_relink_needs(made):
     assert [name for name in wanted if f"dqlitefs/{name}" not in names] == []
 
 
-def test_root_of_the_image_has_temporary_directories_for_all_users(made, directory):
+@pytest.fixture(scope="module")
+def image_root(made, module_directory):
+    """The files of the image's one layer."""
     image = runpy.run_path(str(TOP / "scripts/image"))
-    root = directory / "root"
+    root = module_directory / "image"
     image["make_root"](root, made["package"], *map(image["find_program"], ("busybox", "openssl")))
-    assert [(root / name).stat().st_mode & 0o7777 for name in ("tmp", "var/tmp")] == [0o1777, 0o1777]
+    return root
+
+
+def test_root_of_the_image_has_temporary_directories_for_all_users(image_root):
+    assert [(image_root / name).stat().st_mode & 0o7777 for name in ("tmp", "var/tmp")] == [0o1777, 0o1777]
+
+
+def test_image_gets_the_unwinder_although_no_library_names_it():
+    """On Debian 12, libarchive happens to need it."""
+    image = runpy.run_path(str(TOP / "scripts/image"))
+    assert "libgcc_s.so.1" in {path.name for path in image["shared_libraries"](image["find_program"]("openssl"))}
+
+
+def test_node_in_the_image_serves_and_stops_cleanly(image_root):
+    script = """dqlitefs-node & node=$!
+        until dqlitefs wait /shared/db 2>/dev/null >&2; do kill -0 $node; sleep 0.1; done
+        dqlitefs backup /shared/db /tmp/backup.tar.zst >&2
+        kill $node; wait $node; echo stopped"""
+    assert in_root(image_root, script) == "stopped\n"
 
 
 @pytest.mark.soak
