@@ -638,7 +638,8 @@ static bool take_out(struct rlog_server *s, const struct peer *p)
 		"copy, or its disk loses writes; %s node=%08llx address=%s acknowledged=%llu "
 		"has=%llu",
 		rv == 0 ? "it does not count toward the majority until it has caught up"
-			: "no application can write until another member answers",
+			: "no application can write until another member answers, or you restart "
+			  "this node",
 		(unsigned long long)id, address, (unsigned long long)had, (unsigned long long)has);
 	return true;
 }

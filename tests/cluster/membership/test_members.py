@@ -180,6 +180,27 @@ def test_restored_copy_of_a_node_counts_for_nothing_until_it_has_everything_agai
     assert "this node was removed" not in old.log_text()
 
 
+def test_restored_copy_beside_a_dead_member_stops_commits_until_the_logged_remedy(cluster, db):
+    leader, (old, third) = cluster.leader(), cluster.followers()
+    sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
+    old.kill9()
+    copy = old.dir / "copy"
+    run(["cp", "-a", old.data, copy])
+    old.start()
+    sql(leader, db, "INSERT INTO t VALUES(1)")
+    cluster.wait_equal()
+    old.kill9()
+    shutil.rmtree(old.data)
+    copy.rename(old.data)
+    third.kill9()
+    old.launch()
+    until("the leader names the remedy", lambda: "or you restart this node" in leader.log_text())
+    leader.stop()
+    leader.start()
+    cluster.wait_leader()
+    assert sql(cluster.leader(), db, "INSERT INTO t VALUES(2); SELECT sum(a) FROM t", busy_ms=10000).strip() == "3"
+
+
 def test_address_of_a_member_that_lives_is_not_taken(cluster):
     """Whoever claims it listens somewhere else, by mistake or not."""
     leader, follower = cluster.leader(), cluster.followers()[0]
