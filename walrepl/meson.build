@@ -90,6 +90,7 @@ walrepl_sources = files(
   'db/sync.c',
   'db/table.c',
   'db/users.c',
+  'db/wal_delay.c',
   'db/xattr.c',
   'delegation/claims.c',
   'delegation/delegation.c',

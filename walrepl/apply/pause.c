@@ -11,6 +11,8 @@
  * since that needs the applier itself. Whoever is in a transaction that is not about to end is waited for as long as the
  * caller says; one that commits, however long that takes over a slow network, a little longer.
  */
+#include "apply/pause.h"
+
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -25,6 +27,7 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "guarded.h"
+#include "requests.h"
 
 #define TRY_NS (3 * RLOG_NS_PER_MS)
 #define AGAIN_MS 1
@@ -166,7 +169,7 @@ static const struct wrep_work_ops ops = {
 };
 
 /* This node leads, and its fences are open, or about to be (after an attempt that failed just now). */
-static int begin(struct wrep *w)
+static int begin(struct wrep *w, bool delays_wal)
 {
 	int rc = 0;
 
@@ -179,6 +182,10 @@ static int begin(struct wrep *w)
 		rc = -EROFS;
 	else
 		w->leadership.writers_paused = true;
+	if (!rc) {
+		atomic_store(&w->standing.spares_wal, delays_wal);
+		atomic_store(&w->standing.delays_wal, delays_wal);
+	}
 	pthread_mutex_unlock(&w->lock);
 	return rc;
 }
@@ -203,11 +210,11 @@ static int wait(struct wrep *w, struct pause *pause)
 	return result;
 }
 
-int wrep_pause_writers(struct wrep *w, unsigned timeout_ms)
+static int pause_writers(struct wrep *w, unsigned timeout_ms, bool delays_wal)
 {
 	const uint64_t now = rlog_clock_ns(), patience_ns = timeout_ms * RLOG_NS_PER_MS;
 	struct pause *pause = calloc(1, sizeof *pause);
-	int result = pause ? begin(w) : -ENOMEM;
+	int result = pause ? begin(w, delays_wal) : -ENOMEM;
 
 	if (result) {
 		free(pause);
@@ -226,12 +233,24 @@ int wrep_pause_writers(struct wrep *w, unsigned timeout_ms)
 	return result;
 }
 
+int wrep_pause_writers(struct wrep *w, unsigned timeout_ms)
+{
+	return pause_writers(w, timeout_ms, false);
+}
+
+int wrep_pause_for_backup(struct wrep *w, unsigned timeout_ms)
+{
+	return pause_writers(w, timeout_ms, true);
+}
+
 /* As the latest view says, which may be another one than that in which they were paused. */
 void wrep_resume_writers(struct wrep *w)
 {
 	pthread_mutex_lock(&w->lock);
 	w->leadership.writers_paused = false;
+	atomic_store(&w->standing.delays_wal, false);
 	pthread_mutex_unlock(&w->lock);
+	wrep_waits_look(w); /* not left to the applier, which may wait for a page that a delayed write has locked */
 	wrep_review_writers(w);
 }
 

@@ -6,7 +6,8 @@
  * and no change put off. So the files show what the log says up to an entry, and nothing behind that. Should the lead go
  * meanwhile, or come, nothing changes: fences are opened, and what others commit is applied, by the same thread.
  *
- * Opens wait as long as it lasts, and writers find the databases locked. So it ends by itself, if nobody ends it.
+ * Opens and writes to a -wal wait as long as it lasts, and other writers find the databases locked.
+ * So it ends by itself, if nobody ends it.
  */
 #include "apply/quiesce.h"
 
@@ -18,6 +19,7 @@
 #include <time.h>
 #include "apply/fence.h"
 #include "apply/inside.h"
+#include "apply/pause.h"
 #include "base/phase.h"
 #include "base/work.h"
 #include "base/wrep.h"
@@ -159,7 +161,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 		/* nobody waits any more */
 	} else if (!q->paused && may_begin) {
 		tell(q, -EAGAIN); /* it leads since a moment ago, or did until then */
-	} else if (!held_up && (q->paused || !lingers)) {
+	} else if (!held_up && !lingers) {
 		q->index = undone ? undone - 1 : delivered;
 		tell(q, 0);
 		rest(w, q);
@@ -252,7 +254,7 @@ static int pause_writers(struct wrep *w, uint64_t latest_ns)
 	int rc;
 
 	while ((now = rlog_clock_ns()) < latest_ns) {
-		rc = wrep_pause_writers(w, (unsigned)((latest_ns - now) / RLOG_NS_PER_MS));
+		rc = wrep_pause_for_backup(w, (unsigned)((latest_ns - now) / RLOG_NS_PER_MS));
 		if (rc != -EBUSY)
 			return rc;
 		nanosleep(&(struct timespec){.tv_nsec = AGAIN_MS * RLOG_NS_PER_MS}, NULL);

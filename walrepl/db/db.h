@@ -224,6 +224,7 @@ struct wrep_db_apply {
 	bool conn_idle : 1;	  /* the applier knows, or will, that nobody has it open */
 	bool handover_queued : 1; /* a job for its delegation is queued */
 	bool outlasts_pause : 1;  /* a writer kept the fence from closing in the last pause */
+	bool delays_wal : 1;	  /* writes to the -wal wait, in place of a fence: see wal_delay.h */
 };
 
 /* How the database compares with the manifest of the last snapshot. Any state becomes CHANGED by wrep_db_touch(). */

@@ -434,7 +434,8 @@ struct wrep_quiesced {
 		index; /* of the log: the files show what it says up to there, and nothing behind */
 };
 /* Let no database change for `lasts_ms`, or until wrep_quiesce_end(): who begins a read transaction in each of them has all
- * as of one moment. Writers find them locked, opens wait. Waits for `patience_ms` until it is so, also behind somebody else.
+ * as of one moment. Opens and writers in WAL mode wait, other writers find them locked.
+ * Waits for `patience_ms` until it is so, also behind somebody else.
  * 0; -EBUSY: an application here does not end its transaction, or keeps a database from showing what was committed, or
  * somebody else has them quiesced all the time; -EAGAIN: this node catches up, or its lead is just changing; -EIO: it stops.
  * -EMFILE: instead of -EBUSY, if the daemon lacked descriptors meanwhile. [any thread that may wait] */
