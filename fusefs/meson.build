@@ -79,6 +79,7 @@ fusefs_sources = files(
   'backup/tree/top.c',
   'backup/tree/walk.c',
   'backup/unfinished.c',
+  'backup/writers.c',
   'cli/agreement.c',
   'cli/app_exec.c',
   'cli/app_exec_all.c',

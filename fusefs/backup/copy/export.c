@@ -7,17 +7,35 @@
 #include "backup/copy/export_file.h"
 #include "backup/copy/job.h"
 #include "backup/staleness.h"
+#include "backup/take/via_copy.h"
 #include "backup/tree/destination.h"
 #include "backup/tree/name_digest.h"
 #include "backup/tree/sink.h"
 #include "backup/tree/top.h"
 #include "backup/tree/walk.h"
+#include "backup/writers.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
 #include "mount/mountinfo.h"
 #include "node/escape.h"
 #include "scope.h"
+
+/* As fsd_copy_all(), with a temporary copy of the databases whose writers a reader would lock out. */
+static int copy_beside_writers(struct fsd_copy *c, int from_fd, int to_fd)
+{
+	json_auto_t *status = fsd_client_ask(c->data, json_pack("{s:s}", "command", "status"));
+	json_auto_t *names =
+		fsd_writers_to_spare(c->mount, c->root_fd, json_object_get(status, "databases"));
+	int code;
+
+	if (json_object_size(names) && fsd_backup_copy_node(c->data, status, &c->copy))
+		c->spared = names;
+	code = fsd_copy_all(c, from_fd, to_fd);
+	if (TAKE_POINTER(c->spared))
+		fsd_staging_end(&c->copy, false);
+	return code;
+}
 
 /* Exports the mount, and returns the command's exit code. Keeps an earlier copy, if an unfinished restore or import may need
  * it. */
@@ -38,7 +56,8 @@ static int export_all(struct fsd_copy *c, int from_fd, int to_fd)
 	fsd_staleness_warn(&staleness);
 	if (!fsd_staleness_may_export(&staleness, to_fd, c->to))
 		return FSD_EXIT_FAILED;
-	code = fsd_copy_all(c, from_fd, to_fd);
+	code = c->part.is_for_setup || staleness.is_stale ? fsd_copy_all(c, from_fd, to_fd)
+							  : copy_beside_writers(c, from_fd, to_fd);
 	fsd_repairs_clear(&c->repairs);
 	if (!is_half_restored && !fsd_restore_is_unfinished(c->from, c->data))
 		return code;
@@ -66,6 +85,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 {
 	struct fsd_copy c = {.from = mount->mountpoint,
 			     .to = dir,
+			     .mount = mount,
 			     .data = mount->source,
 			     .folder = mount->folder,
 			     .part = part,
@@ -89,6 +109,7 @@ int fsd_export(const struct fsd_mountinfo *mount, const char *dir, struct fsd_pa
 	if (part.is_for_setup)
 		fsd_sink_xattrs(&(struct fsd_sink){.dir_fd = to_fd, .name = "."},
 				&(struct fsd_entry){.path = dir, .dir_fd = from_fd, .name = "."});
+	c.root_fd = root_fd;
 	fsd_client_node(c.data, c.node);
 	/* Two exports would write one FSD_EXPORT_DRAFT. */
 	if (!flock(to_fd, LOCK_EX | LOCK_NB) || errno != EWOULDBLOCK)

@@ -10,6 +10,7 @@
 #include "backup/draft.h"
 #include "backup/repairs.h"
 #include "backup/tree/sink.h"
+#include "backup/tree/staging.h"
 #include "backup/tree/walk.h"
 #include "client/cli.h"
 #include "client/progress.h"
@@ -23,7 +24,8 @@ struct fsd_copy {
 	const char *
 		own_data; /* of an import: the mount's data directory, which is not read; else NULL */
 	int temp_fd;	  /* of an import: a directory for temporary files */
-	const char *data; /* of an export: the mount's data directory */
+	const char *data;		   /* of an export: the mount's data directory */
+	const struct fsd_mountinfo *mount; /* of an export */
 	char node[FSD_SHOWN_SIZE];
 	/* Copies one regular file to `place`, or leaves it out. Returns 0; or, without a line, -ESTALE if its name has changed, and
 	 * -EBADMSG if it is damaged. */
@@ -32,6 +34,8 @@ struct fsd_copy {
 	int (*hard_link)(struct fsd_copy *c, struct fsd_entry *e, const struct fsd_sink *first);
 	fsd_visit_fn *damaged;	    /* of an export; as in struct fsd_walk */
 	struct fsd_repairs repairs; /* for that */
+	json_t *spared; /* of an export: the databases that it reads in `copy` (writers.h); or NULL */
+	struct fsd_staging copy;
 	struct fsd_sink place;
 	json_t *firsts; /* hard_links.h */
 	struct fsd_batch
@@ -39,7 +43,7 @@ struct fsd_copy {
 	char unmade
 		[PATH_MAX]; /* the last directory of a batch that was left out, with its content */
 	int from_fd;
-	int root_fd;		/* of an import: the top of the mount */
+	int root_fd;		/* the top of the mount */
 	struct fsd_draft draft; /* of an import, once a file has needed it */
 	bool has_draft;
 	char draft_key[PATH_MAX]; /* `from`, however it was spelled */

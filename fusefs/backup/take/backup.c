@@ -6,6 +6,7 @@
  * All of that goes by names, so programs can disturb it: another node renames a database that is being read, a transaction
  * does not end, a file changes before the walk reads it. The backup then starts over by another way, which depends on no
  * name and no lock: it takes a base as the archive does, applies the Raft log to it in a temporary directory, and packs that.
+ * It takes that way at once if its locks could fail a writer (writers.h).
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -26,6 +27,7 @@
 #include "backup/tree/staging.h"
 #include "backup/tree/tar.h"
 #include "backup/tree/walk.h"
+#include "backup/writers.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
@@ -74,29 +76,40 @@ static int start_over(struct fsd_backup *b)
 	return rv;
 }
 
+/* Would reading through the mount lock an application's writer out, and is the other way open? Then `why` says so. A stale
+ * node has no writer, and may refuse a copy. */
+static bool spares_writer(struct fsd_backup *b, const json_t *listed)
+{
+	json_auto_t *names = fsd_writers_to_spare(b->mount, b->root_fd, listed);
+	const char *name;
+	json_t *unused;
+
+	json_object_foreach(names, name, unused)
+	{
+		if (fsd_backup_is_wanted(b, name))
+			return !b->staleness.is_stale && fsd_backup_can_copy(b) &&
+			       fsd_backup_disturbed(b, "%s is in use, and not in WAL mode", name);
+	}
+	return false;
+}
+
 static int write_all(struct fsd_backup *b)
 {
-	json_t *item;
 	json_auto_t *status = fsd_client_call(b->data, json_pack("{s:s}", "command", "status"));
 	const json_t *listed = json_object_get(status, "databases");
-	size_t i;
 	int rv;
 
 	if (!status)
 		return -EIO;
 	fsd_client_text(status, "node", b->node);
 	fsd_owners_of_status(status, &b->owners);
-	b->file_bytes = fsd_number_at(status, "files.bytes");
-	json_array_foreach(listed, i, item)
-	{
-		b->database_bytes +=
-			fsd_number_at(item, "pages") * fsd_number_at(item, "page_size");
-	}
+	fsd_backup_note_sizes(b, status);
 	b->staleness = fsd_staleness_ask(b->data);
 	fsd_staleness_warn(&b->staleness);
-	rv = b->is_via_copy ? fsd_backup_read_via_copy(b)
-			    : fsd_backup_read_through_mount(b, listed,
-							    fsd_number_at(status, "applied_index"));
+	rv = b->is_via_copy || spares_writer(b, listed)
+		     ? fsd_backup_read_via_copy(b)
+		     : fsd_backup_read_through_mount(b, listed,
+						     fsd_number_at(status, "applied_index"));
 	return rv == FSD_DISTURBED ? start_over(b) : rv;
 }
 

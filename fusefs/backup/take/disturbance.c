@@ -15,6 +15,7 @@
 #include "backup/tree/walk.h"
 #include "client/cli.h"
 #include "node/identity.h"
+#include "node/json.h"
 #include "scope.h"
 
 #define SPARE_BYTES (64u << 20) /* for the Raft log of a temporary copy */
@@ -32,6 +33,19 @@ int fsd_backup_disturbed(struct fsd_backup *b, const char *format, ...)
 int fsd_backup_cannot_read(struct fsd_backup *b, const char *name, const char *problem)
 {
 	return fsd_backup_disturbed(b, "%s could not be read (%s)", name, problem);
+}
+
+void fsd_backup_note_sizes(struct fsd_backup *b, const json_t *status)
+{
+	json_t *item;
+	size_t i;
+
+	b->file_bytes = fsd_number_at(status, "files.bytes");
+	json_array_foreach(json_object_get(status, "databases"), i, item)
+	{
+		b->database_bytes +=
+			fsd_number_at(item, "pages") * fsd_number_at(item, "page_size");
+	}
 }
 
 uint64_t fsd_backup_room_for_copy(const struct fsd_backup *b)
@@ -68,10 +82,14 @@ bool fsd_backup_lacks_room_for_copy(struct fsd_backup *b)
 	return free_bytes < fsd_backup_room_for_copy(b);
 }
 
+bool fsd_backup_can_copy(struct fsd_backup *b)
+{
+	return !fsd_backup_lacks_room_for_copy(b) && !access(fsd_temporary_directory(), W_OK);
+}
+
 bool fsd_backup_can_start_over(struct fsd_backup *b)
 {
-	return fsd_output_can_rewind(&b->output) && !fsd_backup_lacks_room_for_copy(b) &&
-	       !access(fsd_temporary_directory(), W_OK);
+	return fsd_output_can_rewind(&b->output) && fsd_backup_can_copy(b);
 }
 
 int fsd_backup_lose_file(struct fsd_backup *b, const char *path, const char *how)

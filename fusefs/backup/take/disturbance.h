@@ -26,4 +26,9 @@ bool fsd_backup_can_start_over(struct fsd_backup *b);
  * the backup can start over; otherwise warns, marks it as incomplete, and returns 0. */
 int fsd_backup_lose_file(struct fsd_backup *b, const char *path, const char *how);
 
+/* Sets `file_bytes` and `database_bytes` from the daemon's status. */
+void fsd_backup_note_sizes(struct fsd_backup *b, const json_t *status);
+/* Is the directory for temporary files writable, and has it room for a temporary copy? */
+bool fsd_backup_can_copy(struct fsd_backup *b);
+
 #endif

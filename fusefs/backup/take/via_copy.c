@@ -38,6 +38,24 @@ static int make_copy(struct fsd_backup *b, const struct fsd_staging *copy, struc
 	return rv < 0 ? rv : 0;
 }
 
+bool fsd_backup_copy_node(const char *data, const json_t *status, struct fsd_staging *copy)
+{
+	struct fsd_backup b = {.data = data};
+	struct fsd_restored copied = {0};
+	int rv;
+
+	fsd_progress_init(&b.progress, false);
+	fsd_backup_note_sizes(&b, status);
+	if (!fsd_backup_can_copy(&b) || fsd_staging_begin_temporary(copy))
+		return false;
+	rv = make_copy(&b, copy, &copied);
+	fsd_progress_clear(&b.progress);
+	json_decref(copied.omitted);
+	if (rv)
+		fsd_staging_end(copy, false);
+	return !rv;
+}
+
 /* Leaves out the wanted files that the copy lacks. The mount tells why. 0, or -errno after an error message. */
 static int leave_out_omitted(struct fsd_backup *b, json_t *omitted)
 {

@@ -238,7 +238,7 @@ def test_transaction_that_does_not_end(node, workspace):
         writer.execute("BEGIN IMMEDIATE")
         writer.execute("INSERT INTO t VALUES(0)")
         result = backup(node, file)
-        assert result.code == 0 and "a transaction stays open" in result.out, result
+        assert result.code == 0 and "a.db is in use, and not in WAL mode" in result.out, result
         assert sql_file(unpack(file, workspace.base / "unpacked") / "a.db", "SELECT count(*) FROM t") == "0"
         writer.execute("INSERT INTO t VALUES(1)")
         writer.execute("COMMIT")
