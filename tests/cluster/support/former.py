@@ -7,8 +7,8 @@ The other releases belong to --soak. A test names its releases with `levels()`, 
 `/usr/bin/python3 tests/cluster/support/former.py [--all]` builds those two, or all.
 scripts/test does so first.
 
-The first change after a release adds it to RELEASES, and makes it LAST. A change that adds a format level also moves
-LOWER. See also tests/fixtures/README.md.
+The first change after a release adds it to RELEASES, and makes it LAST. If it reads a higher level than the
+release before it, LOWER moves too. See also tests/fixtures/README.md.
 """
 
 import fcntl
@@ -32,9 +32,10 @@ RELEASES = {
     9: "737df24bfe157525434a5cbf24bfa2b1d014f3a3",  # 0.6.0
     "0.7.0": "e7335fc22531f10df1675d98cc0dfb5919a79c9f",
     "0.8.0": "4447b0384fef034a05f18db620a090f99235331a",
+    "0.9.0": "2e3311472278d684397f15d27babcafab370d083",
 }
-LAST = "0.8.0"
-LOWER = 8  # the newest of those that read a lower level than this tree
+LAST = "0.9.0"
+LOWER = 8  # the newest of those that read a lower level than LAST
 BUILT = TOP / "build" / "former"
 THIRD = TOP / "build" / "third-party"
 LIMIT = 900  # seconds, for one step on a busy machine
