@@ -746,10 +746,14 @@ static int deliver_rmdir(struct wrep_delivery *d, struct wrep_db *none)
 /* Delivers a SETATTR. For a database it applies again after a restart, because a local transaction may have overtaken it. */
 static int deliver_setattr(struct wrep_delivery *d, struct wrep_db *db)
 {
-	if (db)
-		wrep_setattr_queue(db, d->at.index, d->buf, d->req);
-	else
+	if (!db) {
 		wrep_dir_delivered(d->w, d->at.index, &d->e, d->buf, d->req);
+		return 0;
+	}
+	pthread_mutex_lock(&db->lock);
+	wrep_version_setattr(&db->state, &d->e, d->at.index);
+	pthread_mutex_unlock(&db->lock);
+	wrep_setattr_queue(db, d->at.index, d->buf, d->req);
 	return 0;
 }
 

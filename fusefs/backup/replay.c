@@ -249,7 +249,7 @@ enum action {
 	MAKE_LINK,	/* of its empty file */
 	MAKE_HARD_LINK, /* the same; the target may be a symbolic link */
 	REMOVE,
-	SET_TIME, /* of a directory, which those and the removal of side files change */
+	SET_TIME, /* of a directory, which those and the removal of side files change; or of a database */
 };
 
 struct fixup {
@@ -317,7 +317,8 @@ static int complete(void *node, struct fsd_entry *e)
 
 		if (lost)
 			fsd_sink_lost_xattrs(e->path, lost);
-		rv = dir ? note_fixup(n, SET_TIME, e, "") : 0;
+		if (dir || (wrep_file_is_database(file) && !wrep_file_stat(file, &e->st)))
+			rv = note_fixup(n, SET_TIME, e, "");
 	}
 	wrep_file_unref(file);
 	wrep_dir_unref(dir);

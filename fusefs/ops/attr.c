@@ -98,7 +98,7 @@ static double attr_timeout(struct fsd *fs, const struct fsd_inode *inode, const 
 		return is_covered && moment_s > 0 ? DIRECTORY_TIMEOUT_S : moment_s;
 	if (is_journal(inode))
 		return is_covered && !st->st_size ? JOURNAL_TIMEOUT_S : 0;
-	if (wrep_stat_may_wait(inode->file))
+	if (wrep_stat_may_wait(inode->file) || !wrep_stat_time_may_be_kept(inode->file, st))
 		return 0;
 	is_covered &= !(st->st_mode & (S_ISUID | S_ISGID));
 	return is_covered || wrep_file_is_database(inode->file) ? FSD_KEPT_S : 0;

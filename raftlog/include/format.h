@@ -39,6 +39,7 @@
  *   8      hard links, exchanged names, long names, and side-file suffixes on other files: entries 7 and manifest 8 of walrepl
  *   9      the cluster's settings: entries and manifests of walrepl with extended attributes of ID 0, which every
  *          leader accepts from every member; a CREATE with content: entries 8 of walrepl
+ *   10     a database's commit has a time: entries 9 and manifest 9 of walrepl
  */
 #ifndef RAFTLOG_FORMAT_H
 #define RAFTLOG_FORMAT_H
@@ -46,7 +47,7 @@
 #include <stddef.h>
 
 /* The newest that this build reads, and may write. */
-#define RLOG_FORMAT_LEVEL 9u
+#define RLOG_FORMAT_LEVEL 10u
 #define RLOG_FORMAT_NOTES 3u /* from this one on */
 #define RLOG_FORMAT_DELEGATIONS 6u
 #define RLOG_FORMAT_COMPRESSION 6u
@@ -54,6 +55,7 @@
 #define RLOG_FORMAT_NAMES 8u
 #define RLOG_FORMAT_SETTINGS 9u
 #define RLOG_FORMAT_CONTENT 9u
+#define RLOG_FORMAT_TIMES 10u
 
 /* What 0 stands for: a node that says nothing, or a field that nobody set. */
 static inline unsigned rlog_format_or_first(unsigned level)

@@ -62,6 +62,7 @@ struct rlog_buf *sample_manifest(unsigned level)
 	add_file(&m, 4, "a.db")->wal_mode = true;
 	copy = add_file(&m, 5, "d/b.db");
 	copy->is_copy = copy->is_unqueried = level >= 8;
+	copy->mtime_ns = level >= 10 ? 1234567890123456789 : 0;
 	MUST(wrep_manifest_set_groups(&m, 12, (const uint64_t[]){10, 11}, 2) == 0);
 	if (level >= 3)
 		add_regular_files(&m);

@@ -629,10 +629,39 @@ static void content_of_a_create_is_a_whole_regular_file(void **state)
 		assert_int_equal(decode_with_content(bad[i], WREP_ENTRY_CREATE), -EBADMSG);
 }
 
+static void time_of_a_database_commit_needs_level_10(void **state)
+{
+	for (unsigned bits = 0; bits < 8; bits++) {
+		struct wrep_entry out, e = {.type = WREP_ENTRY_COMMIT,
+					    .db_id = 7,
+					    .commit_mode = WREP_COMMIT_REPLACE,
+					    .page_size = 512,
+					    .page_count = 1,
+					    .joins = bits & 1,
+					    .checks_directories = bits & 2,
+					    .tail = bits & 4,
+					    .is_timed = true,
+					    .mtime_ns = 1234567890123456789};
+		struct rlog_buf *buf = wrep_entry_encode(&e);
+
+		assert_int_equal(wrep_entry_decode(buf, &out), 0);
+		assert_int_equal(wrep_entry_level(&out), 10);
+		assert_int_equal(out.mtime_ns, e.mtime_ns);
+		assert_int_equal(out.joins, e.joins);
+		assert_int_equal(out.tail, e.tail);
+		assert_int_equal(out.checks_directories, e.checks_directories || e.tail);
+		while (buf->len--)
+			assert_int_equal(wrep_entry_decode(buf, &out), -EBADMSG);
+		buf->len = 0;
+		rlog_buf_unref(buf);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup(random_entries_come_back, setup),
+		cmocka_unit_test(time_of_a_database_commit_needs_level_10),
 		cmocka_unit_test_setup(every_page_size_comes_back, setup),
 		cmocka_unit_test_setup(every_truncation_and_extension_is_refused, setup),
 		cmocka_unit_test_setup(random_damage_is_refused_or_harmless, setup),

@@ -13,10 +13,10 @@
 /* A field that a regular file seldom needs belongs into struct wrep_extra. */
 static void structs_of_each_file_stay_small(void **state)
 {
-	assert_in_range(sizeof(struct wrep_db) - sizeof(pthread_mutex_t), 0, 384);
+	assert_in_range(sizeof(struct wrep_db) - sizeof(pthread_mutex_t), 0, 392);
 	assert_in_range(sizeof(struct wrep_file), 0, 88);
 	assert_in_range(sizeof(struct wrep_tree_node), 0, 64);
-	assert_in_range(sizeof(struct wrep_manifest_db), 0, 72);
+	assert_in_range(sizeof(struct wrep_manifest_db), 0, 80);
 }
 
 static void expect_nothing_on_demand(void)

@@ -613,6 +613,7 @@ int wrep_fence_last_checkpoint(struct wrep_db *db)
 		if (!rc) {
 			rc = wrep_db_checkpoint(db, true, NULL, NULL);
 			wrep_wal_end_reset(db);
+			wrep_db_wal_emptied(db);
 		}
 	}
 	if (rc)

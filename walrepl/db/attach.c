@@ -34,6 +34,18 @@ void wrep_db_invalidate(struct wrep_db *db, enum wrep_kind kind, uint64_t off, u
 	wrep_file_unref(f);
 }
 
+void wrep_db_wal_emptied(struct wrep_db *db)
+{
+	struct wrep_file *f;
+
+	pthread_mutex_lock(&db->lock);
+	f = db->state.mtime_ns ? wrep_db_file(db, WREP_DB) : NULL;
+	pthread_mutex_unlock(&db->lock);
+	if (f)
+		db->w->config.host.invalidate(db->w->config.host_ctx, f, WREP_BEYOND_ALL_PAGES, 1);
+	wrep_file_unref(f);
+}
+
 /* The descriptor that wrep_db_reserved() has left, or -1. */
 static int take_reserved(struct wrep_db *db)
 {

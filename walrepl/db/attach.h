@@ -23,6 +23,9 @@ void wrep_db_detach(struct wrep_db *db);
 int wrep_db_checkpoint(struct wrep_db *db, bool all, uint32_t *frames, uint32_t *copied);
 /* Drop what the kernel keeps of the database's file of `kind`: as struct wrep_host's `invalidate`. */
 void wrep_db_invalidate(struct wrep_db *db, enum wrep_kind kind, uint64_t off, uint64_t len);
+/* Makes the kernel forget the database's attributes after its -wal has lost its content, because it now shows the time of
+ * its last commit. [any thread, holding no lock] */
+void wrep_db_wal_emptied(struct wrep_db *db);
 /* Does this node lead, and is the fence open? db->lock held. */
 bool wrep_db_may_write(const struct wrep_db *db) REQUIRES(db->lock);
 

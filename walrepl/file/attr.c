@@ -4,9 +4,11 @@
 #include <string.h>
 #include "base/attr.h"
 #include "base/phase.h"
+#include "closes.h"
 #include "db/directory.h"
 #include "db/files.h"
 #include "db/links.h"
+#include "db/sides.h"
 #include "db/table.h"
 #include "file/file.h"
 #include "fresh/stale.h"
@@ -31,6 +33,28 @@ static void as_written(const struct wrep_db *db, struct stat *st) REQUIRES(db->l
 	if (st->st_blocks > (st->st_size + 511) / 512)
 		st->st_blocks = (st->st_size + 511) / 512;
 	wrep_kept_attr_show(db, st);
+}
+
+/* Does the backing file hold exactly the last commit? Only then does it show that commit's time. Otherwise a checkpoint would
+ * change the content and keep the time, and rsync would skip the file. */
+static bool holds_last_commit(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return !db->overlay && wrep_db_is_current(db) &&
+	       (!db->local.wal_mode || wrep_sides_wal_is_empty(db));
+}
+
+bool wrep_stat_time_may_be_kept(struct wrep_file *f, const struct stat *st)
+{
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return true;
+	LOCK_SCOPE(f->db->lock);
+	const struct timespec time = wrep_attr_time(f->db->state.mtime_ns, false);
+
+	return !f->db->state.mtime_ns ||
+	       (st->st_mtim.tv_sec == time.tv_sec && st->st_mtim.tv_nsec == time.tv_nsec) ||
+	       (f->db->local.wal_mode &&
+		!wrep_sides_wal_is_empty(f->db)); /* wrep_db_wal_emptied() */
 }
 
 /* Is `f` the backing file of a live database, which should lie under its name now? */
@@ -96,6 +120,8 @@ int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 	} else if (!rc && db->files[f->kind] == f) {
 		if (f->kind == WREP_DB && db->overlay)
 			as_written(db, st);
+		if (f->kind == WREP_DB && db->state.mtime_ns && holds_last_commit(db))
+			st->st_mtim = wrep_attr_time(db->state.mtime_ns, false);
 		if (f->kind == WREP_DB)
 			wrep_growth_limit(db, st);
 	} else if (!rc) {

@@ -2,8 +2,10 @@
 #include <errno.h>
 #include <unistd.h>
 #include "base/phase.h"
+#include "db/attach.h"
 #include "db/files.h"
 #include "db/naming.h"
+#include "db/sides.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "file/leftover.h"
@@ -39,6 +41,7 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 	struct wrep *w = db->w;
 	struct wrep_file *f = NULL;
 	bool put_off; /* until the manifest needs the -wal no more */
+	bool empties_wal = false;
 	int rc = kind == WREP_JOURNAL ? 0 : wrep_leftover_release(w, name, op);
 
 	if (rc)
@@ -53,6 +56,7 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 	rc = f ? wrep_file_ops_of(f)->admit_unlink(db, op) : unlink_local(w, name, kind, op);
 	put_off = f && !rc && kind == WREP_WAL && db->sync.wal_hold == WREP_WAL_HELD;
 	if (f && !rc && !put_off) {
+		empties_wal = kind == WREP_WAL && !wrep_sides_wal_is_empty(db);
 		rc = unlinkat(wrep_dir_fd(w, kind), f->name, 0) < 0 ? -errno : 0;
 		if (!rc)
 			wrep_db_forget_file(db, kind);
@@ -60,6 +64,8 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 			rc = unlink_local(w, name, kind, op);
 	}
 	wrep_txn_unlock(db);
+	if (empties_wal)
+		wrep_db_wal_emptied(db);
 	if (put_off)
 		rc = wrep_snapshotter_free_wal(db, op);
 	wrep_file_unpin_db(db);

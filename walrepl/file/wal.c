@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "base/report.h"
+#include "db/attach.h"
 #include "db/files.h"
 #include "db/links.h"
 #include "db/shm.h"
@@ -456,6 +457,8 @@ static int wal_truncate(const struct wrep_write *w)
 		wrep_capture_forget(db->capture);
 	}
 	wrep_txn_unlock(db);
+	if (!rc && !put_off && !w->off)
+		wrep_db_wal_emptied(db);
 	return put_off ? wrep_snapshotter_free_wal(db, w->op) : rc;
 }
 

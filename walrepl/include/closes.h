@@ -34,6 +34,9 @@ bool wrep_file_is_uploading(struct wrep_file *f);
 
 /* May an application's request for the attributes have to wait? The kernel must not keep them meanwhile. */
 bool wrep_stat_may_wait(struct wrep_file *f);
+/* May the kernel keep the modification time in `st`? Not while a commit is on its way into the database file: that then shows
+ * its backing file's time, and the change to the commit's time is not announced. */
+bool wrep_stat_time_may_be_kept(struct wrep_file *f, const struct stat *st);
 /* One attempt (requests.h) of a stat that may wait for a commit. The host answers with the attributes, whatever the result. */
 int wrep_stat_wait(struct wrep_file *f, struct wrep_op *op);
 

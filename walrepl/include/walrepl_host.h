@@ -75,7 +75,8 @@ struct wrep_host {
 	 * of applications. A file descriptor or -errno. [applier] */
 	int (*mounted_open)(void *ctx, const char *name, int flags);
 	/* Drop `len` bytes at `off` (len 0: everything) of `file`, and its attributes, from the
-	 * kernel's cache; no read that starts after the return sees what was cached. It is safe beside a write. [applier] */
+	 * kernel's cache; no read that starts after the return sees what was cached. It is safe beside a write. [applier;
+	 * for the attributes alone, any thread] */
 	void (*invalidate)(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len);
 	/* Makes the kernel accept that `file` has grown: afterwards no late answer can bring a
 	 * former size back. `fd` is its descriptor from `mounted_open`. 0 or -errno. [applier] */

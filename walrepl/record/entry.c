@@ -37,6 +37,8 @@
  *               72: images, then page numbers, as in PAGES
  *                 : page numbers that are dropped, dropped_count * u32; then there are no images
  *               in version 7: 2: u16 tail as below, 0 unless it is a copy
+ *               in version 9: 2: u16 tail as in version 7 | 66: u16 flags (1: it joins; 2: as in version 7, it checks
+ *               directories) | 72: i64 mtime_ns; then the rest as above
  *   of a regular file
  *   PAGES        2: u16 1
  *   COMMIT       2: u16 tail, the bytes of the last page that are the file's, 0: all
@@ -77,6 +79,7 @@
  *   7 (level 8): a RENAME that exchanges. It has a condition. A COMMIT that makes a database, or ends within a page.
  *      A DISCARD that reports a query.
  *   8 (level 9): a CREATE with content, which alone is of this version.
+ *   9 (level 10): a database's COMMIT with a time, which alone is of this version.
  */
 
 #define ENTRY_VERSION 2	      /* unless one of the following applies */
@@ -86,6 +89,7 @@
 #define ENTRY_VERSION_PRECONDITION 6
 #define ENTRY_VERSION_NAMES 7
 #define ENTRY_VERSION_CONTENT 8
+#define ENTRY_VERSION_TIMES 9
 
 #define HARD_LINK_TYPE 14
 #define HARD_LINK_VERSION 7
@@ -96,7 +100,7 @@
 #define SETATTR_BYTES 48u
 #define PAGES_BYTES 40u
 #define COMMIT_BYTES 72u
-#define COMMIT_PLAIN_BYTES 80u
+#define COMMIT_TIMED_BYTES 80u
 #define DISCARD_BYTES 32u
 #define GROUP_BYTES 16u
 #define MEMBER_BYTES 8u
@@ -105,17 +109,16 @@
 #define XATTR_BYTES 24u
 #define PRECONDITION_BYTES 40u
 
-_Static_assert(COMMIT_BYTES + 4 * WREP_ENTRY_DROPPED_MAX <= WREP_ENTRY_BYTES,
+_Static_assert(COMMIT_TIMED_BYTES + 4 * WREP_ENTRY_DROPPED_MAX <= WREP_ENTRY_BYTES,
 	       "a COMMIT that drops as many as it may");
-_Static_assert((WREP_ENTRY_BYTES - COMMIT_BYTES) % (WREP_PLAIN_PAGE_BYTES + 4) >=
-		       COMMIT_PLAIN_BYTES - COMMIT_BYTES,
-	       "wrep_entry_images_max() goes for ordinary files, too");
 
 _Static_assert(XATTR_CREATE == 1 && XATTR_REPLACE == 2, "xattr_flags are stored as they are");
 
 #define RENAME_KEEP 1u
 #define RENAME_EXCHANGES 2u
 #define XATTR_REMOVES 1u
+#define COMMIT_JOINS 1u
+#define COMMIT_CHECKS_DIRECTORIES 2u
 #define OMIT_ATIME 1u
 #define OMIT_MTIME 2u
 
@@ -123,7 +126,7 @@ static inline size_t header_bytes(const struct wrep_entry *e)
 {
 	if (e->type != WREP_ENTRY_COMMIT)
 		return PAGES_BYTES;
-	return e->plain ? COMMIT_PLAIN_BYTES : COMMIT_BYTES;
+	return e->plain || e->is_timed ? COMMIT_TIMED_BYTES : COMMIT_BYTES;
 }
 
 static inline size_t padded(size_t len)
@@ -135,7 +138,7 @@ static inline size_t padded(size_t len)
 
 uint32_t wrep_entry_images_max(uint32_t page_size)
 {
-	uint32_t count = (WREP_ENTRY_BYTES - COMMIT_BYTES) / (page_size + 4);
+	uint32_t count = (WREP_ENTRY_BYTES - COMMIT_TIMED_BYTES) / (page_size + 4);
 
 	return count > 0 ? count : 1;
 }
@@ -145,9 +148,9 @@ static uint32_t member_room(uint32_t count)
 {
 	uint32_t each = (WREP_ENTRY_BYTES - GROUP_BYTES) / count / 8 * 8;
 
-	if (each < MEMBER_BYTES + COMMIT_BYTES + 8)
+	if (each < MEMBER_BYTES + COMMIT_TIMED_BYTES)
 		return 0;
-	return each - MEMBER_BYTES - COMMIT_BYTES - 8;
+	return each - MEMBER_BYTES - COMMIT_TIMED_BYTES;
 }
 
 uint32_t wrep_entry_group_images_max(uint32_t page_size, uint32_t count)
@@ -387,9 +390,15 @@ static void put_images_entry(uint8_t *p, struct wrep_entry *e)
 		p[1] = ENTRY_VERSION_NAMES;
 		rlog_put16(p + 2, e->tail);
 	}
+	if (e->is_timed) {
+		assert(e->type == WREP_ENTRY_COMMIT && !e->plain);
+		if (p[1] == ENTRY_VERSION_NAMES)
+			p[66] |= COMMIT_CHECKS_DIRECTORIES;
+		p[1] = ENTRY_VERSION_TIMES;
+	}
 	if (e->plain)
 		rlog_put16(p + 2, e->type == WREP_ENTRY_COMMIT ? e->tail : 1);
-	if (e->plain && e->type == WREP_ENTRY_COMMIT)
+	if (head == COMMIT_TIMED_BYTES)
 		rlog_put64(p + 72, (uint64_t)e->mtime_ns);
 	e->images = p + head;
 	e->pgnos = e->images + (size_t)e->image_count * e->page_size;
@@ -620,7 +629,7 @@ static int check_commit(const struct wrep_entry *e)
 	return 0;
 }
 
-/* Decodes the extra fields of a regular file's PAGES or COMMIT, or of a COMMIT in version 7. 0 or -EBADMSG. */
+/* Decodes the extra fields of a regular file's PAGES or COMMIT, or of a COMMIT in version 7 or 9. 0 or -EBADMSG. */
 static int decode_plain(const uint8_t *p, struct wrep_entry *e)
 {
 	uint16_t said = rlog_get16(p + 2);
@@ -629,6 +638,12 @@ static int decode_plain(const uint8_t *p, struct wrep_entry *e)
 		e->tail = said;
 		e->checks_directories = true;
 		return 0;
+	}
+	if (e->is_timed) {
+		e->tail = said;
+		e->checks_directories = p[66] & COMMIT_CHECKS_DIRECTORIES;
+		e->mtime_ns = (int64_t)rlog_get64(p + 72);
+		return said && !e->checks_directories ? -EBADMSG : 0;
 	}
 	if (!e->plain)
 		return said ? -EBADMSG : 0;
@@ -646,6 +661,7 @@ static int decode_images(const uint8_t *p, size_t len, struct wrep_entry *e)
 	int rc;
 
 	e->plain = p[1] == ENTRY_VERSION_PLAIN;
+	e->is_timed = p[1] == ENTRY_VERSION_TIMES;
 	head = header_bytes(e);
 	if (len < head || decode_plain(p, e))
 		return -EBADMSG;
@@ -655,14 +671,16 @@ static int decode_images(const uint8_t *p, size_t len, struct wrep_entry *e)
 	e->page_size = rlog_get32(p + 32);
 	e->image_count = rlog_get32(p + 36);
 	if (e->type == WREP_ENTRY_COMMIT) {
+		const unsigned flags = COMMIT_JOINS | (e->is_timed ? COMMIT_CHECKS_DIRECTORIES : 0);
+
 		e->base_version = rlog_get64(p + 40);
 		e->checksum = rlog_get64(p + 48);
 		e->page_count = rlog_get32(p + 56);
 		e->total_pages = rlog_get32(p + 60);
 		e->commit_mode = rlog_get16(p + 64);
-		e->joins = rlog_get16(p + 66);
+		e->joins = rlog_get16(p + 66) & COMMIT_JOINS;
 		e->dropped_count = rlog_get32(p + 68);
-		if ((e->dropped_count && p[1] < 2) || rlog_get16(p + 66) > 1)
+		if ((e->dropped_count && p[1] < 2) || (rlog_get16(p + 66) & ~flags))
 			return -EBADMSG;
 		rc = check_commit(e);
 		if (rc != 0)
@@ -696,7 +714,7 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 	if (len >= COMMON_BYTES && p[0] == HARD_LINK_TYPE)
 		return decode_hard_link(p, len, out);
 	memset(out, 0, WREP_ENTRY_NAMELESS_BYTES);
-	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_CONTENT ||
+	if (len < COMMON_BYTES || p[1] < 1 || p[1] > ENTRY_VERSION_TIMES ||
 	    p[1] == ENTRY_VERSION_PRECONDITION)
 		return -EBADMSG;
 	out->type = p[0];
@@ -711,6 +729,8 @@ static int decode(const uint8_t *p, size_t len, struct wrep_entry *out)
 	    out->type != WREP_ENTRY_COMMIT && out->type != WREP_ENTRY_DISCARD)
 		return -EBADMSG;
 	if (p[1] == ENTRY_VERSION_CONTENT && out->type != WREP_ENTRY_CREATE)
+		return -EBADMSG;
+	if (p[1] == ENTRY_VERSION_TIMES && out->type != WREP_ENTRY_COMMIT)
 		return -EBADMSG;
 	out->db_id = rlog_get64(p + 8);
 	if (out->type != WREP_ENTRY_CREATE && out->type != WREP_ENTRY_MKDIR &&

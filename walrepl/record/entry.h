@@ -104,7 +104,7 @@ struct wrep_entry {
 	uint32_t mode, uid, gid;
 	bool keep;	  /* RENAME: of no effect where the name is taken */
 	bool exchanges;	  /* RENAME: `condition.id` has the name, and gets that of `db_id` */
-	int64_t mtime_ns; /* SETATTR, and what is `plain` */
+	int64_t mtime_ns; /* SETATTR, and what is `plain` or `is_timed` */
 	struct wrep_entry_setattr setattr;
 	struct wrep_entry_xattr xattr;
 	uint64_t link_to; /* CREATE of a hard link: the file that gets one more name; else 0 */
@@ -121,6 +121,7 @@ struct wrep_entry {
 	/* COMMIT */
 	enum wrep_commit_mode commit_mode; /* PLAIN, if `plain` */
 	bool checks_directories; /* it makes no database if a directory has a side file's name */
+	bool is_timed;		 /* it is a database's, and has `mtime_ns` */
 	bool joins;		 /* it is a step of a join (state/unqueried.h) */
 	uint16_t tail;	       /* of a regular file or a copy: the bytes of its last page; 0: all */
 	uint64_t base_version; /* it leads from this version to base_version + 1 */
@@ -152,6 +153,8 @@ static inline bool wrep_entry_is_setting(const struct wrep_entry *e)
 /* The level of the entry's form (format.h), for struct rlog_request. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
+	if (e->is_timed)
+		return RLOG_FORMAT_TIMES;
 	if (wrep_entry_is_setting(e))
 		return RLOG_FORMAT_SETTINGS;
 	if (e->content.commit)

@@ -8,7 +8,7 @@
  *       128: its last commit was a copy, 256: no query has followed its join; the upper 16 bits: the mark of its last copy)
  *   44: u32 wal_frames | 48: the salts, 8 bytes as they are in the -wal | 56: u16 name_len
  *   58: u16 tail of an ordinary file or a copy | 60: u32 backlog
- *   64: name, without a NUL
+ *   64: name, without a NUL; in version 9: 64: i64 mtime_ns of a database, or 0 | 72: name
  *   then
  *    0: u64 judged_until | 8: group_count * u64 index
  *   then
@@ -43,6 +43,7 @@
  *   6: flag 8. The layout is that of version 5.
  *   7: an extended attribute with an empty name is a stamp (db/xattr.c), and its value a u64.
  *   8 (level 8): flags 16, 128 and 256.
+ *   9 (level 10): the time of each database. It is written only if a database has one.
  *   From level 9 on, any version may have the mark of the last copy. Earlier releases ignore those bits.
  */
 #include "record/manifest.h"
@@ -62,6 +63,7 @@
 #define MANIFEST_VERSION_SUMS 6	 /* with a file that has no file of hashes */
 #define MANIFEST_VERSION_STAMP 7 /* with a stamp among the extended attributes */
 #define MANIFEST_VERSION_NAMES 8
+#define MANIFEST_VERSION_TIMES 9
 #define HEAD_BYTES 24u
 #define DB_BYTES 64u
 #define FLAG_WAL_MODE 1u
@@ -320,9 +322,18 @@ static size_t extras_bytes(const struct wrep_manifest *m, uint32_t version)
 	return len;
 }
 
+/* Of a database's record, without its name. */
+static size_t db_bytes(uint32_t version)
+{
+	return DB_BYTES + (version >= MANIFEST_VERSION_TIMES ? sizeof(int64_t) : 0);
+}
+
 /* The first that can say all of it. */
 static uint32_t version_of(const struct wrep_manifest *m)
 {
+	for (size_t i = 0; i < m->count; i++)
+		if (m->dbs[i].mtime_ns)
+			return MANIFEST_VERSION_TIMES;
 	for (size_t i = 0; i < m->count; i++)
 		if (m->dbs[i].is_hard_link || m->dbs[i].is_copy || m->dbs[i].is_unqueried)
 			return MANIFEST_VERSION_NAMES;
@@ -342,6 +353,36 @@ static uint32_t version_of(const struct wrep_manifest *m)
 	return MANIFEST_VERSION;
 }
 
+static uint8_t *encode_database(uint8_t *p, uint32_t version, const struct wrep_manifest_db *d)
+{
+	size_t name_len = strlen(d->name);
+
+	rlog_put64(p, d->id);
+	rlog_put64(p + 8, d->version);
+	rlog_put64(p + 16, d->index);
+	rlog_put64(p + 24, d->checksum);
+	rlog_put32(p + 32, d->page_size);
+	rlog_put32(p + 36, d->page_count);
+	rlog_put32(p + 40, (d->wal_mode ? FLAG_WAL_MODE : 0) |
+				   (d->gone || d->backlog ? FLAG_GONE : 0) |
+				   (d->plain ? FLAG_PLAIN : 0) | (d->is_copy ? FLAG_COPY : 0) |
+				   (d->is_unqueried ? FLAG_UNQUERIED : 0) |
+				   (d->is_hard_link ? FLAG_HARD_LINK : 0) |
+				   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0) |
+				   (uint32_t)d->copy_mark << COPY_MARK_SHIFT);
+	rlog_put32(p + 44, d->wal_frames);
+	memcpy(p + 48, d->wal_salt, 8);
+	if (d->is_hard_link)
+		rlog_put64(p + 48, d->link_to);
+	rlog_put16(p + 56, (uint16_t)name_len);
+	rlog_put16(p + 58, d->tail);
+	rlog_put32(p + 60, d->backlog);
+	if (version >= MANIFEST_VERSION_TIMES)
+		rlog_put64(p + DB_BYTES, (uint64_t)d->mtime_ns);
+	memcpy(p + db_bytes(version), d->name, name_len);
+	return p + db_bytes(version) + name_len;
+}
+
 struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 {
 	const struct wrep_manifest_dir **dirs = dirs_by_id(m);
@@ -351,7 +392,7 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 	uint8_t *p;
 
 	for (size_t i = 0; i < m->count; i++)
-		len += DB_BYTES + strlen(m->dbs[i].name);
+		len += db_bytes(version) + strlen(m->dbs[i].name);
 	len += DIRS_HEAD_BYTES;
 	for (size_t i = 0; i < m->dir_count; i++)
 		len += DIR_BYTES + strlen(m->dirs[i].path);
@@ -369,33 +410,8 @@ struct rlog_buf *wrep_manifest_encode(const struct wrep_manifest *m)
 	rlog_put32(p + 16, (uint32_t)m->count);
 	rlog_put32(p + 20, (uint32_t)m->group_count);
 	p += HEAD_BYTES;
-	for (size_t i = 0; i < m->count; i++) {
-		const struct wrep_manifest_db *d = &m->dbs[i];
-		size_t name_len = strlen(d->name);
-
-		rlog_put64(p, d->id);
-		rlog_put64(p + 8, d->version);
-		rlog_put64(p + 16, d->index);
-		rlog_put64(p + 24, d->checksum);
-		rlog_put32(p + 32, d->page_size);
-		rlog_put32(p + 36, d->page_count);
-		rlog_put32(p + 40, (d->wal_mode ? FLAG_WAL_MODE : 0) |
-					   (d->gone || d->backlog ? FLAG_GONE : 0) |
-					   (d->plain ? FLAG_PLAIN : 0) | (d->is_copy ? FLAG_COPY : 0) |
-					   (d->is_unqueried ? FLAG_UNQUERIED : 0) |
-					   (d->is_hard_link ? FLAG_HARD_LINK : 0) |
-					   (d->without_sumfile ? FLAG_WITHOUT_SUMFILE : 0) |
-					   (uint32_t)d->copy_mark << COPY_MARK_SHIFT);
-		rlog_put32(p + 44, d->wal_frames);
-		memcpy(p + 48, d->wal_salt, 8);
-		if (d->is_hard_link)
-			rlog_put64(p + 48, d->link_to);
-		rlog_put16(p + 56, (uint16_t)name_len);
-		rlog_put16(p + 58, d->tail);
-		rlog_put32(p + 60, d->backlog);
-		memcpy(p + DB_BYTES, d->name, name_len);
-		p += DB_BYTES + name_len;
-	}
+	for (size_t i = 0; i < m->count; i++)
+		p = encode_database(p, version, &m->dbs[i]);
 	rlog_put64(p, m->judged_until);
 	for (size_t i = 0; i < m->group_count; i++)
 		rlog_put64(p + 8 + i * 8, m->groups[i]);
@@ -563,6 +579,8 @@ static void decode_database(const uint8_t *p, uint32_t version, struct wrep_mani
 	d->is_hard_link = version >= MANIFEST_VERSION_NAMES && rlog_get32(p + 40) & FLAG_HARD_LINK;
 	if (d->is_hard_link)
 		d->link_to = rlog_get64(p + 48);
+	if (version >= MANIFEST_VERSION_TIMES)
+		d->mtime_ns = (int64_t)rlog_get64(p + DB_BYTES);
 }
 
 int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
@@ -576,7 +594,7 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 		return -EBADMSG;
 	version = rlog_get32(p + 4);
 	groups = rlog_get32(p + 20);
-	if (version < 1 || version > MANIFEST_VERSION_NAMES || (version < 2 && groups))
+	if (version < 1 || version > MANIFEST_VERSION_TIMES || (version < 2 && groups))
 		return -EBADMSG;
 	out->redo_until = rlog_get64(p + 8);
 	count = rlog_get32(p + 16);
@@ -589,11 +607,12 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 			goto bad;
 		name_len = rlog_get16(p + 56);
 		if (name_len == 0 || name_len > WREP_NAME_MAX ||
-		    (size_t)(end - p) < DB_BYTES + name_len)
+		    (size_t)(end - p) < db_bytes(version) + name_len)
 			goto bad;
 		d = wrep_manifest_add(out);
 		if (d)
-			d->name = wrep_manifest_keep(out, (const char *)p + DB_BYTES, name_len);
+			d->name = wrep_manifest_keep(out, (const char *)p + db_bytes(version),
+						     name_len);
 		if (!d || !d->name) {
 			wrep_manifest_clear(out);
 			return -ENOMEM;
@@ -605,7 +624,7 @@ int wrep_manifest_decode(const struct rlog_buf *buf, struct wrep_manifest *out)
 		    (d->is_hard_link && (d->link_to >= d->id || d->page_count)) ||
 		    (d->without_sumfile && d->page_count != 1))
 			goto bad;
-		p += DB_BYTES + name_len;
+		p += db_bytes(version) + name_len;
 	}
 	if (version > 1) {
 		ssize_t n = decode_groups(p, end, groups, out);

@@ -21,6 +21,7 @@ struct wrep_manifest_db {
 	uint64_t index; /* of the entry that led to it: entries up to here are not applied again */
 	/* As of a version that may be newer than `version`, and older than what will be redone. */
 	uint64_t checksum;
+	int64_t mtime_ns; /* as in struct wrep_version; format level 10 */
 	uint32_t page_size, page_count;
 	uint16_t tail; /* as in struct wrep_entry */
 	uint16_t copy_mark; /* as in struct wrep_version; format level 9 */

@@ -142,6 +142,7 @@ static void note_versions(const struct point *p, struct wrep_db *db, struct wrep
 	d->page_count = db->state.sum.page_count;
 	d->plain = db->state.plain;
 	d->tail = db->state.tail;
+	d->mtime_ns = db->state.mtime_ns;
 	d->is_copy = p->may_note_copies && db->state.is_copy;
 	d->copy_mark = p->may_mark_copies ? db->state.copy_mark : 0;
 	d->is_unqueried = db->state.is_unqueried;

@@ -42,6 +42,7 @@ int wrep_version_restore(struct wrep_version *v, const struct wrep_manifest_db *
 	v->is_copy = d->is_copy && !d->plain && d->page_count;
 	v->is_unqueried = d->is_unqueried;
 	v->copy_mark = d->copy_mark;
+	v->mtime_ns = d->mtime_ns;
 	v->unverified = true;
 	return 0;
 }
@@ -77,6 +78,13 @@ uint64_t wrep_version_bytes(const struct wrep_version *v)
 	const uint64_t whole = (uint64_t)v->sum.page_count * v->sum.page_size;
 
 	return whole && v->tail ? whole - v->sum.page_size + v->tail : whole;
+}
+
+void wrep_version_setattr(struct wrep_version *v, const struct wrep_entry *e, uint64_t index)
+{
+	if (v->mtime_ns && index > v->index && (e->setattr.valid & WREP_ATTR_TIMES) &&
+	    !e->setattr.mtime_omit)
+		v->mtime_ns = e->mtime_ns;
 }
 
 /* ---- parts ------------------------------------------------------------------------------------- */
@@ -249,5 +257,7 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 	if (!e->joins || e->plain)
 		v->is_unqueried = e->joins;
 	v->tail = e->tail;
+	if (!c->nothing || e->commit_mode == WREP_COMMIT_REPLACE)
+		v->mtime_ns = e->is_timed && e->page_count ? e->mtime_ns : 0;
 	return 0;
 }

@@ -22,6 +22,9 @@ enum wrep_verdict {
 
 struct wrep_version {
 	uint64_t version, index; /* of the entry that led to it */
+	/* A database's modification time: that of its last commit, or what was set since. Checkpoints make the backing file's
+	 * differ between nodes. 0: the backing file's counts, as for a regular file, and after a commit below level 10. */
+	int64_t mtime_ns;
 	bool wal_mode;		 /* page 1 says so */
 	/* It is no database, but an ordinary file. (One without content is none: it may become either.) */
 	bool plain;
@@ -88,6 +91,8 @@ int wrep_version_pages(struct wrep_version *v, const struct wrep_entry *e, uint6
 /* DISCARD entry `e`. */
 enum wrep_verdict wrep_version_discard(struct wrep_version *v, const struct wrep_entry *e,
 				       uint64_t index, struct wrep_parts **given_up);
+/* SETATTR entry `e`. It also comes again after a restart, and then must not undo the time of a later commit. */
+void wrep_version_setattr(struct wrep_version *v, const struct wrep_entry *e, uint64_t index);
 /* An entry of `term` has come: what is open of an older one has no COMMIT to come. The caller's, or NULL. */
 struct wrep_parts *wrep_version_give_up_older(struct wrep_version *v, uint64_t term);
 /* The database goes, or its open transaction is decided. The caller's, or NULL. */

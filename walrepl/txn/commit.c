@@ -42,6 +42,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 #include "advice.h"
 #include "base/io.h"
@@ -217,6 +218,9 @@ static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
  * commit_fill() adds those: it fails if the commit was given up, and rules that out afterwards. */
 static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e) REQUIRES(c->db->lock)
 {
+	const unsigned level = rlog_format_needed(c->db->w->log);
+	struct timespec now;
+
 	memset(e, 0, WREP_ENTRY_NAMELESS_BYTES);
 	e->type = WREP_ENTRY_COMMIT;
 	e->db_id = c->db->id;
@@ -236,9 +240,11 @@ static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e) R
 	e->plain = c->mode == WREP_COMMIT_PLAIN;
 	e->tail = c->tail;
 	e->joins = c->joins;
-	e->checks_directories = !e->plain && !wrep_db_holds_database(c->db) &&
-				rlog_format_needed(c->db->w->log) >= RLOG_FORMAT_NAMES;
-	e->mtime_ns = c->mtime_ns;
+	e->checks_directories =
+		!e->plain && !wrep_db_holds_database(c->db) && level >= RLOG_FORMAT_NAMES;
+	e->is_timed = !e->plain && level >= RLOG_FORMAT_TIMES;
+	clock_gettime(CLOCK_REALTIME, &now);
+	e->mtime_ns = e->is_timed ? now.tv_sec * (int64_t)RLOG_NS_PER_S + now.tv_nsec : c->mtime_ns;
 }
 
 static int commit_fill(struct wrep_commit *c, struct wrep_entry *e) REQUIRES(c->db->lock)
