@@ -62,8 +62,16 @@ def manual(app, words):
     return block.replace("/var/lib/app", app.quoted)
 
 
+def hold_level(app):
+    """So that the earlier release can return."""
+    hold, _finalize = manual(app, "upgrade hold").splitlines()
+    app.machine.sh(hold)
+
+
 def restart(app, age):
     """Runs the commands of the manual, and checks that every service has the program of that `age` then."""
+    if age == "new":
+        hold_level(app)
     commands = manual(app, "systemctl restart")
     if "0.5.0" in app.machine.sh("dqlitefs --version"):
         commands = re.sub(r"dqlitefs \w+", rf"\g<0> {app.quoted}", commands)
@@ -95,7 +103,7 @@ def settle(apps, expected=()):
     def leader_of_sound_cluster():
         statuses = {app: {"conditions": []} | app.status() for app in apps}
         for app, status in statuses.items():
-            assert names_in(status) <= set(expected), (app.machine, status["conditions"])
+            assert names_in(status) <= {*expected, "format-held"}, (app.machine, status["conditions"])
             for command in ("status --check=application", "status --check=cluster", "wait"):
                 app.machine.sh(f"dqlitefs {command} {app.quoted}")
         leaders = [app for app in apps if statuses[app]["role"] == "leader"]

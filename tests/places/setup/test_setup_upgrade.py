@@ -13,6 +13,7 @@ from upgraded_servers import (
     assert_runs,
     assert_strict_check_and_archive,
     configuration,
+    hold_level,
     install_release,
     lead,
     manual,
@@ -116,7 +117,7 @@ def assert_idle_cluster_stays_calm(leader, apps):
     while time.monotonic() < end:
         for app in apps:
             status = app.status()
-            assert (status["conditions"], status["term"], leader.pid()) == ([], *before), app.machine
+            assert (names_in(status) - {"format-held"}, status["term"], leader.pid()) == (set(), *before), app.machine
             app.machine.sh(f"dqlitefs status {app.quoted} --check=strict")
         time.sleep(1)
     leader.machine.sh("rm /srv/pause")
@@ -149,7 +150,7 @@ def test_from_0_6_with_several_directories_and_a_rollback(directory):
         assert (leader.pid(), configuration(apps)) == (pid, old_configuration)
         assert_no_tour_was_made(apps)
         messages = [message for app in apps for message in messages_in(app.machine.root / "root/inbox")]
-        assert set().union(*map(names_in, messages)) <= {"restart-pending"}, messages
+        assert set().union(*map(names_in, messages)) <= {"restart-pending", "format-held"}, messages
 
 
 def test_mixed_with_0_6_tours_and_takes_options(directory):
@@ -186,8 +187,11 @@ def test_schedule_follows_a_rollback_to_0_6(directory):
 
     with servers(directory, "0.6.0", count=1) as (app,):
         unit = f"dqlitefs-drill@{app.instance}.timer"
+        app.set_up()
         install_release(app.machine, "new")
-        app.set_up("--drill yearly")
+        hold_level(app)
+        app.machine.sh(f"systemctl restart 'dqlitefs*@*.service'; dqlitefs wait {app.quoted}")
+        app.must("--drill yearly")
         assert "--drill ''" in install_release(app.machine, "old")
         assert timer() == ["inactive"]
         install_release(app.machine, "new")
