@@ -41,6 +41,7 @@
 #include "node/secret.h"
 #include "node/text.h"
 
+#define DEFAULT_PORT "7000"
 #define TOKEN_FILE_MAX 4096
 #define REVOKED_GRACE_MS 10000
 #define SETUP_COMMIT_INTERVAL_MS 500 /* writes to an open file are replicated within a second */
@@ -201,10 +202,27 @@ static bool parse_address(const char *option, const char *text, const char **out
 	return true;
 }
 
+/* As parse_address(), but a host alone gets the default port. A number alone is no host. */
+static bool parse_node_address(const char *option, const char *text, const char **out)
+{
+	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE], *longer;
+
+	if (!fsd_addr_split(text, host, port) || !text[strspn(text, "0123456789")] ||
+	    asprintf(&longer, "%s:" DEFAULT_PORT, text) < 0)
+		return parse_address(option, text, out);
+	if (fsd_addr_split(longer, host, port)) {
+		free(longer);
+		return parse_address(option, text, out);
+	}
+	*out = longer;
+	return true;
+}
+
 static bool parse_advertised(const char *text, struct fsd_options *o)
 {
-	if (!parse_address("advertise", text, &o->member.advertise))
+	if (!parse_node_address("advertise", text, &o->member.advertise))
 		return false;
+	text = o->member.advertise;
 	if (!fsd_addr_is_dialable(text))
 		fsd_complain("--advertise %s is not an address that other nodes can dial: give the "
 			     "one at which they reach this node",
@@ -225,7 +243,7 @@ static bool parse_peers(char *text, const char **list)
 	if (rv)
 		return false;
 	for (; *list; list++)
-		if (!parse_address("join", *list, list))
+		if (!parse_node_address("join", *list, list))
 			return false;
 	return true;
 }
@@ -467,7 +485,7 @@ static bool take_network(int option, const char *name, char *text, struct fsd_op
 {
 	switch (option) {
 	case FSD_OPT_LISTEN:
-		return parse_address(name, text, &o->member.listen);
+		return parse_node_address(name, text, &o->member.listen);
 	case FSD_OPT_HTTP:
 		return parse_address(name, text, &o->http);
 	case FSD_OPT_ADVERTISE:

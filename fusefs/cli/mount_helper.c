@@ -209,7 +209,8 @@ static const char *list_prefix(const char *previous, const char *option)
 		return "--match=";
 	if (is_pattern && !strcmp(previous, "local"))
 		return "--local=";
-	return strchr(option, ':') ? "--join=" : NULL;
+	return strchr(option, ':') || (strchr(option, '.') && !strcmp(previous, "join")) ? "--join="
+											 : NULL;
 }
 
 static bool add_other_option(struct fsd_fstab *line, const char *previous, char *option,

@@ -107,7 +107,7 @@ def test_addresses_that_nobody_can_dial_are_refused(workspace):
     for options, code, says in (
         (["--advertise", "10.0.0.1:7000"], 2, "--listen HOST:PORT"),
         (["--listen", "*:0", "--advertise", "0.0.0.0:7000"], 2, "address that other nodes can dial"),
-        (["--listen", "*:0", "--advertise", "a"], 2, "HOST:PORT"),
+        (["--listen", "*:0", "--advertise", "a:"], 2, "HOST:PORT"),
         (["--listen", "*:0"], 1, "--advertise"),
     ):
         result = run([*command, *options])

@@ -131,10 +131,10 @@ def test_argument_too_many_is_refused(place):
 @pytest.mark.parametrize(
     "option, value",
     [
-        ("--listen", "nowhere"),
+        ("--listen", "7000"),
         ("--listen", "127.0.0.1:99999"),
         ("--listen", "127.0.0.1:"),
-        ("--join", "nowhere"),
+        ("--join", "no/where"),
         ("--join", "127.0.0.1:0"),
         ("--commit-timeout", "soon"),
         ("--commit-timeout", "-1"),

@@ -119,7 +119,7 @@ def test_wrong_lines_are_refused_in_one_line(workspace, helper):
     mnt.mkdir()
     for arguments, code in (
         ([str(mnt)], 2),
-        (["none", str(mnt), "-o", "listen=nowhere"], 2),
+        (["none", str(mnt), "-o", "listen=7000"], 2),
         ([str(workspace.base / "d"), str(mnt), "-o", f"join=127.0.0.1:{free_port()}"], 1),
     ):
         result = run([helper, *arguments], timeout=40)
