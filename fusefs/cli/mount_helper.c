@@ -3,7 +3,7 @@
  *
  *   /srv/dqlitefs  /var/lib/app  dqlitefs  listen=10.0.0.1:7000,join=10.0.0.2:7000,_netdev,nofail  0 0
  *
- * The source is the data directory ("none": the one that the mount point remembers, or the default one). This file
+ * The source is the data directory, or a label such as "none" for the one that the mount point remembers. This file
  * translates the options, and supervises the daemon. The flags are those of "EXTERNAL HELPERS" in mount(8); -n and -t
  * need no action.
  */
@@ -21,6 +21,7 @@
 #include <strings.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <syslog.h>
 #include <unistd.h>
@@ -518,6 +519,16 @@ bool fsd_is_mount_helper(const char *program)
 	return !strcmp(name, "mount.dqlitefs") || !strcmp(name, "mount.fuse.dqlitefs");
 }
 
+/* Is the source only a word, as "tmpfs" is for a tmpfs? As a path, it would depend on the working directory, and name another
+ * data directory at the next boot. */
+static bool is_label(const char *source)
+{
+	struct stat st;
+
+	return !strcmp(source, "none") ||
+	       (source[0] && !strchr(source, '/') && (stat(source, &st) || !S_ISDIR(st.st_mode)));
+}
+
 /* Parses mount(8)'s arguments. Flags may follow the two names, and -s the -o that it affects. False after an error message. */
 static bool parse(int argc, char **argv, struct request *r)
 {
@@ -542,7 +553,7 @@ static bool parse(int argc, char **argv, struct request *r)
 	while (good && (c = getopt(argc, argv, flags)) != -1)
 		if (c == 'o')
 			good = fsd_fstab_add_options(&r->line, optarg, r->sloppy);
-	if (good && strcmp(r->source, "none") != 0) {
+	if (good && !is_label(r->source)) {
 		r->line.data = r->source;
 		good = fstab_add(&r->line, "--data=", r->source);
 	}
@@ -617,6 +628,16 @@ static int remount(const struct request *r, const char *mountpoint)
 	return 0;
 }
 
+/* After a failure: names the node's option that an unknown one resembles. libfuse, which has judged it, knows only its own. */
+static void suggest_option(const char *unknown)
+{
+	const char *similar =
+		unknown ? fsd_command_similar_option(fsd_command_find("mount"), unknown) : NULL;
+
+	if (similar)
+		fsd_complain("'%s' is no option of the node: did you mean '%s'?", unknown, similar);
+}
+
 static int succeed(const struct request *r, const char *what)
 {
 	char shown[FSD_SHOWN_SIZE];
@@ -646,5 +667,7 @@ int fsd_mount_helper(int argc, char **argv)
 	if (!r.line.remount && is_mounted_already(&r, mountpoint))
 		return succeed(&r, "is already mounted");
 	rv = r.line.remount ? remount(&r, mountpoint) : supervisor_mount(&r.line, mountpoint);
+	if (rv)
+		suggest_option(r.line.unknown);
 	return rv ? rv : succeed(&r, r.line.remount ? "is remounted" : "is mounted");
 }

@@ -12,8 +12,9 @@
 
 static struct fsd_hint hints[FSD_HINT_KINDS] = {
 	[FSD_HINT_WRITER] = {"refused-writer",
-			     "got \"database is locked\" because another node wrote last, and did "
-			     "not retry: use BEGIN IMMEDIATE and a busy timeout, or " REMEDY},
+			     "got \"database is locked\" because another node wrote last or has "
+			     "the database open, and did not retry: "
+			     "use BEGIN IMMEDIATE and a busy timeout, or " REMEDY},
 	[FSD_HINT_FCNTL] = {"fcntl", "took an fcntl lock" THIS_NODE_ONLY REMEDY},
 	[FSD_HINT_FLOCK] = {"flock", "took an flock on a database" THIS_NODE_ONLY REMEDY},
 	[FSD_HINT_LOCK_FILE] = {"lock-file", "used a local lock file" THIS_NODE_ONLY REMEDY},
