@@ -229,7 +229,7 @@ static int drain_machine(const struct options *o)
 	if (fsd_clusters_find(&all))
 		return FSD_EXIT_FAILED;
 	if (!all) {
-		fsd_complain(FSD_NO_CLUSTER);
+		fsd_clusters_complain_of_none();
 		return FSD_EXIT_USAGE;
 	}
 	nodes = calloc(fsd_strv_length(all), sizeof(*nodes));

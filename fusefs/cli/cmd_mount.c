@@ -33,6 +33,7 @@
 #include "daemon/tiebreaker.h"
 #include "mount/guard.h"
 #include "node/addr.h"
+#include "node/json.h"
 #include "node/log.h"
 #include "node/owners.h"
 #include "node/parse.h"
@@ -82,11 +83,13 @@ static bool parse_follow(const char *text, enum fsd_lead *lead)
 	return false;
 }
 
+static const char *const mode_names[] = {"single", "all", "any"};
+
 static bool parse_mode(const char *text, enum fsd_mode *mode)
 {
-	const int i = parse_choice("mode", text, (const char *[]){"single", "all"}, 2);
+	const int i = parse_choice("mode", text, mode_names, 3);
 
-	*mode = i == 1 ? FSD_MODE_ALL : FSD_MODE_SINGLE;
+	*mode = (enum fsd_mode)(FSD_MODE_SINGLE + i);
 	return i >= 0;
 }
 
@@ -580,8 +583,9 @@ static bool take(int option, char *text, struct fsd_options *o)
 struct parsed {
 	struct fsd_options *options;
 	const char *config;
-	bool only_checks;
-	bool is_bare; /* the command line leaves the node as it was */
+	bool only_checks, is_helper;
+	bool is_bare; /* the command line leaves the node as it was, but for --config */
+	bool has_file_options;
 	bool on_command_line[FSD_OPT_END], in_file[FSD_OPT_END]; /* by slot_of() */
 };
 
@@ -606,6 +610,7 @@ static bool take_of_file(void *arg, int option, char *value)
 		fsd_complain("--check belongs on the command line: remove it here");
 	if (option == '?' || option == FSD_OPT_CONFIG || option == FSD_OPT_CHECK)
 		return false;
+	p->has_file_options = true;
 	if (p->on_command_line[slot_of(option)] ||
 	    (p->options->is_repeated && fsd_repeat_omits(option)) ||
 	    (option == FSD_OPT_INSECURE && p->on_command_line[FSD_OPT_SECRET]))
@@ -622,24 +627,25 @@ static bool take_of_file(void *arg, int option, char *value)
 static bool apply_mode(const struct parsed *p)
 {
 	struct fsd_options *o = p->options;
-	const bool is_all = o->mode == FSD_MODE_ALL;
+	const bool is_all = o->mode == FSD_MODE_ALL, is_single = o->mode == FSD_MODE_SINGLE;
 	const bool has_locks = p->on_command_line[FSD_OPT_LOCKS] || p->in_file[FSD_OPT_LOCKS];
 	const char *opposite = NULL;
 
+	o->lacks_mode = o->mode == FSD_MODE_UNSET && !has_locks && o->lead == FSD_LEAD_AS_BEFORE;
 	if (o->mode == FSD_MODE_UNSET)
 		return true;
-	if (o->lead == (is_all ? FSD_LEAD_STAYS : FSD_LEAD_FOLLOWS))
-		opposite = is_all ? "--follow-writer=off" : "--follow-writer=on";
-	else if (is_all && has_locks && !o->replica.cluster_locks)
-		opposite = "--locks=node";
+	if (o->lead == (is_single ? FSD_LEAD_FOLLOWS : FSD_LEAD_STAYS))
+		opposite = is_single ? "--follow-writer=on" : "--follow-writer=off";
+	else if (!is_single && has_locks && o->replica.cluster_locks != is_all)
+		opposite = is_all ? "--locks=node" : "--locks=cluster";
 	if (opposite) {
 		fsd_complain("--mode=%s contradicts %s: remove one of them%s%s",
-			     is_all ? "all" : "single", opposite,
+			     mode_names[o->mode - FSD_MODE_SINGLE], opposite,
 			     o->config ? " from the command line or from " : "",
 			     o->config ? o->config : "");
 		return false;
 	}
-	o->lead = is_all ? FSD_LEAD_FOLLOWS : FSD_LEAD_STAYS;
+	o->lead = is_single ? FSD_LEAD_STAYS : FSD_LEAD_FOLLOWS;
 	o->replica.cluster_locks |= is_all;
 	return true;
 }
@@ -660,38 +666,61 @@ static bool take_command_line(int argc, char **argv, struct parsed *p)
 			return false;
 		p->on_command_line[slot_of(c)] = true;
 		p->is_bare &= c == FSD_OPT_CHECK || c == FSD_OPT_FOREGROUND ||
-			      c == FSD_OPT_START_EMPTY;
+			      c == FSD_OPT_START_EMPTY || c == FSD_OPT_CONFIG ||
+			      (c == 'o' && p->is_helper);
 	}
 	return true;
 }
 
-/* Adds the options of the last mount, if there was one. Returns an exit code. */
-static int take_last_mount(struct parsed *p)
+/* Adds the options of the last mount, if there was one. False after a complaint. */
+static bool take_last_mount(struct parsed *p)
 {
 	static char **words; /* the options point into them */
 	const int count = fsd_repeat_recall(p->options, &words);
 
 	optind = 0;
-	if (count < 0 || (count && !take_command_line(count, words, p)))
-		return FSD_EXIT_FAILED;
-	return 0;
+	return !count || (count > 0 && take_command_line(count, words, p));
 }
 
-/* The default of --commit-interval: a short one if `setup` has a record of the mount point, and otherwise 0 for walrepl's.
- * `setup` writes no line for it, because release 0.6.0 would refuse that configuration file after a rollback. */
-static unsigned default_commit_interval_ms(const char *mountpoint)
-{
-	char path[PATH_MAX];
-	json_auto_t *record = fsd_path_resolve(mountpoint, path) ? NULL : fsd_units_record(path);
-
-	return record ? SETUP_COMMIT_INTERVAL_MS : 0;
-}
-
-/* What the command line leaves open. False after a complaint. */
-static bool take_file_and_defaults(struct parsed *p)
+/* Reads the file of --config, if that was given. False after a complaint. */
+static bool take_file(struct parsed *p)
 {
 	struct fsd_options *o = p->options;
 	const struct fsd_config config = {fsd_command_find("mount"), take_of_file, p, &o->config};
+
+	if (p->config && !fsd_config_read(&config, p->config))
+		return false;
+	o->missing_config = p->config && !o->config ? p->config + 1 : NULL;
+	return true;
+}
+
+/* Is the last mount to be repeated? A command without options demands that. mount(8) and a configuration file without options,
+ * as the unit may have, fall back to the defaults if no options are recorded. */
+static bool repeats(const struct parsed *p)
+{
+	const struct fsd_options *o = p->options;
+
+	if (!p->is_bare || p->has_file_options)
+		return false;
+	return (!p->config && !p->is_helper) ||
+	       fsd_repeat_has_options(o->mountpoint, o->config ? o->config : o->missing_config);
+}
+
+static void take_record_of_setup(struct fsd_options *o)
+{
+	char path[PATH_MAX];
+	json_auto_t *record = fsd_path_resolve(o->mountpoint, path) ? NULL : fsd_units_record(path);
+
+	o->is_of_setup = record && !fsd_says_at(record, "stage", "retired");
+	/* `setup` writes no line for it, because release 0.6.0 would refuse that configuration file after a rollback. */
+	if (record && !o->replica.commit_interval_ms)
+		o->replica.commit_interval_ms = SETUP_COMMIT_INTERVAL_MS;
+}
+
+/* What the command line and the file leave open. False after a complaint. */
+static bool take_defaults(struct parsed *p)
+{
+	struct fsd_options *o = p->options;
 	/* A service's default, which its configuration file can override. */
 	const char *revoked = getenv("DQLITEFS_REVOKED");
 	bool terminates = false;
@@ -700,16 +729,16 @@ static bool take_file_and_defaults(struct parsed *p)
 		fsd_complain("that value is from the environment variable DQLITEFS_REVOKED");
 		return false;
 	}
-	if (!p->on_command_line[FSD_OPT_REVOKED])
+	if (!p->on_command_line[FSD_OPT_REVOKED] && !p->in_file[FSD_OPT_REVOKED])
 		o->terminates_revoked = terminates;
-	if (p->config && !fsd_config_read(&config, p->config))
-		return false;
-	if (p->config && !o->config)
-		o->missing_config = p->config + 1;
+	o->is_config_empty = o->config && p->is_bare && !p->has_file_options;
+	if (o->is_config_empty)
+		fsd_complain(
+			"%s sets no option: without --join, a new node starts a cluster of its own",
+			o->config);
 	if (p->config)
 		fsd_repeat_record_config(o, o->config ? o->config : p->config);
-	if (!o->replica.commit_interval_ms)
-		o->replica.commit_interval_ms = default_commit_interval_ms(o->mountpoint);
+	take_record_of_setup(o);
 	if (!o->encryption.secret)
 		o->encryption.secret = fsd_secret_credential();
 	warn_of_globs("match", o->replica.match);
@@ -726,10 +755,22 @@ static const char *own_mountpoint(const char *given)
 	return !fsd_path_resolve(given, path) && fsd_layout_find(path, false) ? path : given;
 }
 
+/* Has systemd started this command as dqlitefs@.service does, with the configuration file of the mount point as it was given? */
+static bool is_run_by_unit(const struct parsed *p)
+{
+	const char *given = p->options->mountpoint;
+	char file[FSD_UNITS_INSTANCE_SIZE + 32];
+
+	if (!getenv("NOTIFY_SOCKET") || !p->config || strlen(given) >= PATH_MAX)
+		return false;
+	snprintf(file, sizeof(file), FSD_UNITS_ETC "/%s.conf", FSD_UNITS_INSTANCE(given));
+	return !strcmp(p->config + (p->config[0] == '-'), file);
+}
+
+/* Sets `o`, whose starter is FSD_BY_HAND unless the mount helper calls. Returns an exit code. */
 static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks)
 {
-	struct parsed p = {.options = o, .is_bare = true};
-	int rv;
+	struct parsed p = {.options = o, .is_bare = true, .is_helper = o->starter != FSD_BY_HAND};
 
 	o->revoked_grace_ms = REVOKED_GRACE_MS;
 	o->name_cache_ms = FSD_SECOND_MS;
@@ -738,12 +779,22 @@ static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks
 		o->mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!o->mountpoint)
 		return FSD_EXIT_USAGE;
+	if (is_run_by_unit(&p))
+		o->starter = FSD_BY_UNIT;
 	o->mountpoint = own_mountpoint(o->mountpoint);
-	rv = p.is_bare ? take_last_mount(&p) : 0;
-	if (rv)
-		return rv;
+	if (!take_file(&p))
+		return FSD_EXIT_USAGE;
+	if (repeats(&p)) {
+		p.config = o->config = NULL;
+		if (!take_last_mount(&p)) /* the unit does not retry after FSD_EXIT_USAGE */
+			return o->starter == FSD_BY_UNIT ? FSD_EXIT_USAGE : FSD_EXIT_FAILED;
+		if (!take_file(&p))
+			return FSD_EXIT_USAGE;
+	}
+	if (o->foreground && o->starter == FSD_BY_HAND)
+		o->starter = FSD_BY_OTHER;
 	*only_checks = p.only_checks;
-	return take_file_and_defaults(&p) ? 0 : FSD_EXIT_USAGE;
+	return take_defaults(&p) ? 0 : FSD_EXIT_USAGE;
 }
 
 static void prepare_process(void)
@@ -802,7 +853,9 @@ static int run(const struct fsd_options *options, int ready_fd)
 		if (rv == -ENOMEDIUM && fsd_units_is_set_up(options->mountpoint))
 			fsd_complain("'dqlitefs setup' manages this node: to join again, use 'dqlitefs "
 				     "setup --join' with another member's invitation instead");
-		return FSD_EXIT_FAILED;
+		/* The unit does not retry after FSD_EXIT_USAGE. */
+		return rv == -ENOKEY && options->starter == FSD_BY_UNIT ? FSD_EXIT_USAGE
+									: FSD_EXIT_FAILED;
 	}
 	if (ready_fd >= 0) {
 		/* Not earlier: autofs lets only the caller's process group reach the mount point. */
@@ -860,13 +913,16 @@ static void bind_directories(const char *mountpoint)
 		fsd_complain("%s", error);
 }
 
-static int start_node(int argc, char **argv, bool must_mount)
+static int start_node(int argc, char **argv, enum fsd_starter starter)
 {
 	static struct fsd_options options; /* what it points to stays until the process ends */
+	const bool must_mount = starter != FSD_BY_HAND;
 	bool only_checks = false;
-	int rv = parse(argc, argv, &options, &only_checks), pipe_fds[2];
+	int rv, pipe_fds[2];
 	pid_t child;
 
+	options.starter = starter;
+	rv = parse(argc, argv, &options, &only_checks);
 	if (rv)
 		return rv;
 	if (only_checks || !options.foreground || options.log)
@@ -900,10 +956,10 @@ static int start_node(int argc, char **argv, bool must_mount)
 
 int fsd_cmd_mount(int argc, char **argv)
 {
-	return start_node(argc, argv, false);
+	return start_node(argc, argv, FSD_BY_HAND);
 }
 
-int fsd_mount_for_fstab(int argc, char **argv)
+int fsd_mount_for_fstab(int argc, char **argv, enum fsd_starter starter)
 {
-	return start_node(argc, argv, true);
+	return start_node(argc, argv, starter);
 }

@@ -372,7 +372,7 @@ static int stop_tiebreaker(const char *given, const char *data, bool forced)
 /* Silent as the unit's own ExecStop=, which has that variable. */
 static void tell_way_back(const char *path)
 {
-	AUTO_FREE char *start = getenv("SERVICE_RESULT") ? NULL : fsd_units_start_command(path);
+	AUTO_FREE char *start = getenv("SERVICE_RESULT") ? NULL : fsd_units_command("start", path);
 
 	if (start)
 		fsd_complain("the node has stopped; to start it again, run: %s", start);

@@ -78,7 +78,7 @@ static bool is_starting(const char *path, unsigned looks, pid_t *pid)
 	if (*pid ||
 	    (looks < DOUBT_LOOKS && (fsd_programs_serving(path) || fsd_programs_mounting(path))))
 		return true;
-	start = fsd_units_start_command(path);
+	start = fsd_units_command("start", path);
 	snprintf(unit, sizeof(unit), "dqlitefs@%s.service", FSD_UNITS_INSTANCE(path));
 	return start && fsd_machine_has_systemd() && fsd_machine_unit_is_starting(unit);
 }
@@ -246,7 +246,7 @@ static int wait_for_all(const struct wish *w, uint64_t until_ms)
 	if (fsd_clusters_find(&all))
 		return FSD_EXIT_FAILED;
 	if (!all) {
-		fsd_complain(FSD_NO_CLUSTER);
+		fsd_clusters_complain_of_none();
 		return FSD_EXIT_USAGE;
 	}
 	FSD_EACH_STRING(path, all) {

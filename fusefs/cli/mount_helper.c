@@ -309,10 +309,15 @@ static int exit_code_of(pid_t child)
 
 static int run_mount(struct fsd_fstab line, const char *mountpoint)
 {
+	const enum fsd_starter starter = fsd_starter_of_helper(mountpoint);
+
+	/* mount(8) adds "rw" to a command without options, which is to repeat the last mount's flags too. */
+	if (starter == FSD_BY_MOUNT_TYPE && line.argc == 2 && !strcmp(line.argv[1], "-orw"))
+		line.argc--;
 	if (!fstab_add(&line, "", "--") || !fstab_add(&line, "", mountpoint))
 		return FSD_EXIT_USAGE;
 	optind = 0;
-	return fsd_mount_for_fstab(line.argc, line.argv);
+	return fsd_mount_for_fstab(line.argc, line.argv, starter);
 }
 
 /* Appends the mount's present restrictions, such as ro and noexec, so that those of a remount survive a restart. */
@@ -348,7 +353,9 @@ static int run_mount_again(const struct supervisor *s)
 	}
 	if (chdir(s->directory))
 		fsd_complain("cannot return to %s: %s", s->directory, strerror(errno));
-	if (!fstab_add(&line, "--data=", s->mount.source) ||
+	/* A line without options repeats the last mount, whose data directory the dead mount names. */
+	if (((line.data || line.has_node_options) &&
+	     !fstab_add(&line, "--data=", s->mount.source)) ||
 	    !add_restrictions(&line, s->mountpoint))
 		return FSD_EXIT_FAILED;
 	return run_mount(line, s->mountpoint);

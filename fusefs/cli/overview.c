@@ -195,7 +195,7 @@ int fsd_overview_print(const char *scope, bool as_json)
 		return is_strict(scope) ? (int)fsd_status_fail_strictly(FSD_STRICT_UNKNOWN, as_json)
 					: FSD_EXIT_FAILED;
 	if (!all && !is_strict(scope)) {
-		fsd_complain(FSD_NO_CLUSTER);
+		fsd_clusters_complain_of_none();
 		return FSD_EXIT_USAGE;
 	}
 	count = fsd_strv_length(all);

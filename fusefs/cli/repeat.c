@@ -8,6 +8,7 @@
 #include "client/units.h"
 #include "daemon/data_disk.h"
 #include "daemon/last_mount.h"
+#include "node/json.h"
 #include "node/paths.h"
 #include "node/values.h"
 #include "scope.h"
@@ -32,14 +33,14 @@ static bool takes_value(int option)
 }
 
 /* Notes --NAME=PATH with an absolute path. Links stay unresolved, because an update may swap one. */
-static void record_path(struct fsd_options *options, const char *name, const char *path)
+static void record_path(json_t *words, const char *name, const char *path)
 {
 	char directory[PATH_MAX] = "", prefix[PATH_MAX + 64];
 
 	if (path[0] != '/' && !getcwd(directory, sizeof(directory)))
 		directory[0] = '\0';
 	snprintf(prefix, sizeof(prefix), "--%s=%s%s", name, directory, directory[0] ? "/" : "");
-	fsd_words_add(options->lasting, prefix, path);
+	fsd_words_add(words, prefix, path);
 }
 
 void fsd_repeat_record(struct fsd_options *options, int option, const char *value)
@@ -55,7 +56,7 @@ void fsd_repeat_record(struct fsd_options *options, int option, const char *valu
 		if (value[0]) /* "-o" alone would take the next word */
 			fsd_words_add(options->lasting, "-o", value);
 	} else if (option == FSD_OPT_SECRET || option == FSD_OPT_TLS || option == FSD_OPT_LOG) {
-		record_path(options, name, value);
+		record_path(options->lasting, name, value);
 	} else if (takes_value(option)) {
 		snprintf(prefix, sizeof(prefix), "--%s=", name);
 		fsd_words_add(options->lasting, prefix, value);
@@ -69,7 +70,7 @@ void fsd_repeat_record_config(struct fsd_options *options, const char *path)
 	if (options->missing_config)
 		fsd_words_add(options->lasting, "--config=", path);
 	else
-		record_path(options, "config", path);
+		record_path(options->lasting, "config", path);
 }
 
 /* ---- recalling ---------------------------------------------------------------------------------- */
@@ -80,6 +81,41 @@ static bool is_default_data(const char *place, const char *data)
 
 	fsd_data_disk_default(place, fallback);
 	return !fsd_path_resolve(fallback, resolved) && !strcmp(resolved, data);
+}
+
+static bool is_option(const json_t *word, const char *prefix)
+{
+	return json_is_string(word) && !strncmp(json_string_value(word), prefix, strlen(prefix));
+}
+
+static void drop_options(json_t *words, const char *prefix)
+{
+	for (size_t i = json_array_size(words); i-- > 0;)
+		if (is_option(json_array_get(words, i), prefix))
+			json_array_remove(words, i);
+}
+
+bool fsd_repeat_has_options(const char *mountpoint, const char *unusable)
+{
+	json_auto_t *file = json_array();
+	char place[PATH_MAX];
+	struct fsd_data_note note;
+	struct fsd_last_mount last;
+	bool has_options;
+
+	if (fsd_path_resolve(mountpoint, place))
+		return false;
+	fsd_data_disk_recall(place, &note);
+	if (!note.data[0] || note.is_of_earlier_release || !fsd_last_mount_read(note.data, &last))
+		return false;
+	drop_options(last.words, "--config=-");
+	has_options = json_array_size(last.words);
+	if (unusable)
+		record_path(file, "config", unusable);
+	FSD_EACH(word, last.words)
+		has_options &= !json_equal(word, json_array_get(file, 0));
+	fsd_last_mount_free(&last);
+	return has_options;
 }
 
 static bool reads_a_descriptor(const char *word)
@@ -115,7 +151,7 @@ static int make_command_line(const struct fsd_last_mount *last, const char *comm
 
 static void warn_of_unit(const struct fsd_last_mount *last, const char *place)
 {
-	AUTO_FREE char *start = fsd_units_start_command(place);
+	AUTO_FREE char *start = fsd_units_command("start", place);
 
 	if (start)
 		fsd_complain(
@@ -173,6 +209,8 @@ int fsd_repeat_recall(struct fsd_options *options, char ***argv)
 	}
 	options->mountpoint = place;
 	options->is_repeated = true;
+	if (options->mount_options)
+		drop_options(last.words, "-o");
 	count = make_command_line(&last, command, argv);
 	if (count > 0 && restore_surroundings(&last, place))
 		count = -1;

@@ -19,7 +19,12 @@ void fsd_repeat_record(struct fsd_options *options, int option, const char *valu
 /* Notes the configuration file: the one that was read, or "-/PATH" if an optional one was missing. */
 void fsd_repeat_record_config(struct fsd_options *options, const char *path);
 
+/* Has the last mount at the mount point recorded options that can stand in for the configuration file `unusable`? Not if they
+ * name that file, or only one that was missing. `unusable` is NULL without a file. */
+bool fsd_repeat_has_options(const char *mountpoint, const char *unusable);
+
 /* Sets `*argv` to the command line of the last mount at `options->mountpoint`, for the life of the process, and prints it.
+ * Mount flags in `options` replace the recorded ones.
  * Restores that mount's working directory and DQLITEFS_REVOKED, and makes the mount point absolute. Returns the number of
  * words, with "mount" as the first; 0 if there is nothing to repeat; -1 after an error message. */
 int fsd_repeat_recall(struct fsd_options *options, char ***argv);

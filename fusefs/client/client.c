@@ -86,6 +86,18 @@ static void complain_of_none(const char *path, const char *advice)
 			     path);
 }
 
+static void complain_of_dead_mount(const char *data)
+{
+	struct fsd_mountinfo mount;
+	AUTO_FREE char *start = fsd_mountinfo_of_data(data, &mount)
+					? NULL
+					: fsd_units_start_command(mount.mountpoint);
+
+	fsd_complain("the daemon of %s has ended, and its mount is dead: 'dqlitefs mount "
+		     "MOUNTPOINT' replaces it%s%s",
+		     data, start ? "; to start the node as before, run: " : "", start ? start : "");
+}
+
 static void limit_wait(int fd, unsigned patience_ms)
 {
 	const struct timeval patience = {.tv_sec = patience_ms / 1000,
@@ -375,9 +387,7 @@ json_t *fsd_client_call(const char *data, json_t *request)
 				"'dqlitefs umount' the node, and mount it again, with --join if the cluster has other nodes",
 				data);
 		else if (error == -ECONNREFUSED)
-			fsd_complain("the daemon of %s has ended, and its mount is dead: 'dqlitefs "
-				     "mount MOUNTPOINT' replaces it",
-				     data);
+			complain_of_dead_mount(data);
 		else if (error)
 			fsd_complain("the daemon of %s does not answer (%s): see %s/%s/%s", data,
 				     strerror(-error), data, FSD_STATE_DIR, FSD_LOG_FILE);

@@ -16,6 +16,8 @@
 #include "client/client.h"
 #include "client/programs.h"
 #include "client/units.h"
+#include "daemon/data_disk.h"
+#include "daemon/last_mount.h"
 #include "node/paths.h"
 #include "scope.h"
 
@@ -199,4 +201,38 @@ int fsd_clusters_find(const char ***out)
 	FSD_EACH_OWNED(path, found)
 		fsd_strv_add_sorted(out, path);
 	return rv;
+}
+
+/* Complains if the mount point of the node in `data` still remembers that node. Returns whether it did. */
+static bool complain_of_stopped(const char *data)
+{
+	struct fsd_last_mount last = {0};
+	struct fsd_data_note note = {.data = ""};
+	AUTO_FREE char *start = NULL;
+	char resolved[PATH_MAX];
+
+	if (!fsd_path_resolve(data, resolved) && fsd_last_mount_read(resolved, &last) &&
+	    last.mountpoint)
+		fsd_data_disk_recall(last.mountpoint, &note);
+	if (note.data[0] && !strcmp(note.data, resolved))
+		start = fsd_starter_command(last.starter, last.mountpoint, false);
+	if (start)
+		fsd_complain(
+			"this machine has no cluster that runs: to start the node of %s again, run: %s",
+			last.mountpoint, start);
+	fsd_last_mount_free(&last);
+	return start;
+}
+
+void fsd_clusters_complain_of_none(void)
+{
+	glob_t found = {0};
+	bool has_complained = false;
+
+	if (!glob(FSD_DEFAULT_DATA_PARENT "*", 0, NULL, &found))
+		for (size_t i = 0; i < found.gl_pathc; i++)
+			has_complained |= complain_of_stopped(found.gl_pathv[i]);
+	globfree(&found);
+	if (!has_complained)
+		fsd_complain(FSD_NO_CLUSTER);
 }

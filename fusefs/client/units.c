@@ -35,40 +35,45 @@ char *fsd_units_enabled(const char *kind, const char *path)
 	return lstat(link, &st) ? NULL : fsd_units_word(kind, path);
 }
 
-/* Did dqlitefs@ run the node last? An operator's unit has another name, so only our configuration
- * counts, in either spelling. */
-static bool was_run_by_unit(const char *path)
+/* How the node was started last. A record of an earlier release names no starter. An operator's unit has another name than
+ * dqlitefs@, so only our configuration counts there, in either spelling. */
+static enum fsd_starter last_starter(const char *path)
 {
 	AUTO_FREE char *file = text_of(FSD_UNITS_ETC "/%s.conf", FSD_UNITS_INSTANCE(path));
 	struct fsd_data_note note;
 	struct fsd_last_mount last;
-	bool is_ours = false;
+	enum fsd_starter starter;
 
 	fsd_data_disk_recall(path, &note);
 	if (fsd_unescape(file) || !note.data[0] || !fsd_last_mount_read(note.data, &last))
-		return false;
+		return FSD_BY_OTHER;
+	/* A bind of the mount names the same data directory. */
+	starter = last.mountpoint && !strcmp(last.mountpoint, path) ? last.starter : FSD_BY_OTHER;
 	for (size_t i = 0; last.was_service && i < json_array_size(last.words); i++) {
 		AUTO_FREE char *word = fsd_bytes_of(json_array_get(last.words, i));
 
-		is_ours |= word && !strncmp(word, "--config=", strlen("--config=")) &&
-			   !fsd_unescape(word) && strstr(word, file);
+		if (word && !strncmp(word, "--config=", strlen("--config=")) &&
+		    !fsd_unescape(word) && strstr(word, file))
+			starter = FSD_BY_UNIT;
 	}
 	fsd_last_mount_free(&last);
-	return is_ours;
+	return starter;
 }
 
 char *fsd_units_command(const char *verb, const char *path)
 {
 	AUTO_FREE char *unit = fsd_units_enabled("dqlitefs", path);
 
-	if (!unit && was_run_by_unit(path))
+	if (!unit && last_starter(path) == FSD_BY_UNIT)
 		unit = fsd_units_word("dqlitefs", path);
 	return unit ? text_of("systemctl %s %s", verb, unit) : NULL;
 }
 
 char *fsd_units_start_command(const char *path)
 {
-	return fsd_units_command("start", path);
+	char *command = fsd_units_command("start", path);
+
+	return command ? command : fsd_starter_command(last_starter(path), path, false);
 }
 
 json_t *fsd_units_record(const char *path)

@@ -20,10 +20,11 @@ bool fsd_units_is_set_up(const char *path);
 /* "dqlitefs-run@var-lib-app" for `kind` "dqlitefs-run", as a word for a shell. NULL unless that unit is enabled. */
 char *fsd_units_enabled(const char *kind, const char *path);
 
-/* "systemctl start dqlitefs@var-lib-app". NULL unless that unit is enabled, or ran the node last time. */
-char *fsd_units_start_command(const char *path);
-/* As fsd_units_start_command(), with another verb, such as "stop". */
+/* "systemctl start dqlitefs@var-lib-app". NULL unless that unit is enabled, or ran the node last time. `verb` stands for "start". */
 char *fsd_units_command(const char *verb, const char *path);
+/* As fsd_units_command() with "start"; or else the command that starts the node as it was started last. NULL if that is not
+ * known, or the caller is not root. */
+char *fsd_units_start_command(const char *path);
 
 /* A sentence with the remedy, if this machine no longer has the address at which `setup` let its node listen. NULL if it has,
  * or the caller is not root. */

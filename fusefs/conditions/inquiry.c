@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "conditions/starts.h"
 #include "node/instance.h"
 #include "node/values.h"
 #include "scope.h"
@@ -86,9 +87,13 @@ void fsd_found_remedy(const struct fsd_inquiry *q, json_t *entry, const char *re
 {
 	json_auto_t *escaped = json_string(remedy);
 	AUTO_FREE char *bytes = fsd_bytes_of(escaped);
+	json_t *fitted = command ? fsd_start_command(q, entry, command) : NULL;
+	struct fsd_inquiry there = *q;
 
 	json_object_set_new(entry, "remedy", fsd_inquiry_expand(q, entry, bytes));
-	json_object_set_new(entry, "command", fsd_inquiry_expand(q, entry, command));
+	there.mountpoint = fsd_start_mountpoint(q, entry);
+	json_object_set_new(entry, "command",
+			    fitted ? fitted : fsd_inquiry_expand(&there, entry, command));
 }
 
 json_t *fsd_found(struct fsd_inquiry *q, const json_t *member, const char *format, ...)

@@ -1,6 +1,7 @@
 /* The predicates about the members and their majority. They read the connections, and the voters' last answers in "quorum". */
 #include <string.h>
 #include "conditions/predicates.h"
+#include "conditions/starts.h"
 #include "node/contact.h"
 #include "node/frozen_texts.h"
 
@@ -77,6 +78,10 @@ void fsd_find_too_few_voters(struct fsd_inquiry *q)
 		message = "the cluster has two machines, and stops if either fails";
 		remedy = "add a third (a small one can join with --role=tiebreaker)";
 	}
+	if (fsd_start_is_plain(q->status) && (v.members == 1 || (v.members == 2 && v.tiebreakers)))
+		remedy =
+			"mount more nodes with the same --mode and --secret, their own --listen, and "
+			"this node's --listen address in --join";
 	fsd_found_remedy(q, fsd_found(q, NULL, "%s", message), remedy, NULL);
 }
 

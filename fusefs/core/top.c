@@ -12,9 +12,6 @@
 #include "scope.h"
 #include "watched.h"
 
-#define OWNER "top.owner"
-#define MODE "top.mode"
-
 /* Keeps an older setting from being copied after a newer one. It comes before walrepl's locks. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
@@ -25,14 +22,14 @@ void fsd_top_follow(const struct fsd *fs, struct wrep *w)
 	struct stat st;
 	int rv = fstat(fs->top_fd, &st);
 
-	if (!rv && wrep_setting_get(w, OWNER, value)) {
+	if (!rv && wrep_setting_get(w, FSD_TOP_OWNER, value)) {
 		const uid_t uid = (uid_t)strtoul(value, &end, 10);
 		const gid_t gid = *end ? (gid_t)strtoul(end + 1, NULL, 10) : st.st_gid;
 
 		if (uid != st.st_uid || gid != st.st_gid)
 			rv = fchown(fs->top_fd, uid, gid);
 	}
-	if (!rv && wrep_setting_get(w, MODE, value)) {
+	if (!rv && wrep_setting_get(w, FSD_TOP_MODE, value)) {
 		const mode_t mode = strtoul(value, NULL, 8) & 07777;
 
 		if (mode != (st.st_mode & 07777))
@@ -102,9 +99,9 @@ int fsd_top_change(struct fsd *fs, struct wrep_attr *attr, struct wrep_op *op)
 	if (attr->valid & (WREP_ATTR_UID | WREP_ATTR_GID)) {
 		attr->valid &= ~(WREP_ATTR_UID | WREP_ATTR_GID);
 		snprintf(value, sizeof value, "%u:%u", uid, gid);
-		return wrep_setting_set(fs->wrep, OWNER, value, op);
+		return wrep_setting_set(fs->wrep, FSD_TOP_OWNER, value, op);
 	}
 	attr->valid &= ~WREP_ATTR_MODE;
 	snprintf(value, sizeof value, "%04o", attr->mode);
-	return wrep_setting_set(fs->wrep, MODE, value, op);
+	return wrep_setting_set(fs->wrep, FSD_TOP_MODE, value, op);
 }

@@ -8,6 +8,9 @@
 
 #include "mount/mount.h"
 
+#define FSD_TOP_OWNER "top.owner" /* the setting "UID:GID", with the cluster's IDs */
+#define FSD_TOP_MODE "top.mode"	  /* four octal digits */
+
 /* Begins to change the owner or the mode, and removes that part from `attr->valid`. Call it until it returns 0, which means that
  * neither is left. Returns WREP_PENDING, and `op` ends as with wrep_setting_set(); or -errno. Below the format level of settings
  * it changes only this node. [after fsd_enter()] */

@@ -9,14 +9,23 @@
 
 #include <errno.h>
 #include <linux/magic.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
+#include "core/top.h"
+#include "daemon/hidden.h"
 #include "daemon/notice.h"
+#include "daemon/settings.h"
 #include "mount/beneath.h"
-#include "node/escape.h"
 #include "node/addr.h"
+#include "node/escape.h"
+#include "node/owners.h"
 #include "node/paths.h"
+
+#define OWNER_PATIENCE_MS 3000 /* for a node that has joined to learn the cluster's */
+#define OWNER_PAUSE_MS 20
 
 bool fsd_is_trial(const char *mountpoint, const char *listen)
 {
@@ -93,6 +102,56 @@ static void tell_of_files(const struct fsd *fs, const struct fsd_options *option
 			names, FSD_SHELL_WORD(fs->mountpoint), FSD_SHELL_WORD(fs->mountpoint));
 }
 
+/* Gives the mount the owner and mode of `like` on all nodes; below the format level of settings, only here. 0 or -errno. */
+static int set_top(struct fsd *fs, const struct stat *like)
+{
+	char owner[sizeof("4294967295:4294967295")], mode[sizeof("7777")];
+	int rv;
+
+	if (fchown(fs->top_fd, like->st_uid, like->st_gid) ||
+	    fchmod(fs->top_fd, like->st_mode & ALLPERMS))
+		return -errno;
+	snprintf(owner, sizeof(owner), "%u:%u", like->st_uid, like->st_gid);
+	snprintf(mode, sizeof(mode), "%04o", like->st_mode & ALLPERMS);
+	rv = fsd_setting_set(fs, FSD_TOP_MODE, mode);
+	if (!rv)
+		rv = fsd_setting_set(fs, FSD_TOP_OWNER, owner);
+	return rv == -EOPNOTSUPP ? 0 : rv;
+}
+
+static bool has_owner(const struct fsd *fs, const struct stat *like)
+{
+	struct stat top;
+
+	return !fstat(fs->top_fd, &top) && top.st_uid == like->st_uid && top.st_gid == like->st_gid;
+}
+
+void fsd_bare_pass_on_owner(struct fsd *fs, const struct fsd_options *options, int fd,
+			    bool is_founder)
+{
+	struct stat local, wanted;
+
+	if (fd < 0 || fstat(fd, &local) || (!local.st_uid && !local.st_gid) ||
+	    options->is_of_setup || options->member.role == FSD_ROLE_TIEBREAKER)
+		return;
+	wanted = local;
+	fsd_owners_to_cluster(&fsd_node_owners, &wanted);
+	/* An owner that the data directory has passed on stays. */
+	if (is_founder && (!has_owner(fs, &(struct stat){0}) || !set_top(fs, &wanted)))
+		return;
+	/* Whoever owns a mount point on one machine gets no rights to an existing cluster's files by that. */
+	for (unsigned waited_ms = 0; !is_founder && waited_ms < OWNER_PATIENCE_MS;
+	     waited_ms += OWNER_PAUSE_MS) {
+		if (has_owner(fs, &wanted))
+			return;
+		usleep(OWNER_PAUSE_MS * 1000);
+	}
+	fsd_notice(options, 'W',
+		   "the mount has the cluster's owner, not that of the directory beneath it; if "
+		   "that user cannot create files, run: chown %u:%u %s",
+		   local.st_uid, local.st_gid, FSD_SHELL_WORD(fs->mountpoint));
+}
+
 void fsd_bare_settle(const struct fsd *fs, const struct fsd_options *options, int fd)
 {
 	bool wanted = options->protect == FSD_PROTECT_YES ||
@@ -101,6 +160,8 @@ void fsd_bare_settle(const struct fsd *fs, const struct fsd_options *options, in
 				     options->member.advertise ? options->member.advertise : options->member.listen));
 
 	tell_of_files(fs, options, fd);
+	if (fd >= 0 && options->member.role != FSD_ROLE_TIEBREAKER)
+		fsd_hidden_start(fd);
 	if (wanted && !is_automount(fd))
 		protect(fs, options, fd);
 	if (fd >= 0)

@@ -13,6 +13,7 @@
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/encryption.h"
+#include "daemon/last_mount.h"
 #include "daemon/notice.h"
 #include "daemon/probe.h"
 #include "mount/guard.h"
@@ -26,6 +27,7 @@
 #include "node/split.h"
 #include "ops/ops.h"
 #include "ops/strict.h"
+#include "scope.h"
 #include "tls.h"
 
 #define LOCK_PATIENCE_MS 10000
@@ -345,14 +347,22 @@ static int check_identity(struct fsd_start *st)
 static int check_secret_kept(const struct fsd_start *st)
 {
 	const struct fsd_options *options = st->options;
+	AUTO_FREE char *command = NULL, *words = NULL;
+	struct fsd_last_mount last;
 
 	if (!st->fs->daemon->identity.had_secret || options->encryption.secret || options->encryption.tls ||
 	    options->encryption.insecure)
 		return 0;
-	return fsd_fail(st->errmsg, -EINVAL,
+	if (!options->is_repeated && fsd_last_mount_read(st->data, &last)) {
+		command = fsd_mount_command(st->mountpoint, st->data);
+		words = fsd_words_quoted(last.words);
+		fsd_last_mount_free(&last);
+	}
+	return fsd_fail(st->errmsg, -ENOKEY,
 			"the node in %s has run with --secret: mount it with --secret FILE again, "
-			"or give --insecure to use plain TCP and let any host join",
-			st->data);
+			"or give --insecure to use plain TCP and let any host join%s%s%s",
+			st->data, words ? "; its last mount was: " : "", words ? command : "",
+			words ? words : "");
 }
 
 /* Is what listens there a node? One that is asked to join a cluster that does not exist says no, and

@@ -13,21 +13,23 @@
 #include "core/request.h"
 #include "core/settle.h"
 #include "daemon/app/application.h"
+#include "daemon/app/maintenance.h"
+#include "daemon/app/shared_options.h"
+#include "daemon/app/tours.h"
 #include "daemon/archivers.h"
 #include "daemon/control.h"
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
+#include "daemon/hidden.h"
 #include "daemon/host.h"
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
-#include "daemon/app/maintenance.h"
 #include "daemon/own_files.h"
 #include "daemon/probe.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
-#include "daemon/app/shared_options.h"
-#include "daemon/app/tours.h"
+#include "daemon/starts.h"
 #include "daemon/wish.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
@@ -58,6 +60,9 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 	r->lost_own_file = fsd_own_files_lost();
 	r->config = d->config;
 	r->missing_config = d->missing_config;
+	r->is_config_empty = d->is_config_empty;
+	r->starts = fsd_starts_json(fs, &r->raft);
+	r->hidden = fsd_hidden_json();
 	r->hasty_count = fsd_hasty_processes(r->hasty, rlog_clock_ns());
 	r->paths = fsd_paths_in_use(fs);
 	r->facts = fsd_facts_json(&r->raft);

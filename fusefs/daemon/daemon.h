@@ -3,11 +3,15 @@
 #define FUSEFS_DAEMON_H
 
 #include "monitor/monitor.h"
+#include "node/starter.h"
 
 /* The part of a mount that only this folder knows: the node as a member of its cluster. */
 struct fsd_daemon {
 	/* Set before the threads start. */
 	const char *config, *missing_config; /* as in struct fsd_options */
+	bool is_config_empty, is_of_setup;   /* the same */
+	enum fsd_starter starter;
+	char log_path[2 * PATH_MAX]; /* of the daemon log; empty: standard error */
 	int state_fd, lock_fd;
 	unsigned election_timeout_ms;
 	struct fsd_identity identity;

@@ -31,7 +31,6 @@
 
 #define ID_SIZE 24
 #define STRINGS 5
-#define DEFAULT_PARENT "/var/lib/dqlitefs/"
 #define USUAL "USUAL_OPTIONS" /* in a command, where the note lacks them */
 
 struct disk {
@@ -125,8 +124,8 @@ bool fsd_data_disk_has_node(const char *data)
 
 void fsd_data_disk_default(const char *place, char out[PATH_MAX])
 {
-	snprintf(out, PATH_MAX, DEFAULT_PARENT "%s", place[1] ? place + 1 : "root");
-	for (char *c = out + strlen(DEFAULT_PARENT); *c; c++)
+	snprintf(out, PATH_MAX, FSD_DEFAULT_DATA_PARENT "%s", place[1] ? place + 1 : "root");
+	for (char *c = out + strlen(FSD_DEFAULT_DATA_PARENT); *c; c++)
 		*c = *c == '/' ? '-' : *c;
 }
 

@@ -9,6 +9,7 @@
 
 #include "daemon/start.h"
 
+#define FSD_DEFAULT_DATA_PARENT "/var/lib/dqlitefs/"
 #define FSD_DATA_NOTE_SIZE (3 * PATH_MAX)
 
 /* Each string is empty if it is not known. They point into `bytes`, or into `mounted`. */

@@ -1,7 +1,7 @@
 /* The record is a JSON object in DATA/.dqlitefs/last-mount, mode 0600:
  *
  *   {"options": ["--mode=single", "--secret=/etc/dqlitefs/secret"], "listen": true, "directory": "/root",
- *    "revoked": "", "mode": "--mode=single", "service": false}
+ *    "revoked": "", "mode": "--mode=single", "service": false, "by": "hand", "mountpoint": "/var/lib/app"}
  *
  * "listen" tells only that --listen or --advertise was given. The address is the identity's, which `recover` may have changed
  * since, and which has the port that the kernel chose. Earlier releases ignore the file.
@@ -106,6 +106,7 @@ void fsd_last_mount_free(struct fsd_last_mount *last)
 	free(last->directory);
 	free(last->revoked);
 	free(last->mode);
+	free(last->mountpoint);
 	*last = (struct fsd_last_mount){0};
 }
 
@@ -118,6 +119,8 @@ static bool unpack(const json_t *record, const struct fsd_identity *identity,
 		.revoked = fsd_bytes_of(json_object_get(record, "revoked")),
 		.mode = fsd_bytes_of(json_object_get(record, "mode")),
 		.was_service = fsd_flag_at(record, "service"),
+		.starter = fsd_starter_named(fsd_text_at(record, "by"), FSD_BY_OTHER),
+		.mountpoint = fsd_bytes_of(json_object_get(record, "mountpoint")),
 	};
 	if (!json_is_array(out->words) || !out->directory || !out->revoked || !out->mode) {
 		fsd_last_mount_free(out);
@@ -146,17 +149,19 @@ bool fsd_last_mount_read(const char *data, struct fsd_last_mount *out)
 	return is_read;
 }
 
-static json_t *record_of(const struct fsd_options *options, const char *mode)
+static json_t *record_of(const struct fsd *fs, const struct fsd_options *options, const char *mode)
 {
 	const char *revoked = getenv("DQLITEFS_REVOKED");
 	char directory[PATH_MAX];
 
 	if (!options->config || !getcwd(directory, sizeof(directory)))
 		snprintf(directory, sizeof(directory), "/");
-	return json_pack("{s:O, s:b, s:o, s:o, s:s, s:b}", "options", options->lasting, "listen",
-			 (int)options->is_address_typed, "directory", fsd_bytes_json(directory),
-			 "revoked", fsd_bytes_json(revoked ? revoked : ""), "mode", mode, "service",
-			 getenv("NOTIFY_SOCKET") != NULL);
+	return json_pack("{s:O, s:b, s:o, s:o, s:s, s:b, s:s, s:o}", "options", options->lasting,
+			 "listen", (int)options->is_address_typed, "directory",
+			 fsd_bytes_json(directory), "revoked",
+			 fsd_bytes_json(revoked ? revoked : ""), "mode", mode, "service",
+			 getenv("NOTIFY_SOCKET") != NULL, "by", fsd_starter_name(options->starter),
+			 "mountpoint", fsd_bytes_json(fs->mountpoint));
 }
 
 static void warn_of_other_mode(const struct fsd *fs, const struct fsd_options *options,
@@ -188,7 +193,7 @@ void fsd_last_mount_save(const struct fsd *fs, const struct fsd_options *options
 				   ? TIEBREAKER
 				   : fsd_mode_name(fs->follow_writer, fs->cluster_locks);
 	const int state_fd = fs->daemon->state_fd;
-	json_t *before = load(state_fd), *now = record_of(options, mode);
+	json_t *before = load(state_fd), *now = record_of(fs, options, mode);
 	const int rv = json_equal(before, now) ? 0 : store(state_fd, now);
 	struct fsd_last_mount last;
 

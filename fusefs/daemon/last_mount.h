@@ -18,6 +18,8 @@ struct fsd_last_mount {
 	char *revoked;	  /* the value of DQLITEFS_REVOKED, or "" */
 	char *mode;	  /* as fsd_mode_name() */
 	bool was_service; /* systemd started it */
+	enum fsd_starter starter; /* FSD_BY_OTHER in a record of release 0.9.0 or older */
+	char *mountpoint;	  /* NULL in such a record */
 };
 
 /* Reads the record in the data directory `data`. False: there is none, or it is damaged. */

@@ -44,12 +44,14 @@
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
+#include "daemon/hidden.h"
 #include "daemon/leaving.h"
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
 #include "daemon/own_files.h"
 #include "daemon/questions.h"
 #include "daemon/self_check.h"
+#include "daemon/starts.h"
 #include "daemon/wish.h"
 #include "mount/guard.h"
 #include "mount/place.h"
@@ -143,6 +145,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_deposed_start(fs, fsd_runs_may_have_instance);
 	fsd_machine_names_start();
 	fsd_facts_start(fs);
+	fsd_starts_publish(fs);
 	fsd_peer_calls_start(fs);
 	fsd_address_facts_start(fs);
 	fsd_application_start(fs, fsd_move);
@@ -183,6 +186,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_monitor_stop(&fs->daemon->monitor);
 	fsd_questions_stop(fs->daemon->questions);
 	fsd_lock_mode_stop();
+	fsd_hidden_stop();
 	/* Their threads use walrepl. */
 	fsd_http_stop(&fs->daemon->monitor);
 	fsd_server_stop(s->status);

@@ -218,9 +218,15 @@ static int begin_cluster(struct fsd_start *st)
 	const int rv = rlog_bootstrap(st->raft, &self, st->errmsg);
 
 	st->made_cluster = !rv;
-	if (!rv)
-		fsd_notice(st->options, 'I', "started a new, empty cluster");
-	return rv;
+	if (rv)
+		return rv;
+	fsd_notice(st->options, 'I', "started a new, empty cluster");
+	if (st->options->lacks_mode && !identity->is_tiebreaker)
+		fsd_notice(st->options, 'I',
+			   "the default mode is 'any', in which writers need a busy timeout: mount "
+			   "all nodes with --mode=all to run the application on each, or with "
+			   "--mode=single to run it on one");
+	return 0;
 }
 
 /* Notes in `identity` whether later starts require a secret (checks.c). Warns if --insecure ends that. */
@@ -284,17 +290,18 @@ static int make_node(struct fsd_start *st)
 static int open_log(struct fsd_start *st)
 {
 	const char *name = st->options->log;
-	char cwd[PATH_MAX] = "", path[2 * PATH_MAX];
+	char cwd[PATH_MAX] = "", *path = st->fs->daemon->log_path;
+	const size_t size = sizeof(st->fs->daemon->log_path);
 	int rv;
 
 	if (st->options->foreground && !name)
 		return 0;
 	if (!name)
-		snprintf(path, sizeof(path), "%s/%s/%s", st->data, FSD_STATE_DIR, FSD_LOG_FILE);
+		snprintf(path, size, "%s/%s/%s", st->data, FSD_STATE_DIR, FSD_LOG_FILE);
 	else if (name[0] == '/' || !getcwd(cwd, sizeof(cwd)))
-		snprintf(path, sizeof(path), "%s", name);
+		snprintf(path, size, "%s", name);
 	else
-		snprintf(path, sizeof(path), "%s/%s", cwd, name);
+		snprintf(path, size, "%s/%s", cwd, name);
 	rv = fsd_log_to(path);
 	if (rv)
 		return fsd_fail(st->errmsg, rv, "cannot open the log %s: %s", path, strerror(-rv));
@@ -323,20 +330,21 @@ static void warn_of_plain_tcp(const struct fsd_start *st)
 	    fsd_identity_is_local(&fs->daemon->identity))
 		return;
 	if (fs->daemon->tls) {
-		fsd_log('W', "this node also accepts plain TCP: mount it without --tls-also-plain "
-			     "when all members use TLS");
+		fsd_notice(st->options, 'W',
+			   "this node also accepts plain TCP: mount it without --tls-also-plain "
+			   "when all members use TLS");
 		return;
 	}
 	rlog_status(wrep_log(fs->wrep), &status);
-	fsd_log('W',
-		"nodes talk to other machines in plain TCP: anyone who can read the network can "
-		"read all databases%s; use --secret, or --insecure if you trust that network "
-		"address=%s",
-		status.open_until > (uint64_t)time(NULL)
-			? ", and any host can join during a node's first hour (end that with "
-			  "'dqlitefs member close')"
-			: "",
-		fs->daemon->identity.address);
+	fsd_notice(st->options, 'W',
+		   "nodes talk to other machines in plain TCP: anyone who can read the network can "
+		   "read all databases%s; use --secret, or --insecure if you trust that network "
+		   "address=%s",
+		   status.open_until > (uint64_t)time(NULL)
+			   ? ", and any host can join during a node's first hour (end that with "
+			     "'dqlitefs member close')"
+			   : "",
+		   fs->daemon->identity.address);
 }
 
 /* The value of --replace-after in milliseconds for raftlog, where 0 means never. */
@@ -468,6 +476,9 @@ static int start_replication(struct fsd_start *st)
 	fs->strict_reads = st->options->replica.strict_reads;
 	fs->daemon->config = st->options->config;
 	fs->daemon->missing_config = st->options->missing_config;
+	fs->daemon->is_config_empty = st->options->is_config_empty;
+	fs->daemon->is_of_setup = st->options->is_of_setup;
+	fs->daemon->starter = st->options->starter;
 	fs->follow_writer = follows_writer(st);
 	fs->commit_timeout_ms = st->options->raft.commit_timeout_ms
 					? st->options->raft.commit_timeout_ms
@@ -622,6 +633,8 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 		tell_of_lead(fs, options);
 		tell_of_voters(fs, options);
 		remember(&st, beneath_fd);
+		if (!st.has_raft)
+			fsd_bare_pass_on_owner(fs, options, beneath_fd, st.made_cluster);
 		fsd_bare_settle(fs, options, beneath_fd);
 		if (fs->daemon->identity.is_tiebreaker)
 			fsd_notice(

@@ -5,6 +5,7 @@
 #include <jansson.h>
 #include "mount/kernel.h"
 #include "mount/mount.h"
+#include "node/starter.h"
 #include "token.h"
 
 #define FSD_MATCH_MAX 64
@@ -20,7 +21,7 @@ enum fsd_files { FSD_FILES_REPLICATE, FSD_FILES_LOCAL, FSD_FILES_REFUSE };
 enum fsd_lead { FSD_LEAD_AS_BEFORE, FSD_LEAD_FOLLOWS, FSD_LEAD_STAYS };
 
 /* --mode. The parser has set `lead` and `cluster_locks` from it. */
-enum fsd_mode { FSD_MODE_UNSET, FSD_MODE_SINGLE, FSD_MODE_ALL };
+enum fsd_mode { FSD_MODE_UNSET, FSD_MODE_SINGLE, FSD_MODE_ALL, FSD_MODE_ANY };
 
 /* --role. Not given: a voter, unless the data directory holds a tiebreaker. */
 enum fsd_role { FSD_ROLE_UNSET, FSD_ROLE_VOTER, FSD_ROLE_STANDBY, FSD_ROLE_TIEBREAKER };
@@ -84,6 +85,10 @@ struct fsd_options {
 	uint64_t revoked_grace_ms; /* between SIGTERM and SIGKILL */
 	/* The configuration file that was read, and an optional one that is missing; NULL: none. */
 	const char *config, *missing_config;
+	bool is_config_empty; /* neither that file nor anything else has given an option */
+	bool lacks_mode;      /* none of --mode, --locks and --follow-writer was given */
+	enum fsd_starter starter;
+	bool is_of_setup; /* `setup` has a record of the mount point */
 	/* The words of the command line that a bare mount repeats, without the address (last_mount.h). */
 	json_t *lasting;
 	bool is_address_typed; /* the command line has --listen or --advertise */

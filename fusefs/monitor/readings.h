@@ -99,10 +99,12 @@ struct fsd_readings {
 	struct fsd_follow_state follow;
 	json_t *revoked; /* the last search of daemon/revoked.c for holders of revoked handles */
 	/* The rest is only for the status. */
-	bool is_drained;
+	bool is_drained, is_config_empty;
 	const char *config, *missing_config; /* or NULL */
 	const char *lost_own_file;	     /* or NULL: daemon/own_files.h */
 	json_t *paths, *locks, *facts;
+	json_t *starts;	  /* daemon/starts.h */
+	json_t *hidden;	  /* daemon/hidden.h */
 	json_t *machines; /* the names of each of `raft.members`: daemon/machine_names.h */
 	json_t *tour;	  /* as the status has it: daemon/app/tours.h */
 	pid_t hasty[FSD_HASTY_MAX]; /* processes that try to write without a pause */

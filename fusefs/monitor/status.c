@@ -342,8 +342,8 @@ static json_t *program_json(void)
 
 static json_t *config_json(const struct fsd_readings *r)
 {
-	return json_pack("{s:o, s:o}", "file", text_or_null_json(r->config), "missing",
-			 text_or_null_json(r->missing_config));
+	return json_pack("{s:o, s:o, s:b}", "file", text_or_null_json(r->config), "missing",
+			 text_or_null_json(r->missing_config), "empty", (int)r->is_config_empty);
 }
 
 static json_t *disk_json(const struct fsd_space *space)
@@ -445,6 +445,8 @@ static json_t *whole_json(const struct fsd_monitor *m, const struct fsd_readings
 	json_object_set_new(status, "can_write", json_boolean(r->can_write));
 	json_object_set_new(status, "disk", disk_json(&r->space));
 	json_object_set_new(status, "config", config_json(r));
+	json_object_set(status, "starts", r->starts);
+	json_object_set(status, "beneath", r->hidden);
 	json_object_set_new(status, "lost_own_file", text_or_null_json(r->lost_own_file));
 	json_object_set_new(status, "paths", json_incref(r->paths));
 	json_object_set_new(status, "reads", reads_json(m->fs, r));

@@ -114,10 +114,10 @@ def brief_help(section: Section, sections: list[Section]) -> list[str]:
     if len(whole) <= HEIGHT or not section.task:
         return whole
     lines = [f"dqlitefs {section.name}: {section.summary}", "", *whole[: whole.index("")]]
-    lines += ["Example:", f"  $ {section.examples[0]}", ""]
-    if rows := brief_rows(section):
-        lines += [*help_block(Block("option", rows)), ""]
-    lines.append(f"More: dqlitefs {section.name} --help")
+    rest = [*help_block(Block("option", rows)), ""] if (rows := brief_rows(section)) else []
+    rest.append(f"More: dqlitefs {section.name} --help")
+    room = HEIGHT - len(lines) - len(rest) - 2
+    lines += ["Example:", *(f"  $ {example}" for example in section.examples[: max(room, 1)]), "", *rest]
     if len(lines) > HEIGHT:
         raise ValueError(f"command {section.name}: -h has {len(lines)} lines; name fewer options in its @brief")
     return lines

@@ -13,6 +13,7 @@ unit_tests = {
   'test_fusefs_config': [fusefs],
   'test_fusefs_failover': [fusefs],
   'test_fusefs_family': [fusefs],
+  'test_fusefs_starts': [fusefs],
   'test_fusefs_older_peers': [fusefs],
   'test_fusefs_drift': [fusefs],
   'test_fusefs_escape': [fusefs],

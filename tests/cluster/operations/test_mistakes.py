@@ -57,7 +57,7 @@ def test_status_says_that_no_file_was_read(workspace):
     missing = workspace.base / "app.conf"
     node = Node(workspace, "n1", options=["--config", f"-{missing}"]).start()
     until("it leads", lambda: node.status()["leads"])
-    assert node.status()["config"] == {"file": None, "missing": str(missing)}
+    assert node.status()["config"] == {"file": None, "missing": str(missing), "empty": False}
     seen_everywhere([node], "config-missing", "too-few-voters")
     assert f"no configuration file was read: {missing}" in succeeds("status", node.mnt, "--check").out
     fails("there is no configuration file", "mount", node.mnt, "--config", f"-{missing}", "--check")

@@ -56,7 +56,7 @@ def line(workspace):
 def test_options_that_any_file_system_takes_are_accepted(line):
     result = line.mount(
         "relatime,strictatime,lazytime,norelatime,nolazytime,atime,diratime,iversion,silent,async,exec,nomand,"
-        'user=nobody,X-mount.mkdir,x-note="a,b",nodiratime',
+        'mode=all,user=nobody,X-mount.mkdir,x-note="a,b",nodiratime',
         "-n",
         "-t",
         "fuse.dqlitefs",
