@@ -71,6 +71,10 @@ def completion_cases(sections: list[Section]) -> str:
     words = {"": ["help", *(command.name for command in commands)], "help": [section.name for section in sections]}
     for command in commands:
         words[command.name] = [name for form in command.subcommands for name in form.split()[0].split("|")]
+        # The positions on the command line at which a running node's mount point can stand.
+        forms = [usage.split()[2:] for usage in command.usages] + [form.split() for form in command.subcommands]
+        places = {i + 2 for form in forms for i, word in enumerate(form) if word.strip("[]") == "MOUNTPOINT"}
+        words[f"{command.name} MOUNTPOINT"] = [] if command.name == "mount" else sorted(map(str, places))
         words[f"{command.name} -"] = ["--help", *(option.flag for option in command.options)]
         for option in command.options:
             if re.fullmatch(r"[a-z0-9|]+", option.value):

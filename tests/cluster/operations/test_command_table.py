@@ -5,7 +5,7 @@ import shlex
 import sys
 
 import pytest
-from harness import PROGRAM, TOP, run
+from harness import PROGRAM, TOP, Node, run
 
 sys.path.append(str(TOP / "scripts" / "commands"))
 import render  # noqa: E402
@@ -166,6 +166,21 @@ def test_completion_offers_commands_subcommands_options_and_choices(tmp_path):
     for line in expected:
         script += f"COMP_WORDS=(dqlitefs {line}); COMP_CWORD={len(line.split())}; _dqlitefs; echo ${{COMPREPLY[*]}}\n"
     assert dict(zip(expected, run(["bash", "-c", script]).out.splitlines())) == expected
+
+
+def test_completion_offers_mount_points_where_a_command_takes_one(tmp_path, workspace):
+    node = Node(workspace, "my node").start()
+    offered = {"status": True, "member list": True, "import old": True, "mount": False, "backup /mnt": False}
+    script = f"source {generated(tmp_path, 'bash')}\n"
+    for line in offered:
+        script += f"COMP_WORDS=(dqlitefs {line} {workspace.base}/m); COMP_CWORD={len(line.split()) + 1}; _dqlitefs\n"
+        script += 'echo "${COMPREPLY[*]}"\n'
+    printed = [shlex.split(line) for line in run(["bash", "-c", script]).out.splitlines()]
+    assert printed == [[str(node.mnt)] * is_offered for is_offered in offered.values()]
+
+
+def test_short_help_of_mount_starts_three_nodes():
+    assert run([PROGRAM, "mount", "-h"]).out.count("--mode=all --secret key --listen") == 3
 
 
 def test_manual_page_has_every_option(tmp_path):
