@@ -1,4 +1,4 @@
-"""The commands of the tutorial work as they stand there, and print what the page shows."""
+"""The commands of the README and the tutorial work as they stand there, and print what the page shows."""
 
 import re
 
@@ -34,12 +34,21 @@ def shows(shown, real):
     return re.fullmatch(r"(?:.*\n)*".join(map(re.escape, parts)), comparable(real)) is not None
 
 
-def test_commands_print_what_the_page_shows(workspace):
-    steps = steps_of((TOP / "docs" / "tutorial.md").read_text())
-    for command in "dqlitefs run", "dqlitefs drill", "kill -9", "dqlitefs umount", "dqlitefs restore":
+def check_page(workspace, page, *commands):
+    steps = steps_of((TOP / page).read_text())
+    for command in commands:
         assert any(step.command.startswith(command) for step in steps), command
     for shown, real in zip(steps, play(steps, workspace), strict=True):
         assert shows(shown, real), f"$ {shown.command}the page shows:\n{shown.output}but it printed:\n{real.output}"
+
+
+def test_readme_mounts_three_nodes_and_writes_on_after_unmounting_the_leader(workspace):
+    check_page(workspace, "README.md", "dqlitefs mount", "sqlite3", "ls", "dqlitefs leads a", "umount a")
+
+
+def test_commands_print_what_the_page_shows(workspace):
+    commands = "dqlitefs run", "dqlitefs drill", "kill -9", "dqlitefs umount", "dqlitefs restore"
+    check_page(workspace, "docs/tutorial.md", *commands)
 
 
 def test_wrong_output_and_failing_command_are_noticed(workspace):

@@ -4,6 +4,7 @@ import json
 import re
 
 import pytest
+from debian import TOP
 from small_app import DATA, TOURED, UNTRIED, App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
 
@@ -291,3 +292,16 @@ def test_shared_directory_is_undone_only_as_far_as_asked(machines, apps):
     assert "m2" not in first.must("--undo --machine m2")
     refused(first.setup("--undo --machine m2"), "m2 is still a member")
     assert "is a plain directory" in first.must("--undo --machine m2")
+
+
+def test_readme_leads_from_three_machines_to_a_drill(machines, apps):
+    first, second, third = machines
+    readme = (TOP / "README.md").read_text()
+    first.sh("mkdir /var/lib/dqlite; sqlite3 /var/lib/dqlite/app.db 'CREATE TABLE t(x)'")
+    first.sh(re.search(r"^dqlitefs setup .*", readme, re.M)[0])
+    stopped = first.run(re.search(r"`(dqlitefs umount .*?)`", readme)[1])
+    assert stopped.code == 0, stopped
+    second.sh("sqlite3 /var/lib/dqlite/app.db 'INSERT INTO t VALUES(42)'")
+    first.sh(re.search(r"run: (.*)", stopped.err)[1])
+    wait("all are well", lambda: third.sh("dqlitefs status /var/lib/dqlite --check=strict"))
+    assert first.sh("sqlite3 /var/lib/dqlite/app.db 'SELECT x FROM t'") == "42"
