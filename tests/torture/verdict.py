@@ -39,17 +39,25 @@ def check_account(history, workloads, tree):
             yield f"{sight['where']} saw {last} at position {count} of {path}, which is no prefix of its final history"
 
 
-def succeed(*arguments):
-    """Runs a command until it succeeds: even without a fault, a busy machine can cause an election."""
+def upheavals(nodes):
+    """Changes with each election, and whenever a node becomes stale."""
+    return [(status["term"], status["reads"]["stale_periods"]) for status in (node.status() for node in nodes)]
+
+
+def succeed(nodes, *arguments):
+    """Runs a command that needs these nodes. Even without a fault, a busy machine can cause an election or make a node
+    stale. Only a failure beside that is repeated."""
 
     def has_succeeded():
+        before = upheavals(nodes)
+        wait_fresh(nodes)
         result = run(harness.PROGRAM, *arguments)
-        if result.code not in (0, 1):
-            raise harness.Hang(f"{arguments[0]}: {result}")
+        if result.code and (result.code != 1 or upheavals(nodes) == before):
+            raise harness.Hang(f"{arguments[0]} fails without a fault: {result}")
         assert result.code == 0, result
-        return result
+        return True
 
-    return wait(f"{arguments[0]} succeeds", has_succeeded)
+    wait(f"{arguments[0]} succeeds", has_succeeded)
 
 
 def check_copies(arena, tree):
@@ -66,11 +74,11 @@ def check_copies(arena, tree):
         return is_archived()
 
     wait(f"the archive reaches entry {goal}", lambda: is_archived() or write_and_look())
-    succeed("restore", arena.archive, base / "restored")
-    succeed("backup", arena.nodes[-1].mnt, base / "backup.tar")
+    succeed([], "restore", arena.archive, base / "restored")
+    succeed(arena.nodes, "backup", arena.nodes[-1].mnt, base / "backup.tar")
     unpack(base / "backup.tar", base / "unpacked")
     new = Node(arena.workspace, "new").start(timeout=PATIENCE_SECONDS)
-    succeed("restore", base / "backup.tar", new.mnt, "--force")
+    succeed([new], "restore", base / "backup.tar", new.mnt, "--force")
     copies = {"the restored archive": base / "restored", "the backup": base / "unpacked", "the new cluster": new.mnt}
     for name, root in copies.items():
         if difference := content.differences(arena.survey(root), tree):
@@ -94,11 +102,11 @@ def clear_rounds(arena):
     wait("the directories of interrupted rounds are removed", is_clear)
 
 
-def wait_fresh(arena):
+def wait_fresh(nodes):
     """Under load a node may stay stale. Without load it must not."""
 
     def are_fresh():
-        for node in arena.nodes:
+        for node in nodes:
             reads = node.status()["reads"]
             assert reads["fresh"] or reads["mode"] == "eventual", f"{node}: {reads['stale_because']}"
         return True
@@ -107,7 +115,7 @@ def wait_fresh(arena):
 
 
 def check_all(arena):
-    wait_fresh(arena)
+    wait_fresh(arena.nodes)
     if posix_calls.PosixCalls.name in arena.workloads:
         yield from posix_calls.check_errors(arena, promises.RETURN_SECONDS)
         clear_rounds(arena)
@@ -115,7 +123,7 @@ def check_all(arena):
     yield from check_account(arena.history.refresh(), arena.workloads, tree)
     yield from promises.check_fresh_reads(arena, tree)
     yield from promises.check_survivors(arena)
-    succeed("verify", arena.nodes[0].mnt)
+    succeed(arena.nodes, "verify", arena.nodes[0].mnt)
     if Maintenance.name in arena.workloads:
         yield from check_copies(arena, tree)
     yield from check_restart(arena, tree)

@@ -46,13 +46,14 @@ def trio(workspace):
 
 
 def wait_rows(node, rows="20|78000", db="app.db"):
-    def reads():
-        with contextlib.suppress(SqlError):
-            assert sql(node, db, ROWS, busy_ms=5000) == rows
-            return True
-        return False
+    """A query may fail during a repair. The first one that succeeds must be right."""
 
-    until(f"{node} reads the database", reads)
+    def query():
+        with contextlib.suppress(SqlError):
+            return [sql(node, db, ROWS, busy_ms=5000)]
+        return None
+
+    assert until(f"{node} reads the database", query) == [rows]
 
 
 def wait_verified(cluster):

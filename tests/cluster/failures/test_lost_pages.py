@@ -139,7 +139,8 @@ def test_unseen_writer_that_lost_its_pages_meets_no_journal_of_another(cluster, 
             try:
                 following.execute("INSERT INTO t VALUES('next')")
             except SqlError as error:
-                assert error.code == "SQLITE_CANTOPEN", error
+                if error.code != "SQLITE_CANTOPEN":
+                    raise
                 return False
             return True
 

@@ -91,7 +91,8 @@ def test_an_expected_writer_gets_the_delegation_before_its_snapshot(three, pool)
         write_often(b)
         a.execute("UPDATE t SET x=0")
         before = three.nodes[1].status()["delegations"]["grants"]
-        assert b.value("SELECT x FROM t") == 0
+        if (x := b.value("SELECT x FROM t")) != 0:
+            pytest.fail(f"a read after the commit finds {x}")  # until() would repeat after an assertion
         return three.nodes[1].status()["delegations"]["grants"] > before
 
     until("a handover ends before the read gives up", read_brings_it)

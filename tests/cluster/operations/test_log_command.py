@@ -5,7 +5,8 @@ import subprocess
 
 import pytest
 
-from harness import PROGRAM, Node, run, sql, until
+from fetching import outgrow
+from harness import PROGRAM, Connection, Node, run, sql, until
 from log_contents import log, objects
 
 SEGMENT = "segment-0000000000000001.log"
@@ -186,12 +187,27 @@ def test_compacted_log_gives_what_status_said(workspace, killed):
         if entry["index"] <= snapshot["index"]:
             assert entry.get("effect") is None, entry
     for database in snapshot["databases"]:
-        assert database["index"] <= summary["last_index"] and database["wal_frames"] >= 0
+        assert database["index"] <= summary["last_index"]
+        assert database["name"] == "wal.db" or database["wal_frames"] == 0
 
     text = log(node).out
     assert f"snapshot at index {snapshot['index']}, term {snapshot['term']}" in text
     for database in status["databases"]:
         assert database["checksum"] in text
+
+
+def test_snapshot_counts_the_frames_that_only_the_wal_has(workspace):
+    node = Node(workspace, "n1", options=["--log-size", "4M"]).start().wait_settled()
+    sql(node, "wal.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
+    with Connection(node, "wal.db", busy_ms=5000) as connection:
+        for i in range(3):
+            connection.execute(f"INSERT INTO t VALUES({i})")  # one frame each
+        outgrow(node, "other.db")
+        node.kill9()
+        connection.kill9()
+    run(["umount", "-l", str(node.mnt)])
+    (snapshot,) = objects(log(node, "--json"))["snapshot"]
+    assert {each["name"]: each["wal_frames"] for each in snapshot["databases"]}["wal.db"] == 3
 
 
 def test_damaged_snapshot_is_named(stopped):

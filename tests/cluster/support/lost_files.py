@@ -28,13 +28,14 @@ def restart(cluster):
 
 
 def wait_content(node, name, content=CONTENT):
-    def reads():
-        with contextlib.suppress(OSError):
-            assert node.path(name).read_bytes() == content
-            return True
-        return False
+    """A read may fail during a repair. The first one that succeeds must be right."""
 
-    until(f"{node} reads {name}", reads)
+    def read():
+        with contextlib.suppress(OSError):
+            return [node.path(name).read_bytes()]
+        return None
+
+    assert until(f"{node} reads {name}", read) == [content]
 
 
 def repairs(node):

@@ -9,7 +9,8 @@ from scenario import succeeded, wait
 
 DIRECTORY = "/var/www/moodledata"  # the policy lets Apache write here
 TYPE = "httpd_sys_rw_content_t"
-SETUP = f"dqlitefs setup {DIRECTORY} --service apache2 --listen 10.0.0.1 --election-timeout 20000"
+ELECTION_SECONDS = 20
+SETUP = f"dqlitefs setup {DIRECTORY} --service apache2 --listen 10.0.0.1 --election-timeout {ELECTION_SECONDS * 1000}"
 PAGE = f"""<?php
 $db = new SQLite3('{DIRECTORY}/app.db');
 $db->enableExceptions(true);
@@ -42,13 +43,6 @@ def assert_refusals_spare_the_application(machine):
     assert succeeded(machine.sh(f"restorecon -RF {DIRECTORY}; systemctl show -P MainPID apache2")) == pid
 
 
-def undo(machine):
-    """False: the leader is new. It removes no member for an election timeout, which is long here."""
-    result = machine.sh(f"dqlitefs setup {DIRECTORY} --undo")
-    assert result.code == 0 or "busy with another change" in result.err, result
-    return result.code == 0
-
-
 @pytest.mark.soak
 def test_confined_web_server_moves_to_a_standby_and_survives_the_undo(directory):
     with Enforcing(directory, 1, PROGRAM) as first, Enforcing(directory, 2, PROGRAM) as second:
@@ -70,7 +64,9 @@ def test_confined_web_server_moves_to_a_standby_and_survives_the_undo(directory)
         succeeded(second.sh(f"dqlitefs transfer {DIRECTORY} --to 10.0.0.2:7000"))
         assert_commits(second, 3)
 
+        # A new leader removes no member for an election timeout, by its own clock.
+        succeeded(second.sh(f"sleep {ELECTION_SECONDS}"))
         for machine in first, second:
-            wait("the undo has ended", lambda: undo(machine))
+            succeeded(machine.sh(f"dqlitefs setup {DIRECTORY} --undo"))
         assert second.sh(f"findmnt {DIRECTORY}").code == 1
         assert_commits(second, 4)
