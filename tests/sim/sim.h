@@ -69,7 +69,7 @@ struct node {
 	bool stands_by; /* it wants no vote */
 	uint16_t zone;	/* 0: it does not say */
 	bool former;	/* its version knows no levels, neither its own nor those of others */
-	unsigned reads, needs;	     /* levels: of its version; of its log when it stopped */
+	unsigned reads, needs;	     /* levels: of its version; the last that its log has stored */
 	bool greeted[SIM_NODES_MAX]; /* and been greeted by */
 	uint64_t missing;	     /* the first entry that its files lack; 0: none */
 	uint64_t again_ms;	     /* as server->lead.yield_ms was last */

@@ -63,9 +63,16 @@ void simformat_disconnect(struct node *n)
 		n->greeted[i] = n->sim->nodes[i].greeted[n->number] = false;
 }
 
+/* The log reports a new level as soon as it begins to store it. A power failure can still lose that one. */
+static void note_stored_level(struct node *n)
+{
+	if (!rlog_log_owes_meta(n->log))
+		n->needs = rlog_log_format(n->log);
+}
+
 void simformat_stop(struct node *n)
 {
-	n->needs = rlog_log_format(n->log);
+	note_stored_level(n);
 	simformat_disconnect(n);
 }
 
@@ -81,10 +88,14 @@ static void greet(struct node *a, struct node *b)
 
 void simformat_round(struct sim *sim)
 {
-	for (unsigned i = 0; i < sim->count; i++)
+	for (unsigned i = 0; i < sim->count; i++) {
+		if (sim->nodes[i].server == NULL)
+			continue;
+		note_stored_level(&sim->nodes[i]);
 		for (unsigned j = 0; j < i; j++)
-			if (sim->nodes[i].server != NULL && sim->nodes[j].server != NULL)
+			if (sim->nodes[j].server != NULL)
 				greet(&sim->nodes[i], &sim->nodes[j]);
+	}
 }
 
 bool simformat_joins(struct node *n, const struct node *leader)
@@ -137,6 +148,7 @@ void simformat_applied(struct node *n, uint64_t submission)
 	const unsigned level = n->sim->levels[submission];
 
 	n->sim->counts->newer_entries += level > 1;
+	note_stored_level(n);
 	if (level > n->reads || level > rlog_log_format(n->log))
 		simcheck_fail(n->sim->check,
 			      "node %u reads level %u, its log says %u, and it has submission %llu "
