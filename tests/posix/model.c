@@ -1004,13 +1004,54 @@ static bool create_file(struct step *s, bool is_late)
 	return true;
 }
 
-/* Has another node begun to overwrite the database? Only its commit revokes descriptors, and a stale node applies that late. */
+/* Has the call's node opened the call's name without being stale, between `change` and the call? */
+static bool has_seen(const struct step *s, const struct posix_call *change)
+{
+	const struct posix_history *h = s->history;
+
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if (c->node == s->call->node && c->verb == CALL_OPEN && !c->error && !c->is_stale &&
+		    c->ended && c->began > change->ended && c->ended < s->call->began &&
+		    !strcmp(c->path, s->call->path))
+			return true;
+	return false;
+}
+
+/* The same since the call that has surely committed the version: its truncate(2), or the close of its descriptor. */
+static bool has_seen_commit(const struct step *s, const struct posix_version *v)
+{
+	const struct posix_history *h = s->history;
+	const struct posix_call *writer = &h->calls[v->call];
+	const unsigned file = posix_call_has_file(writer) ? writer->file : v->call;
+
+	for (const struct posix_call *c = writer; c < h->calls + h->count; c++)
+		if (writer->verb == CALL_TRUNCATE ? c == writer
+						  : c->verb == CALL_CLOSE && c->file == file)
+			return c->ended && !c->error && has_seen(s, c);
+	return false;
+}
+
+static bool replaces_content(const struct step *s, const struct posix_version *v)
+{
+	while (v->age) {
+		v = version_at(s, v->previous);
+		if (v->content.size || v->is_unspecified)
+			return true;
+	}
+	return false;
+}
+
+/* Has another node changed the database in a way that the caller's node has yet to apply? That revokes descriptors. A fresh node lacks
+ * only what is not committed. A stale node can also lack an overwrite that it has not seen. */
 static bool is_overwritten_elsewhere(const struct step *s, unsigned inode)
 {
 	const struct posix_inode *n = inode_at(s, inode);
+	const struct posix_version *newest = version_at(s, n->newest);
 
-	return n->has_held_database && (n->committed != n->newest || s->call->is_stale) &&
-	       version_at(s, n->newest)->node != s->call->node;
+	if (!n->has_held_database || newest->node == s->call->node)
+		return false;
+	return n->committed != n->newest ||
+	       (s->call->is_stale && replaces_content(s, newest) && !has_seen_commit(s, newest));
 }
 
 static bool open_found(struct step *s, unsigned inode)
@@ -1316,19 +1357,6 @@ static bool overtakes(const struct step *s, const char *name)
 	       (strcmp(s->call->path, name) != 0 || may_lose_its_file(s));
 }
 
-/* Has the call's node opened the call's name without being stale, between `change` and the call? */
-static bool has_seen(const struct step *s, const struct posix_call *change)
-{
-	const struct posix_history *h = s->history;
-
-	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
-		if (c->node == s->call->node && c->verb == CALL_OPEN && !c->error && !c->is_stale &&
-		    c->ended && c->began > change->ended && c->ended < s->call->began &&
-		    !strcmp(c->path, s->call->path))
-			return true;
-	return false;
-}
-
 /* May a stale node have missed an earlier change of the call's name, or the removal of another link to its file? */
 static bool has_missed_a_change(const struct step *s)
 {
@@ -1350,46 +1378,64 @@ static bool has_missed_a_change(const struct step *s)
 	return false;
 }
 
-/* The kernel repeats a call once after ESTALE. A rename onto the name can cause two: see fusefs/ops/lookup.h. */
+/* How many of the kernel's lookups for the call `other` can spoil. A rename onto the name can spoil two: see fusefs/ops/lookup.h. */
+static unsigned lookups_spoiled_by(const struct step *s, const struct posix_call *other)
+{
+	const struct posix_call *calls = s->history->calls;
+	const bool is_here = other->node == s->call->node;
+	const bool opens_or_creates =
+		s->call->verb == CALL_OPEN && (s->call->flags & (O_CREAT | O_EXCL)) == O_CREAT;
+
+	if (other->error || !overlaps(s, other) || other->verb >= CALL_LINK ||
+	    (other->verb == CALL_RENAME && !strcmp(other->path, other->target)))
+		return 0;
+	if (exchanges(other))
+		return (is_here ? 1 : 2) *
+		       (overtakes(s, other->path) || overtakes(s, other->target));
+	if (is_here)
+		return other->verb >= CALL_UNLINK &&
+		       overtakes(s, other->verb == CALL_RENAME ? other->target : other->path);
+	if (other->verb >= CALL_UNLINK)
+		return overtakes(s, other->path) + 2 * overtakes(s, other->target);
+	if (other->verb == CALL_CLOSE && (calls[other->file].flags & O_TRUNC))
+		return overtakes(s, calls[other->file].path);
+	return other->verb == CALL_SYMLINK && opens_or_creates &&
+	       !strcmp(s->call->path, other->path);
+}
+
+/* A stale node refuses a writer while it applies another node's change of the name, however often the kernel asks. That change may
+ * precede the call or run beside it. */
+static bool is_refused_writer(const struct step *s)
+{
+	const struct posix_history *h = s->history;
+
+	if (s->call->verb != CALL_OPEN || only_reads(s->call) || !s->call->is_stale)
+		return false;
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		if (c->node != s->call->node && lookups_spoiled_by(s, c))
+			return true;
+	return has_missed_a_change(s);
+}
+
+/* The kernel repeats a call once after ESTALE. */
 static bool is_overtaken(struct step *s)
 {
 	const struct posix_history *h = s->history;
 	const enum posix_verb verb = s->call->verb;
-	const bool opens_or_creates =
-		verb == CALL_OPEN && (s->call->flags & (O_CREAT | O_EXCL)) == O_CREAT;
 	unsigned changes = 0;
 
 	if (!got(s, ESTALE) ||
 	    (verb != CALL_OPEN && verb != CALL_CAT && verb != CALL_TRUNCATE && verb != CALL_CHMOD &&
 	     verb != CALL_LINK && (verb != CALL_STAT || !has_named_database(s))))
 		return false;
-	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++) {
-		if (c->error || !overlaps(s, c) || c->verb >= CALL_LINK ||
-		    (c->verb == CALL_RENAME && !strcmp(c->path, c->target)))
-			continue;
-		if (exchanges(c))
-			changes += (c->node == s->call->node ? 1 : 2) *
-				   (overtakes(s, c->path) || overtakes(s, c->target));
-		else if (c->node == s->call->node)
-			changes += c->verb >= CALL_UNLINK &&
-				   overtakes(s, c->verb == CALL_RENAME ? c->target : c->path);
-		else if (c->verb >= CALL_UNLINK)
-			changes += overtakes(s, c->path) + 2 * overtakes(s, c->target);
-		else if (c->verb == CALL_CLOSE && (h->calls[c->file].flags & O_TRUNC))
-			changes += overtakes(s, h->calls[c->file].path);
-		else if (c->verb == CALL_SYMLINK && opens_or_creates)
-			changes += !strcmp(s->call->path, c->path);
-	}
+	for (const struct posix_call *c = h->calls; c < h->calls + h->count; c++)
+		changes += lookups_spoiled_by(s, c);
 	/* A link spends the kernel's retry on its new name, if the kernel has cached that as missing (fusefs/core/name_cache.c). */
 	if (changes == 1 && (is_renamed_database(s) || overwrites_own_database(s) ||
 			     (s->call->is_stale && has_missed_a_change(s)) ||
 			     (verb == CALL_LINK && has_named_database(s))))
 		changes++;
-	/* A stale node refuses a writer while it applies the removal of the file, however often the kernel asks. */
-	if (verb == CALL_OPEN && (s->call->flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY &&
-	    s->call->is_stale && has_missed_a_change(s))
-		changes = 2;
-	return changes >= 2 && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
+	return (changes >= 2 || is_refused_writer(s)) && excuse(s, DIFFERENCE(OVERTAKEN_OPEN));
 }
 
 /* May the open create its file on its own node alone? Where only the leader writes, any open may while no leader is known. */

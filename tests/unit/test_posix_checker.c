@@ -884,6 +884,46 @@ static void open_on_a_stale_node_may_fail_after_a_replacement_only_for_a_writer(
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
 }
 
+static void writer_on_a_stale_node_may_fail_beside_one_removal_by_another_node(void **state)
+{
+	unsigned removal, slow;
+
+	make("c.db", CALL_COPY, 'x');
+	removal = ON(2, CALL_UNLINK, .path = "c.db");
+	slow = ON(1, CALL_OPEN, .path = "c.db", .flags = O_RDWR, .error = ESTALE, .is_stale = true);
+	beside(slow);
+	assert_calmly_needs(OVERTAKEN_OPEN);
+	history.calls[slow].is_stale = false;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	history.calls[slow].is_stale = true;
+	history.calls[removal].node = 1;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+}
+
+static void write_is_revoked_on_a_stale_node(void)
+{
+	const unsigned file = ON(1, CALL_OPEN, .path = "a", .flags = O_RDWR, .is_stale = true);
+
+	ON(1, CALL_WRITE, .file = file, .tag = 'z', .error = ESTALE);
+}
+
+static void stale_node_revokes_a_descriptor_only_for_an_overwrite_that_it_has_not_seen(void **state)
+{
+	unsigned copier;
+
+	make("a", CALL_COPY, 'x');
+	write_is_revoked_on_a_stale_node();
+	assert_calmly_wrong();
+	copier = opened(0, "a", O_WRONLY | O_TRUNC);
+	ON(0, CALL_COPY, .file = copier, .tag = 'y');
+	ON(0, CALL_CLOSE, .file = copier);
+	write_is_revoked_on_a_stale_node();
+	assert_calmly_needs(REVOKED_DATABASE);
+	opened(1, "a", O_RDONLY);
+	write_is_revoked_on_a_stale_node();
+	assert_calmly_wrong();
+}
+
 static void open_of_a_renamed_database_may_fail_beside_one_removal(void **state)
 {
 	make("c.db", CALL_COPY, 'x');
@@ -1273,6 +1313,8 @@ int main(void)
 		TEST(open_on_a_stale_node_may_fail_after_one_removal_and_beside_another),
 		TEST(descriptor_may_be_revoked_by_an_overwrite_that_began_before_its_open),
 		TEST(open_on_a_stale_node_may_fail_after_a_replacement_only_for_a_writer),
+		TEST(writer_on_a_stale_node_may_fail_beside_one_removal_by_another_node),
+		TEST(stale_node_revokes_a_descriptor_only_for_an_overwrite_that_it_has_not_seen),
 		TEST(open_of_a_renamed_database_may_fail_beside_one_removal),
 		TEST(open_may_fail_beside_a_rename_of_a_database_only),
 		TEST(rename_to_itself_may_fail_only_while_another_node_changes_the_type),
