@@ -11,6 +11,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent / "cluster/support"))
 pytest_plugins = ["soak_marker"]
 
 SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "dqlitefs-world"
+LOG_SIMULATOR = SIMULATOR.parents[2] / "dqlitefs-sim"
 SEEDS = 1000  # at most: a run ends at its first finding
 NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited"]
 NAMED += ["tiebreaker-keeps-lead", "settings-not-in-snapshot", "refill-unnoticed", "touch-drops-pages"]
@@ -106,6 +107,19 @@ def test_first_rename_may_report_a_write_that_a_restart_has_lost():
 def test_write_succeeds_if_a_removal_overtakes_its_commit():
     status, output = simulate("--seed", 1218883553)
     assert status == 0, output
+
+
+def test_stale_node_may_refuse_a_writer():
+    status, output = simulate("--seed", 30961693)  # its open runs beside a removal
+    assert status == 0, output
+    status, output = simulate("--seed", 1249324235, "--set", "cluster-locks=1")  # it has read outdated data
+    assert status == 0, output
+
+
+@pytest.mark.parametrize("seed", [32000667, 33000472])
+def test_power_may_fail_while_a_log_stores_its_format_level(seed):
+    result = subprocess.run([LOG_SIMULATOR, "--seed", str(seed)], capture_output=True, text=True)
+    assert result.returncode == 0, result
 
 
 def test_higher_seeds_have_a_tiebreaker_and_settings():

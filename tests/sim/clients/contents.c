@@ -47,6 +47,8 @@ static int write_pieces(int fd, struct bytes content, uint64_t off, struct copy_
 		const ssize_t n = sys_pwrite(fd, content.data + done,
 					     MIN(piece, content.len - done), off + done);
 
+		if (span)
+			span->file_id = sys_file_id(fd);
 		if (n < 0 && n != -EINTR)
 			return (int)n;
 		if (span && !done && n > 0)
@@ -99,8 +101,8 @@ static int copy(const char *path, struct bytes content, bool *written, struct co
 		return fd;
 	process_defer_kill(span); /* a killed copier could not clean up */
 	if (span)
-		*span = (struct copy_span){process_node()->life, SIM_NEVER, SIM_NEVER,
-					   process_node()->first_commits};
+		*span = (struct copy_span){process_node()->life, SIM_NEVER, SIM_NEVER, sim_now(),
+					   sys_file_id(fd)};
 	rv = write_pieces(fd, content, 0, span);
 	if (written)
 		*written = !rv;

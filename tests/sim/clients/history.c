@@ -152,13 +152,16 @@ void generation_seen(struct generation *g, uint64_t opened_at)
 	generation_show(g);
 }
 
+bool timeline_may_show_void(const struct timeline *t, uint64_t opened_at)
+{
+	return !is_before(newest_void(t)->superseded_at[process_node()->index], opened_at);
+}
+
 void void_seen(struct timeline *t, uint64_t opened_at)
 {
-	const unsigned node = process_node()->index;
-
-	if (is_before(newest_void(t)->superseded_at[node], opened_at))
+	if (!timeline_may_show_void(t, opened_at))
 		sim_finding("%s is absent or empty on node %u, which had shown its content",
-			    t->path, node);
+			    t->path, process_node()->index);
 	check_generation_is_fresh(newest_void(t), opened_at);
 }
 

@@ -64,6 +64,8 @@ void timeline_init(struct timeline *t, const char *path);
 struct generation *timeline_find(const struct timeline *t, unsigned serial);
 /* Could the name be void at the end, if nothing more happens? */
 bool timeline_may_be_void(const struct timeline *t);
+/* Could this node show it void to a program that opened it at `opened_at`? */
+bool timeline_may_show_void(const struct timeline *t, uint64_t opened_at);
 
 struct generation *generation_begin(struct timeline *t, bool is_void); /* OUTCOME_OPEN */
 void generation_end(struct generation *g, enum outcome outcome);

@@ -16,13 +16,25 @@ static void await_turn(void)
 	runner = process_self();
 }
 
-/* With --reads=eventual, another node's last commit can arrive while a writer waits for its lock. */
-static bool may_lack_last_commit(void)
+/* The last commit, if this node has yet to show it; or NULL. */
+static const struct version *unseen_commit(void)
 {
 	const struct version *last = baton.timeline.known->tip;
 
-	return !sim_node_reads_fresh(process_node()) && last &&
-	       !last->seen_at[process_node()->index];
+	return last && !last->seen_at[process_node()->index] ? last : NULL;
+}
+
+/* A writer that has read outdated data is refused. Only a stale node lets it read that, whatever has made the node stale. */
+static void judge_refusal(const struct version *unseen, uint64_t began_at)
+{
+	const struct sim_node *node = process_node();
+
+	if (!unseen)
+		expect_no_error(baton.timeline.path, "it is locked, although nobody else uses it");
+	else if (sim_node_is_undisturbed(node) && change_is_due(&unseen->change, began_at))
+		change_missed(
+			"%s on node %u, which is fresh, is locked, although nobody else uses it",
+			baton.timeline.path, node->index);
 }
 
 static int take_turn(struct connection *c)
@@ -30,12 +42,13 @@ static int take_turn(struct connection *c)
 	const bool was_undisturbed = sim_node_is_undisturbed(process_node());
 	int rc = c->db ? SQLITE_OK : connection_open(c);
 	const bool writes = !rc && !sim_one_in(4);
-	const bool may_be_outdated = writes && may_lack_last_commit();
+	const struct version *unseen = writes ? unseen_commit() : NULL;
+	const uint64_t began_at = history_now();
 
 	if (!rc)
 		rc = writes ? connection_write(c) : connection_read(c, false);
-	if (rc == SQLITE_BUSY && was_undisturbed && !sim_has_sickness() && !may_be_outdated)
-		expect_no_error(baton.timeline.path, "it is locked, although nobody else uses it");
+	if (rc == SQLITE_BUSY && was_undisturbed && !sim_has_sickness())
+		judge_refusal(unseen, began_at);
 	if (!rc)
 		sim_count("transactions in turn without a busy timeout");
 	return rc;

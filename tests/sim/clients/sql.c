@@ -75,7 +75,8 @@ static bool meets_unfinished_copy(struct connection *c, uint64_t since)
 		const struct copy_span *copy = &c->databases[i]->fillings[node->index];
 
 		if (copy->life == node->life && since < copy->last_at &&
-		    (c->opened_at < copy->first_at || copy->first_commits != node->first_commits)) {
+		    (c->opened_at < copy->first_at ||
+		     sim_first_commit_at(node, copy->file_id) >= copy->opened_ns)) {
 			sim_count(
 				"known limit: a connection met an unfinished copy into a new file");
 			c->has_met_copy = true;
@@ -152,6 +153,7 @@ static int step(struct connection *c, sqlite3_stmt *s)
 struct value {
 	int64_t number;
 	char text[SQL_BYTES];
+	bool has_failed_late; /* the statement's commit got an I/O error after this row */
 };
 
 /* The first value of a result that has a row. */
@@ -173,7 +175,7 @@ static SIM_PRINTF(3) int query(struct connection *c, struct value *out, const ch
 		out->number = sqlite3_column_int64(s, 0);
 		snprintf(out->text, sizeof(out->text), "%s", sqlite3_column_text(s, 0));
 	}
-	c->has_lost_pragma |= sqlite3_finalize(s) == SQLITE_IOERR && rc == SQLITE_ROW;
+	out->has_failed_late = sqlite3_finalize(s) == SQLITE_IOERR && rc == SQLITE_ROW;
 	return rc == SQLITE_ROW ? SQLITE_OK : rc;
 }
 
@@ -210,6 +212,8 @@ static int configure(struct connection *c, unsigned i)
 		return rc;
 	/* Entering or leaving WAL mode is a write, and needs the database alone. */
 	rc = query(c, &mode, "PRAGMA %s.journal_mode=%s", schemas[i], mode_words[c->mode]);
+	c->has_lost_pragma |= mode.has_failed_late && c->mode == JOURNAL_WAL &&
+			      timeline_may_show_void(&c->databases[i]->timeline, c->opened_at);
 	if (!rc && strcmp(mode.text, mode_words[c->mode]))
 		rc = SQLITE_BUSY;
 	return rc == SQLITE_BUSY && c->synchronous && c->mode < JOURNAL_MEMORY ? SQLITE_OK : rc;
@@ -259,7 +263,7 @@ int connection_open(struct connection *c)
 		  c->only_reads ? "reading" : mode_words[c->mode], c->synchronous,
 		  c->is_exclusive ? ", exclusive" : "");
 	c->opened_at = history_now();
-	c->has_met_copy = false;
+	c->has_met_copy = c->has_lost_pragma = false;
 	rc = open_main(c);
 	if (rc)
 		return rc;

@@ -55,7 +55,7 @@ struct connection {
 	/* The results of the last transaction, in the first database; or NULL. */
 	struct version *seen, *written;
 	struct version *committed[2]; /* its last commit to each database; or NULL */
-	bool has_lost_pragma; /* the commit of a PRAGMA has failed after its row, and it has seen no content since */
+	bool has_lost_pragma; /* entering WAL mode has failed on an empty database, and it has seen no content since */
 	bool may_seem_outdated; /* during a ROLLBACK TO; see change_and_undo() */
 };
 

@@ -71,6 +71,7 @@ bool *process_vfs_mutex(void);
 int sys_open(const char *path, int flags, mode_t mode);
 int sys_close(int fd);
 bool sys_is_being_cut(int fd); /* is another program in truncate(2) of this file? */
+uint64_t sys_file_id(int fd);  /* no system call: its ID in the Raft log, or 0 */
 int sys_dup(int fd);
 ssize_t sys_pread(int fd, void *buf, size_t len, uint64_t off);
 ssize_t sys_pwrite(int fd, const void *buf, size_t len, uint64_t off);

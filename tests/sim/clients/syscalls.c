@@ -13,6 +13,7 @@
 #include <unistd.h>
 #include "clients/kernel.h"
 #include "closes.h"
+#include "db/db.h"
 
 /* ---- open files ---- */
 
@@ -220,6 +221,13 @@ int sys_close(int fd)
 bool sys_is_being_cut(int fd)
 {
 	return process_self()->fds[fd - SYS_FD_FIRST]->inode->is_cut_by_name;
+}
+
+uint64_t sys_file_id(int fd)
+{
+	const struct inode *inode = process_self()->fds[fd - SYS_FD_FIRST]->inode;
+
+	return inode && inode->file && inode->file->db ? inode->file->db->id : 0;
 }
 
 int sys_dup(int fd)

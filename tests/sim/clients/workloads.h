@@ -82,7 +82,8 @@ int copy_file(const char *path, struct bytes content, bool *written);
 struct copy_span {
 	unsigned life; /* of the node; 0: there was no copy */
 	uint64_t first_at, last_at;
-	unsigned first_commits; /* of the node, at the open */
+	uint64_t opened_ns; /* by sim_now() */
+	uint64_t file_id;   /* as of the last write; 0: it has none yet */
 };
 
 /* As copy_file(), but after a failed write it empties the file. A new file would keep the part, as on a local disk. Keeps `*span`

@@ -38,7 +38,8 @@ static bool has_left;
 static struct {
 	struct rlog_callbacks product;
 	uint64_t delivered;
-	bool may_jump; /* to behind a snapshot */
+	bool may_jump;				       /* to behind a snapshot */
+	uint64_t *first_commits_at, first_commit_room; /* by file ID */
 } of_node[SIM_NODES_MAX];
 
 /* Makes an array reach `index`, with zeros. */
@@ -112,6 +113,19 @@ static void check_order(unsigned node, uint64_t index)
 				    index, i);
 }
 
+static uint64_t *first_commit_at(const struct sim_node *node, uint64_t file_id)
+{
+	uint64_t **all = &of_node[node->index].first_commits_at;
+
+	*all = reach(*all, &of_node[node->index].first_commit_room, file_id, sizeof **all);
+	return &(*all)[file_id];
+}
+
+uint64_t sim_first_commit_at(const struct sim_node *node, uint64_t file_id)
+{
+	return *first_commit_at(node, file_id);
+}
+
 static void note_entry(uint64_t index, uint64_t term, const struct rlog_buf *buf)
 {
 	static const char *const kinds[] = {"CREATE", "UNLINK",	 "SETATTR", "PAGES",
@@ -121,7 +135,8 @@ static void note_entry(uint64_t index, uint64_t term, const struct rlog_buf *buf
 
 	if (wrep_describe(buf, &d))
 		return;
-	sim_machine()->node->first_commits += d.kind == WREP_DESCRIBES_COMMIT && !d.base_version;
+	if (d.kind == WREP_DESCRIBES_COMMIT && !d.base_version)
+		*first_commit_at(sim_machine()->node, d.db_id) = sim_now();
 	sim_trace("delivers %" PRIu64 " term=%" PRIu64 " %s id=%" PRIu64 " base=%" PRIu64
 		  " pages=%u %s %s",
 		  index, term, d.kind < sizeof kinds / sizeof *kinds ? kinds[d.kind] : "?", d.db_id,

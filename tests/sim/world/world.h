@@ -138,8 +138,7 @@ struct sim_node {
 	uint64_t full_since, failed_since, flipped_since;
 	/* The first life in which a snapshot transfer skipped a file that was damaged on the leader; 0: none. Reset by a wipe. */
 	unsigned skipped_life;
-	unsigned first_commits; /* how many first commits of a file it has been given */
-	void *clients;		/* theirs */
+	void *clients; /* theirs */
 };
 
 extern struct sim_node sim_nodes[SIM_NODES_MAX];
@@ -147,6 +146,9 @@ extern unsigned sim_node_count;
 /* The first so many nodes have a mount. A node behind them is a tiebreaker, on which no process starts. */
 extern unsigned sim_server_count;
 bool sim_node_is_tiebreaker(const struct sim_node *node);
+
+/* When, by sim_now(), the node was last given the first commit of the file with this ID; 0: never. Does not switch. */
+uint64_t sim_first_commit_at(const struct sim_node *node, uint64_t file_id);
 
 enum sim_crash {
 	SIM_KILL,      /* the daemon is killed; the machine keeps what was written */
