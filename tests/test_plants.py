@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ pytest_plugins = ["soak_marker"]
 
 SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "dqlitefs-world"
 LOG_SIMULATOR = SIMULATOR.parents[2] / "dqlitefs-sim"
+FIRST_EVERYDAY_SEED = 2**32  # see sim/seeds.h
 SEEDS = 1000  # at most: a run ends at its first finding
 NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited"]
 NAMED += ["tiebreaker-keeps-lead", "settings-not-in-snapshot", "refill-unnoticed", "touch-drops-pages"]
@@ -135,6 +137,24 @@ def test_highest_seeds_have_bystanders_that_meet_writes():
     status, output = simulate("--first", 20_000_000, "--seeds", 12, "--counts", "--set=seconds=5")
     assert status == 0, output
     assert "attributes that a bystander has changed" in output and "a reader may have refilled" in output
+
+
+def counts_of(*words):
+    status, output = simulate("--first", FIRST_EVERYDAY_SEED, "--counts", *words)
+    assert status == 0, output
+    return Counter({what: int(count) for count, what in re.findall(r"^ *(\d+)  (.*)", output, re.M)})
+
+
+def test_everyday_seeds_have_the_modes_that_users_run():
+    counts = counts_of("--seeds", 40, "--set=seconds=1", "--set=others=0")
+    assert counts["modes: --mode=single"] >= 16 and counts["modes: --mode=all"] >= 12
+    assert 1 <= counts["modes: an old format level"] <= 2
+
+
+def test_everyday_seeds_remove_backing_files_and_rename_open_databases():
+    counts = counts_of("--seeds", 60)
+    assert counts["disk: backing files removed"] and counts["renamed databases checked"]
+    assert counts["renames of a database that SQLite had open"]
 
 
 def test_seed_repeats_its_trace():

@@ -1,6 +1,6 @@
 /* Applications that use SQLite databases, on every node.
  *
- * Each database has a keeper, which creates it. Some keepers also replace or remove it while others have it open. Workers read
+ * Each database has a keeper, which creates it. Some keepers also replace, rename or remove it while others have it open. Workers read
  * and write, with several threads and connections, in the journal modes that the database allows. A backup pauses a node and
  * checks that nothing changes meanwhile.
  */
@@ -20,6 +20,7 @@
 static struct database databases[DATABASES_MAX];
 static unsigned database_count;
 static unsigned attach_odds, exclusive_odds;
+static bool has_renames;
 static bool is_brisk; /* no transaction lingers, and programs follow each other closely */
 
 static enum journal_mode mode_for(const struct database *d)
@@ -220,6 +221,27 @@ static void make_void(struct database *d)
 		       outcome_of_errno(sim_one_in(4) ? sys_truncate(path, 0) : sys_unlink(path)));
 }
 
+/* As a program that puts a database aside and begins a new one. It may have a connection open itself, and use it afterwards. */
+static void rename_away(struct database *d)
+{
+	struct connection old = {.databases = {d}, .mode = mode_for(d), .synchronous = 2};
+	const bool is_open = sim_one_in(2) && !connection_open(&old) && !connection_write(&old);
+	struct generation *g = generation_begin(&d->timeline, true);
+	char aside[PATH_BYTES];
+
+	snprintf(aside, sizeof(aside), "old-%d-%u%s", (int)(d - databases), g->serial,
+		 sim_one_in(2) ? ".db" : "");
+	g->outcome = OUTCOME_UNKNOWN;
+	generation_end(g, outcome_of_errno(sys_rename(d->timeline.path, aside, 0)));
+	if (is_open && g->outcome == OUTCOME_ACKNOWLEDGED)
+		sim_count("renames of a database that SQLite had open");
+	if (is_open)
+		connection_write(&old);
+	connection_close(&old);
+	if (g->outcome == OUTCOME_ACKNOWLEDGED)
+		database_check_renamed(d, aside, g);
+}
+
 static void make_parent(const struct database *d)
 {
 	if (strchr(d->timeline.path, '/'))
@@ -235,7 +257,7 @@ static void keeper_main(void *arg)
 	if (!timeline_may_be_void(&d->timeline)) {
 		process_sleep(sim_below(2 * SIM_S));
 		if (d->is_replaced && !workloads_are_ending())
-			ONE_OF(replacements)(d);
+			(has_renames && sim_one_in(2) ? rename_away : ONE_OF(replacements))(d);
 	}
 	if (timeline_may_be_void(&d->timeline)) {
 		make_parent(d);
@@ -395,6 +417,7 @@ static void databases_begin(void)
 	/* An exclusive writer with a rollback journal revokes the handles on other nodes (docs/reference/sqlite.md). */
 	exclusive_odds =
 		(unsigned)sim_setting("exclusive-odds", sim_one_in(3) && !sim_is_gentle() ? 4 : 0);
+	has_renames = sim_setting("renames", sim_is_everyday());
 	is_brisk = sim_one_in(2) || sim_is_gentle();
 	for (unsigned i = 0; i < database_count; i++) {
 		const uint64_t pause_ns = (is_brisk ? 100 : 300) * SIM_MS;
@@ -406,7 +429,8 @@ static void databases_begin(void)
 		/* Leaving WAL mode revokes the handles on other nodes. */
 		if (sim_is_gentle() && d->modes != MODE(JOURNAL_WAL))
 			d->modes &= ~MODE(JOURNAL_WAL);
-		d->is_replaced = sim_setting("replace", sim_one_in(4) && !sim_is_gentle());
+		d->is_replaced =
+			sim_setting("replace", sim_one_in(has_renames ? 3 : 4) && !sim_is_gentle());
 		sim_trace("%s: modes %#x, pages of %u bytes%s", d->timeline.path, d->modes,
 			  d->page_bytes, d->is_replaced ? ", replaced" : "");
 		role_start(&(struct program){"keeper", keeper_main, d, LOCKS_POSIX, false},

@@ -301,10 +301,10 @@ static bool has_all_calls(void)
 	return leader && rlog_format_needed(wrep_log(leader->wrep)) >= RLOG_FORMAT_NAMES;
 }
 
-/* Only `--set single-rounds=1` asks for them, so the runs of known seeds stay as they are. */
+/* Below the everyday seeds, only `--set single-rounds=1` asks for them. */
 static bool has_single_rounds(void)
 {
-	return sim_only_leader_writes() && sim_setting("single-rounds", 0);
+	return sim_only_leader_writes() && sim_setting("single-rounds", sim_is_everyday());
 }
 
 static void rounds_main(void *arg)

@@ -416,6 +416,49 @@ int connection_read(struct connection *c, bool is_thorough)
 	return rc;
 }
 
+/* Inside a transaction. */
+static int check_renamed(struct connection *c, const char *path, const struct generation *removal)
+{
+	const struct version *v, *ancestor;
+	struct value id;
+	int rc = query(c, &id, "SELECT id FROM head");
+
+	if (rc)
+		return rc;
+	v = version_find(id.number);
+	if (!v || v->generation->timeline != removal->timeline ||
+	    v->generation->replaced_at < removal->change.acknowledged_at)
+		sim_finding("%s is not the database that was renamed: it has version %s", path,
+			    id.text);
+	if (v->outcome == OUTCOME_OPEN || v->outcome == OUTCOME_REFUSED)
+		sim_finding("%s has version %u, which was not committed", path, v->id);
+	for (ancestor = v; ancestor && ancestor != v->generation->tip;)
+		ancestor = ancestor->parent;
+	if (ancestor != v->generation->tip)
+		sim_finding(
+			"%s has lost a transaction in its rename: it has version %u, but %u is committed",
+			path, v->id, v->generation->tip->id);
+	rc = check_rows(c, 0, v);
+	return rc ? rc : check_integrity(c, 0);
+}
+
+void database_check_renamed(struct database *d, const char *path, const struct generation *removal)
+{
+	struct connection c = {.databases = {d}, .opened_at = history_now()};
+	char whole[PATH_BYTES + 1];
+	int rc;
+
+	c.returned_at = c.opened_at;
+	snprintf(whole, sizeof(whole), "/%s", path);
+	sqlite_os_begin_open();
+	rc = judge(&c, "open", sqlite3_open_v2(whole, &c.db, SQLITE_OPEN_READWRITE, NULL));
+	if (rc == SQLITE_CANTOPEN && sqlite3_system_errno(c.db) == ENOENT)
+		sim_finding("%s is absent on the node that has renamed it", path);
+	if (!rc && !run(&c, "BEGIN") && !check_renamed(&c, path, removal))
+		sim_count("renamed databases checked");
+	connection_close(&c);
+}
+
 /* ---- writing ---- */
 
 static int put_row(struct connection *c, unsigned i, unsigned key, const struct row *row)

@@ -111,6 +111,28 @@ bool sim_damage_file(struct sim_node *node, const char *name)
 	return flipped;
 }
 
+bool sim_damage_remove(struct sim_node *node, const char *name)
+{
+	struct disk *disk = sim_machines[node->index].data.disk;
+	struct disk_op op = {.kind = DISK_REMOVE};
+	char path[2 * WREP_PATH_MAX], *slash;
+
+	snprintf(path, sizeof path, "%s/%s", SIM_DATA_DIR, name);
+	slash = strrchr(path, '/');
+	*slash = 0;
+	op.ino = inode_of(disk, path);
+	snprintf(op.name, sizeof op.name, "%s", slash + 1);
+	if (!op.ino || disk_check(disk, &op))
+		return false;
+	sim_uncounted_begin();
+	disk_do(disk, &op, false);
+	sim_uncounted_end();
+	sim_trace("world: the backing file of %s is removed on node %u", name, node->index);
+	if (!node->flipped_since)
+		node->flipped_since = sim_now();
+	return true;
+}
+
 bool sim_damage_log(struct sim_node *node)
 {
 	return flip_bit(node, SIM_RAFT_DIR, old_log_file(node));

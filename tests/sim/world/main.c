@@ -35,7 +35,9 @@ static const char usage[] =
 	"                    cluster-locks=1 mounts with --locks=cluster;\n"
 	"                    reorders=1 reorders, splits and merges the writes to a -wal;\n"
 	"                    tiebreaker=1 adds a tiebreaker, and settings=1 changes the cluster's\n"
-	"                    settings; only seeds from 10000000 on choose these two by themselves\n"
+	"                    settings; only seeds from 10000000 on choose these two by themselves;\n"
+	"                    seeds from 4294967296 on mostly have --mode=single or --mode=all,\n"
+	"                    remove backing files (removals=1) and rename databases (renames=1)\n"
 	"  --jobs N          run N seeds at once; 1\n"
 	"  --keep-going      do not stop at the first finding\n"
 	"  --counts          print how often each kind of event happened\n";

@@ -1,10 +1,12 @@
-/* Most runs delegate writes to all nodes. `--set mode=N` chooses one of enum mode, counted from 0.
+/* Everyday seeds (../seeds.h) mostly have --mode=single or --mode=all. Most lower seeds delegate writes to all nodes, with the
+ * mount's defaults. `--set mode=N` chooses one of enum mode, counted from 0.
  *
  * With `--set cluster-locks=1` all nodes have --locks=cluster. A third of those runs have --reads=strict too, which
  * `--set strict=1` or `=0` forces. */
 #include "world/mode.h"
 
 #include "policy.h"
+#include "seeds.h"
 #include "world/nemesis.h"
 #include "world/node.h"
 
@@ -24,13 +26,68 @@ static enum mode mode;
 static bool has_strict_reads;
 static bool is_held, follows[SIM_NODES_MAX], is_eventual[SIM_NODES_MAX];
 
-void sim_mode_begin(void)
+/* ---- the choice ---- */
+
+struct usage {
+	unsigned seeds; /* of each USAGE_SEEDS */
+	enum mode mode;
+	bool has_cluster_locks;
+};
+
+#define USAGE_SEEDS 40
+#define USAGE_STRIDE \
+	17 /* has no factor in common with USAGE_SEEDS, and so mixes the usages among few seeds */
+
+/* An everyday seed's number decides, so that the shares are exact. Each round begins one place later, because the number also decides
+ * other things. */
+static const struct usage *everyday_usage(void)
+{
+	static const struct usage usages[] = {
+		{17, LEADER_ONLY, false},			  /* --mode=single */
+		{1, LEADER_ONLY, true},	  {14, DELEGATING, true}, /* --mode=all */
+		{5, DELEGATING, false},				  /* the mount's defaults */
+		{1, MIXED, false},	  {1, HELD, false},	  {1, CHANGE_OVER, false},
+	};
+	const uint64_t number = sim_seed() - SIM_FIRST_EVERYDAY_SEED;
+	uint64_t place = (number % USAGE_SEEDS * USAGE_STRIDE + number / USAGE_SEEDS) % USAGE_SEEDS;
+	const struct usage *u = usages;
+
+	for (; place >= u->seeds; u++)
+		place -= u->seeds;
+	return u;
+}
+
+bool sim_mode_may_be_gentle(void)
+{
+	return !sim_is_everyday() || sim_setting("mode", everyday_usage()->mode) == DELEGATING;
+}
+
+static enum mode draw_mode(void)
 {
 	static const enum mode modes[] = {
 		DELEGATING, DELEGATING, DELEGATING,  DELEGATING, DELEGATING,  DELEGATING,
 		DELEGATING, MIXED,	LEADER_ONLY, HELD,	 CHANGE_OVER, CHANGE_OVER,
 	};
-	const enum mode drawn = modes[sim_below(sizeof modes / sizeof *modes)];
+
+	return sim_is_everyday() ? everyday_usage()->mode
+				 : modes[sim_below(sizeof modes / sizeof *modes)];
+}
+
+static void count_mode(void)
+{
+	if (is_held)
+		sim_count("modes: an old format level");
+	else if (mode == LEADER_ONLY)
+		sim_count("modes: --mode=single");
+	else if (mode == DELEGATING && sim_has_cluster_locks())
+		sim_count("modes: --mode=all");
+	else
+		sim_count("modes: others");
+}
+
+void sim_mode_begin(void)
+{
+	const enum mode drawn = draw_mode();
 	const uint64_t chosen = sim_setting("mode", sim_is_gentle() ? DELEGATING : drawn);
 	const bool has_eventual = sim_setting("eventual", sim_one_in(6));
 
@@ -41,6 +98,7 @@ void sim_mode_begin(void)
 	if (has_strict_reads && mode == HELD) /* no node would ever get a read lease */
 		mode = CHANGE_OVER;
 	is_held = mode == HELD || mode == CHANGE_OVER;
+	count_mode();
 	for (unsigned i = 0; i < sim_node_count; i++) {
 		follows[i] = mode == MIXED ? sim_one_in(2) : mode != LEADER_ONLY;
 		is_eventual[i] = has_eventual && !has_strict_reads && sim_one_in(2);
@@ -51,9 +109,13 @@ void sim_mode_begin(void)
 		sim_trace("world: cluster locks, strict_reads=%d", has_strict_reads);
 }
 
+/* ---- the nodes ---- */
+
 bool sim_has_cluster_locks(void)
 {
-	return sim_setting("cluster-locks", sim_setting("strict", 0));
+	const bool drawn = sim_is_everyday() && everyday_usage()->has_cluster_locks;
+
+	return sim_setting("cluster-locks", sim_setting("strict", 0) || drawn);
 }
 
 bool sim_has_strict_reads(void)

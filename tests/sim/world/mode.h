@@ -4,6 +4,8 @@
 
 #include "world/machine.h"
 
+/* A gentle run needs delegations on all nodes. A seed below the everyday ones gets them for that. */
+bool sim_mode_may_be_gentle(void);
 /* Chooses the mode, once sim_node_count is set. */
 void sim_mode_begin(void);
 /* In the main fiber of a node that has no Raft log yet: stores the hold, if the run has one. Returns 0 or -errno. */

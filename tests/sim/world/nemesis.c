@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 #include "lossy/disk.h"
+#include "world/mode.h"
 #include "world/net.h"
 #include "world/node.h"
 
@@ -385,8 +386,10 @@ static struct fault {
 void sim_nemesis_begin(void)
 {
 	trouble_until = sim_setting("seconds", TROUBLE_S) * SIM_S;
-	has_sickness = sim_setting("sick", sim_one_in(10) && sim_setting("faults", 1));
-	is_gentle = has_sickness || sim_setting("gentle", sim_one_in(5));
+	has_sickness = sim_setting("sick", sim_one_in(10) && sim_setting("faults", 1) &&
+						   sim_mode_may_be_gentle());
+	is_gentle =
+		has_sickness || sim_setting("gentle", sim_one_in(5) && sim_mode_may_be_gentle());
 	if (is_gentle)
 		sim_trace("world: this run is gentle%s", has_sickness ? ", with a sick node" : "");
 	pause_ns = (400 * SIM_MS) << sim_below(4);

@@ -180,16 +180,52 @@ static void move(void)
 
 /* ---- damage ---- */
 
-static void damage_file(void)
+/* The name of a file of the fragile node, if the cluster can spare that node's data; or NULL. */
+static const char *spare_file(void)
 {
 	struct sim_inventory all = {0};
 	const struct sim_item *item;
 
 	if (!sim_inventory_take(fragile, &all) || !all.count || !can_spare(fragile))
-		return;
+		return NULL;
 	item = &all.items[sim_below(all.count)];
-	if (!item->is_dir && sim_damage_file(fragile, item->name))
+	return item->is_dir ? NULL : item->name;
+}
+
+/* A busy cluster can spare a node only now and then. */
+static const char *await_spare_file(void)
+{
+	const char *name = spare_file();
+
+	for (unsigned looks = 20; !name && looks && sim_in_trouble(); looks--) {
+		sim_sleep(sim_below(LOOK_NS));
+		name = spare_file();
+	}
+	return name;
+}
+
+static void damage_file(void)
+{
+	const char *name = spare_file();
+
+	if (name && sim_damage_file(fragile, name))
 		sim_count("disk: bits flipped in files");
+}
+
+/* As another program does, while the daemon runs or while it is down. */
+static void remove_file(void)
+{
+	const char *name = await_spare_file();
+	const bool is_down = sim_one_in(3);
+
+	if (!name)
+		return;
+	if (is_down)
+		bring_down(fragile);
+	if (sim_damage_remove(fragile, name))
+		sim_count("disk: backing files removed");
+	if (is_down)
+		sim_node_release(fragile);
 }
 
 /* The node either refuses its log and is replaced, or the bit was in no record, and it serves again. */
@@ -229,11 +265,12 @@ void sim_operator_main(void *unused)
 		const char *name;
 		void (*perform)(void);
 		unsigned percent; /* of the runs */
+		bool is_everyday; /* lower seeds do not draw it */
 	} operations[] = {
-		{"transfers", transfer, 60}, {"votes", vote, 30},
-		{"wipes", replace, 30},	     {"moves", move, 15},
-		{"flips", damage_file, 25},  {"log-flips", damage_log, 10},
-		{"verifies", verify, 30},
+		{"transfers", transfer, 60, false}, {"votes", vote, 30, false},
+		{"wipes", replace, 30, false},	    {"moves", move, 15, false},
+		{"flips", damage_file, 25, false},  {"log-flips", damage_log, 10, false},
+		{"verifies", verify, 30, false},    {"removals", remove_file, 35, true},
 	};
 	enum { COUNT = sizeof operations / sizeof *operations };
 	const uint64_t pause_ns = (300 * SIM_MS) << sim_below(4);
@@ -242,7 +279,9 @@ void sim_operator_main(void *unused)
 
 	fragile = any_node();
 	for (unsigned i = 0; i < COUNT; i++)
-		if (sim_nemesis_chooses(operations[i].name, operations[i].percent))
+		if (operations[i].is_everyday && !sim_is_everyday()
+			    ? sim_setting(operations[i].name, 0)
+			    : sim_nemesis_chooses(operations[i].name, operations[i].percent))
 			chosen[count++] = operations[i].perform;
 	while (count && sim_in_trouble()) {
 		chosen[sim_below(count)]();

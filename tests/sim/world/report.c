@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/time.h>
 #include <unistd.h>
+#include "seeds.h"
 #include "world/fiber.h"
 #include "world/run.h"
 
@@ -36,6 +37,11 @@ const char *__ubsan_default_options(void)
 uint64_t sim_seed(void)
 {
 	return report->seed;
+}
+
+bool sim_is_everyday(void)
+{
+	return report->seed >= SIM_FIRST_EVERYDAY_SEED;
 }
 
 uint64_t sim_setting(const char *name, uint64_t otherwise)

@@ -13,12 +13,13 @@
  *   Disks      A disk fills up, is slow or hangs for up to 4 s, or fails one call with EIO or EMFILE. After a failed fsync the data
  *              is still read, and is never written. A bit flips in a replicated file of one node, or in the snapshot or
  *              an old segment of a stopped one. No bit flips in a -wal, a journal, the page hashes or the newest segments.
- *              A read that the daemon cannot check does not show a flip (damage.c).
+ *              A read that the daemon cannot check does not show a flip (damage.c). In everyday seeds (../seeds.h), another
+ *              program removes backing files of that node.
  *   Network    TCP with small buffers and short writes. Packets are late or lost, links are slow, connections are reset, and
  *              the network splits, also in one direction only. No byte is changed, and members do not lie.
  *   Operator   Hands leadership over, changes the voters, moves a node to another address, removes and wipes a node,
  *              verifies, and archives. Data is destroyed only while at least three nodes vote and all others are sound.
- *   Modes      Most runs delegate writes. mode.c has the others. One run in five is gentle (sim_is_gentle()).
+ *   Modes      mode.c has them. Of the runs that may be gentle (sim_is_gentle()), one in five is.
  *              One in ten has a node that stays sick, and no other fault (sim_sickness()).
  *              Some have a tiebreaker (tiebreaker.c), or change the cluster's settings (settings.c). Both add checks.
  *

@@ -29,6 +29,7 @@
 /* ---- chance, reports and memory: none of these switches fibers ---- */
 
 uint64_t sim_seed(void);
+bool sim_is_everyday(void); /* is the seed SIM_FIRST_EVERYDAY_SEED or higher? See ../seeds.h. */
 uint64_t sim_random(void);
 uint64_t sim_below(uint64_t bound);		   /* 0 .. bound - 1 */
 uint64_t sim_between(uint64_t low, uint64_t high); /* both included */
@@ -134,7 +135,7 @@ struct sim_node {
 	unsigned life; /* grows with each start of the daemon */
 	struct wrep *
 		wrep; /* set from clients_node_up() until clients_node_stopped() returns or a crash */
-	/* Since when, by sim_now(), its disk has misbehaved; 0: never. Reset by a wipe. */
+	/* Since when, by sim_now(), its disk has misbehaved; 0: never. A removed backing file counts as a flip. Reset by a wipe. */
 	uint64_t full_since, failed_since, flipped_since;
 	/* The first life in which a snapshot transfer skipped a file that was damaged on the leader; 0: none. Reset by a wipe. */
 	unsigned skipped_life;
