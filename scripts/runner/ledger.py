@@ -55,7 +55,7 @@ class Ledger:
         self.path = path
         self.entries: dict[str, Entry] = defaultdict(Entry)
         self.soaks: dict[str, Progress] = defaultdict(Progress)  # by the options that chose their suites and budget
-        self.next_seed = random.randrange(10**8, 2 * 10**9)  # so that two clones hardly share a seed
+        self.next_seed = random.randrange(2**32, 2**33)  # so that two clones hardly share a seed; see tests/sim/seeds.h
         if path and path.exists():
             try:
                 kept = json.loads(path.read_text())

@@ -50,7 +50,7 @@ def clean_commit() -> str:
 @dataclass
 class Record:
     commit: str = ""  # empty in a check of some claims, which is never stored
-    seed: int = field(default_factory=lambda: random.randrange(10**8, 2 * 10**9))  # the first one of the check
+    seed: int = field(default_factory=lambda: random.randrange(2**32, 2**33))  # the first one of the check
     seconds: float = 0  # of all runs
     passed: dict[str, int] = field(default_factory=dict)  # the number of tests, by suite
     failed: dict[str, list[str]] = field(default_factory=dict)  # the reasons, by suite
