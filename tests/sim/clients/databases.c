@@ -169,6 +169,15 @@ void database_create(struct database *d)
 	connection_close(&c);
 }
 
+static struct copy_span *begin_filling(struct database *d, const struct generation *g)
+{
+	struct filling *f = sim_alloc(sizeof(*f));
+
+	*f = (struct filling){.older = d->last_filling, .node = process_node(), .generation = g};
+	d->last_filling = f;
+	return &f->span;
+}
+
 /* As cp. An existing database stays if a write fails, or if the copy is cut short. A new file would keep the short copy. */
 static void copy_over(struct database *d)
 {
@@ -183,8 +192,7 @@ static void copy_over(struct database *d)
 	else
 		g->outcome = OUTCOME_UNKNOWN;
 	if (timeline_may_be_void(&d->timeline) && workloads_replicate_files())
-		rv = copy_file_or_nothing(d->timeline.path, image, &written,
-					  &d->fillings[process_node()->index]);
+		rv = copy_file_or_nothing(d->timeline.path, image, &written, begin_filling(d, g));
 	else
 		rv = copy_file(d->timeline.path, image, &written);
 	generation_end(g, !rv		       ? OUTCOME_ACKNOWLEDGED
@@ -369,8 +377,29 @@ static const char *takes_a_write(void *database)
 	return w->connection.written ? NULL : missing("%s takes no write", d->timeline.path);
 }
 
+static bool may_be_part_of_copy(const struct database *d)
+{
+	for (const struct filling *f = d->last_filling; f; f = f->older)
+		if (filling_is_abandoned(f) && f->generation->serial > d->timeline.known->serial)
+			return true;
+	return false;
+}
+
+/* As its owner would. */
+static const char *replace_part_of_copy(void *database)
+{
+	struct database *d = database;
+
+	if (may_be_part_of_copy(d))
+		rename_over(d);
+	return may_be_part_of_copy(d) ? missing("%s cannot be replaced", d->timeline.path) : NULL;
+}
+
 static void databases_finish(void)
 {
+	for (unsigned i = 0; i < database_count; i++)
+		if (may_be_part_of_copy(&databases[i]))
+			eventually_on_each_writer(replace_part_of_copy, &databases[i]);
 	for (unsigned i = 0; i < database_count; i++)
 		eventually_on_each_node(database_is_current, &databases[i]);
 	for (unsigned i = 0; i < database_count; i++)

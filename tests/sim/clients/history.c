@@ -137,6 +137,11 @@ static void check_generation_is_fresh(const struct generation *g, uint64_t opene
 				later->serial);
 }
 
+bool generation_may_show(const struct generation *g, uint64_t opened_at)
+{
+	return !is_before(g->superseded_at[process_node()->index], opened_at);
+}
+
 void generation_seen(struct generation *g, uint64_t opened_at)
 {
 	const unsigned node = process_node()->index;
@@ -144,7 +149,7 @@ void generation_seen(struct generation *g, uint64_t opened_at)
 	if (!may_have_happened(g->outcome))
 		sim_finding("%s: node %u shows generation %u, which is %s", g->timeline->path, node,
 			    g->serial, outcome_words[g->outcome]);
-	if (is_before(g->superseded_at[node], opened_at))
+	if (!generation_may_show(g, opened_at))
 		sim_finding("%s: node %u has gone back to generation %u", g->timeline->path, node,
 			    g->serial);
 	check_generation_is_fresh(g, opened_at);
@@ -154,7 +159,7 @@ void generation_seen(struct generation *g, uint64_t opened_at)
 
 bool timeline_may_show_void(const struct timeline *t, uint64_t opened_at)
 {
-	return !is_before(newest_void(t)->superseded_at[process_node()->index], opened_at);
+	return generation_may_show(newest_void(t), opened_at);
 }
 
 void void_seen(struct timeline *t, uint64_t opened_at)

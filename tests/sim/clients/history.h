@@ -69,6 +69,8 @@ bool timeline_may_show_void(const struct timeline *t, uint64_t opened_at);
 
 struct generation *generation_begin(struct timeline *t, bool is_void); /* OUTCOME_OPEN */
 void generation_end(struct generation *g, enum outcome outcome);
+/* Had this node shown no later generation by `opened_at`? */
+bool generation_may_show(const struct generation *g, uint64_t opened_at);
 /* A program that opened the name at `opened_at` has found this generation, or a void. */
 void generation_seen(struct generation *g, uint64_t opened_at);
 void void_seen(struct timeline *t, uint64_t opened_at);

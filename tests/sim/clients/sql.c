@@ -65,23 +65,43 @@ static bool is_revoked_by_import(struct connection *c)
 	return access == 1 && has_moved(c, 0);
 }
 
-/* A connection reads the unfinished copy that its node writes into a new file, as on a local disk (docs/reference/sqlite.md): if it
- * has opened the empty file, or if the copy's beginning may be committed. The call in question began after `since`. */
-static bool meets_unfinished_copy(struct connection *c, uint64_t since)
+static bool is_begun_on(const struct filling *f, const struct sim_node *node)
+{
+	return sim_first_commit_at(node, f->span.file_id) >= f->span.opened_ns;
+}
+
+bool filling_is_abandoned(const struct filling *f)
+{
+	if (f->span.last_at != SIM_NEVER || (f->node->wrep && f->node->life == f->span.life))
+		return false;
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (is_begun_on(f, &sim_nodes[i]))
+			return true;
+	return false;
+}
+
+/* A new file is a regular file until the copy is complete (docs/reference/sqlite.md). During the copy, a connection on that node can
+ * read a part if it has opened the empty file, or if the copy's beginning is committed. Any node can show an abandoned part until it
+ * shows what replaces it. The call in question began after `since`. */
+static bool may_read_part(const struct connection *c, const struct filling *f, uint64_t since)
 {
 	const struct sim_node *node = process_node();
 
-	for (unsigned i = 0; i < count_of(c); i++) {
-		const struct copy_span *copy = &c->databases[i]->fillings[node->index];
+	if (filling_is_abandoned(f))
+		return generation_may_show(f->generation, c->opened_at);
+	return f->node == node && f->span.life == node->life && since < f->span.last_at &&
+	       (c->opened_at < f->span.first_at || is_begun_on(f, node));
+}
 
-		if (copy->life == node->life && since < copy->last_at &&
-		    (c->opened_at < copy->first_at ||
-		     sim_first_commit_at(node, copy->file_id) >= copy->opened_ns)) {
-			sim_count(
-				"known limit: a connection met an unfinished copy into a new file");
-			c->has_met_copy = true;
-		}
-	}
+static bool meets_unfinished_copy(struct connection *c, uint64_t since)
+{
+	for (unsigned i = 0; i < count_of(c); i++)
+		for (const struct filling *f = c->databases[i]->last_filling; f; f = f->older)
+			if (may_read_part(c, f, since)) {
+				sim_count(
+					"known limit: a connection met an unfinished copy into a new file");
+				c->has_met_copy = true;
+			}
 	return c->has_met_copy;
 }
 

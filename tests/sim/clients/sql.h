@@ -20,6 +20,17 @@ enum journal_mode {
 	JOURNAL_MODES,
 };
 
+/* A copy into a file that may have been empty. */
+struct filling {
+	struct filling *older;
+	const struct sim_node *node;
+	const struct generation *generation;
+	struct copy_span span;
+};
+
+/* Has the copier ended with its node's daemon, and is the beginning of its copy committed? That part stays, as on a local disk. */
+bool filling_is_abandoned(const struct filling *f);
+
 struct database {
 	struct timeline timeline;
 	unsigned modes; /* a bit for each enum journal_mode that its applications use */
@@ -34,8 +45,7 @@ struct database {
 		bool runs;
 		uint64_t failed_at;
 	} revocable[SIM_NODES_MAX];
-	/* Each node's last copy into a file that may have been empty. */
-	struct copy_span fillings[SIM_NODES_MAX];
+	struct filling *last_filling;
 };
 
 struct connection {
