@@ -445,10 +445,13 @@ class Catalog:
         runs = {"torture": ["--seconds", "0", "--seed", "1"]}
         runs["torture"] += ["--nemesis", "kill,stop,partition,absence,transfer,clients"]
         runs["torture"] += ["--workload", "sql,server,files,shared,names,copies,tenants,counters,bystanders"]
+        runs["torture-setup"] = ["--setup", "--seconds", "0", "--seed", "1", "--nemesis", "kill,partition,transfer"]
+        runs["torture-setup"] += ["--workload", "sql,server,files,counters,bystanders"]
         if self.soak:
             long = ["--seconds", "120", "--seed", SEED]
             runs = {f"torture-{nodes}": [*long, "--nodes", nodes] for nodes in ("3", "5")}
             runs["torture-strict"] = [*long, "--locks", "cluster"]
+            runs["torture-setup"] = [*long, "--setup"]
         for name, words in runs.items():
             suite = self.script(name, "torture", words, 210 if self.soak else 120, self.mounting_needs())
             suite.slots = 2 * CORE if self.soak else 1

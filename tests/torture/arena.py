@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import harness
+from credentials import make_secret
 from history import History
 from maintenance import Maintenance
 
@@ -23,11 +24,9 @@ HERE = Path(__file__).resolve().parent
 PATIENCE_SECONDS = 180
 ENDING_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 ELECTION_TIMEOUT_SECONDS = 0.7
+SETUP_ELECTION_TIMEOUT_SECONDS = 2.5
 # In a node's directory: its own file system, and a flag that keeps that slow.
 DISK, STUTTERS = "disk", "stutters"
-# The Raft log is the smallest possible. The nodes' network is private, so it needs no secret.
-NODE_OPTIONS = ("--log-size", "4M", "--commit-timeout", "3", "--insecure")
-NODE_OPTIONS += ("--election-timeout", f"{ELECTION_TIMEOUT_SECONDS * 1000:.0f}")
 
 
 def wait(what, check):
@@ -109,8 +108,10 @@ class Fault:
 
 
 class Arena:
-    def __init__(self, workspace, node_count, workloads, seed, has_network, options=()):
+    def __init__(self, workspace, node_count, workloads, seed, has_network, options=(), is_like_setup=False):
         self.workspace = workspace
+        self.is_like_setup = is_like_setup  # so only the leader writes
+        self.election_seconds = SETUP_ELECTION_TIMEOUT_SECONDS if is_like_setup else ELECTION_TIMEOUT_SECONDS
         self.workloads = workloads
         self.seed = seed
         self.began = time.monotonic()
@@ -121,9 +122,10 @@ class Arena:
         self.network = harness.Network(workspace, node_count) if has_network else None
         self.cluster = harness.Cluster(workspace, 0)
         self.nodes = self.cluster.nodes
+        options = self.common_options() + options
         for i in range(node_count):
             host, prefix = (self.network.hosts[i], self.network.prefixes()[i]) if has_network else ("127.0.0.1", ())
-            self.nodes.append(Node(workspace, f"n{i + 1}", host, NODE_OPTIONS + options, prefix))
+            self.nodes.append(Node(workspace, f"n{i + 1}", host, options, prefix))
         self.faults = []
         self.downtimes = []  # (the node's name, when it was ended, when it was mounted again)
         self.down_since = {}
@@ -131,6 +133,15 @@ class Arena:
         self.started_clients = 0
         self.clients_lie = False
         self.archiver = None
+
+    def common_options(self):
+        """The Raft log is the smallest possible, for snapshot transfers."""
+        options = ("--log-size", "4M", "--election-timeout", f"{self.election_seconds * 1000:.0f}")
+        if not self.is_like_setup:
+            return (*options, "--commit-timeout", "3", "--insecure")  # the nodes' network is private
+        secret = self.workspace.base / "secret"
+        make_secret(secret)
+        return (*options, "--mode=single", "--secret", str(secret))
 
     def say(self, text):
         print(f"{time.monotonic() - self.began:6.1f}  {text}", flush=True)

@@ -6,6 +6,9 @@ fresh unless their node's status says otherwise. Away from partitions and stoppe
 node must get no I/O error. With --locks cluster the nodes also have --reads=strict, so no read may be stale, and
 writers use a plain BEGIN.
 
+With --setup the nodes have the options that `dqlitefs setup` gives them: --mode=single, a secret and its election
+timeout. Only the leader's clients can then write, and what must succeed on each node must do so on one.
+
 The bystanders change no content. On every node they set times, modes, owners and extended attributes of the files that
 the others write, and lock, map, read and back up those files. Each of these must succeed on each node.
 
@@ -48,6 +51,7 @@ PLANTS = {
     "stale-reads": "the nodes are mounted with --reads=eventual",
 }
 NAME_CACHES = ("0", "1s", "0", "off")  # the seed chooses; with 0, the kernels also keep busy directories
+NEED_ALL_WRITERS = (PosixCalls.name, "sick")  # a workload and a nemesis
 QUOTA = 40
 SHOWN_FINDINGS = 3  # of one workload
 
@@ -83,11 +87,19 @@ def parse_arguments():
     add("--nemesis", type=listed(NEMESES), metavar="X,...", help="some nemeses, or none (all that the nodes allow)")
     locks = os.environ.get("DQLITEFS_LOCKS") or "node"
     add("--locks", choices=("node", "cluster"), default=locks, metavar="MODE", help=f"node or cluster ({locks})")
+    add("--setup", action="store_true", help="mount with the options of `dqlitefs setup`")
     add("--plant", choices=PLANTS, metavar="FAULT", help="break a guarantee, to show that the checks notice")
     options = parser.parse_args()
     possible = [name for name, nemesis in NEMESES.items() if nemesis.least_nodes <= options.nodes]
-    options.workload = list(WORKLOADS) if options.workload is None else options.workload
-    options.nemesis = possible if options.nemesis is None else options.nemesis
+    unfit = NEED_ALL_WRITERS if options.setup else ()
+    if options.workload is None:
+        options.workload = [name for name in WORKLOADS if name not in unfit]
+    if options.nemesis is None:
+        options.nemesis = [name for name in possible if name not in unfit]
+    for name in set(unfit) & {*options.workload, *options.nemesis}:
+        parser.error(f"{name} writes on every node: leave it out with --setup")
+    if options.setup and options.locks == "cluster":
+        parser.error("--setup has no cluster locks: give --locks node")
     if not 0 <= options.seconds < float("inf"):
         parser.error("--seconds must be a number from 0 on")
     if not writers(options.workload):
@@ -101,7 +113,7 @@ def parse_arguments():
 
 def has_xattrs(options):
     """One seed in three keeps the mount's default."""
-    return Bystanders.name in options.workload and options.seed % 3 != 0
+    return Bystanders.name in options.workload and options.seed % 3 != 0 and not options.setup
 
 
 def mount_options(options):
@@ -113,6 +125,8 @@ def cache_options(options):
         return ("--reads=eventual",)
     if options.locks == "cluster":
         return ("--reads=strict",)
+    if options.setup:
+        return ()
     return (f"--name-cache={NAME_CACHES[options.seed % len(NAME_CACHES)]}",)
 
 
@@ -126,13 +140,19 @@ def wait_clients(arena, what, check):
     wait(what, is_over)
 
 
+def lacking(arena, pairs, succeeded):
+    """The pairs of some work and a node that have yet to succeed. Where only the leader writes, any node counts."""
+    done = {work for work, _ in succeeded} if arena.is_like_setup else ()
+    return {(work, node) for work, node in pairs - succeeded if work not in done}
+
+
 def wait_progress(arena, everywhere):
     """Until a write that begins after now is acknowledged; with `everywhere`, one of each workload on each node."""
     now = time.monotonic()
     pairs = set(itertools.product(writers(arena.workloads), (node.name for node in arena.nodes)))
 
     def has_progress():
-        missing = pairs - arena.history.acknowledged_since(now)
+        missing = lacking(arena, pairs, arena.history.acknowledged_since(now))
         assert not missing or (missing != pairs and not everywhere), f"none of {sorted(missing)}"
         return True
 
@@ -184,7 +204,8 @@ def wait_bystanders(arena, options):
 
     def have_succeeded():
         operations = arena.history.of(Bystanders.name)
-        missing = pairs - {(each.target, each.node) for each in operations if each.outcome == ACKNOWLEDGED}
+        succeeded = {(each.target, each.node) for each in operations if each.outcome == ACKNOWLEDGED}
+        missing = lacking(arena, pairs, succeeded)
         assert not missing, f"none of {sorted(missing)}"
         return True
 
@@ -310,7 +331,7 @@ def main():
         signal.signal(number, lambda received, _: sys.exit(128 + received))
     repeat = f"scripts/torture --seed {options.seed} --seconds {options.seconds:g} --nodes {options.nodes}"
     repeat += f" --workload {','.join(options.workload)} --nemesis {','.join(options.nemesis) or 'none'}"
-    repeat += f" --locks {options.locks}"
+    repeat += f" --locks {options.locks}" + " --setup" * options.setup
     repeat += f" --plant {options.plant}" if options.plant else ""
     print(repeat)
     os.environ["DQLITEFS_LOCKS"] = options.locks  # for the harness, and for the clients
@@ -318,7 +339,8 @@ def main():
     with guarded_workspace() as workspace:
         try:
             has_network = bool({"partition", "absence", "sick"} & set(options.nemesis))
-            arena = Arena(workspace, options.nodes, options.workload, options.seed, has_network, mount_options(options))
+            words = mount_options(options)
+            arena = Arena(workspace, options.nodes, options.workload, options.seed, has_network, words, options.setup)
         except OSError as error:
             sys.exit(f"torture: cannot make network namespaces; leave out partition, absence and sick: {error}")
         try:

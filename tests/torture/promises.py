@@ -8,7 +8,6 @@ import itertools
 import sys
 
 import observer
-from arena import ELECTION_TIMEOUT_SECONDS
 from history import ACKNOWLEDGED, UNKNOWN
 from shared_files import SharedFiles
 from transactions import Transactions
@@ -37,15 +36,15 @@ def freshness(arena):
     return lambda name, began, ended: any(first <= began and ended <= last for first, last in periods[name])
 
 
-def has_timed_out(operation, was_fresh):
-    is_slow = operation.ended - operation.began > ELECTION_TIMEOUT_SECONDS
+def has_timed_out(arena, operation, was_fresh):
+    is_slow = operation.ended - operation.began > arena.election_seconds
     return is_slow and not was_fresh(operation.node, operation.began, operation.ended)
 
 
-def has_lagged(operation, periods):
+def has_lagged(arena, operation, periods):
     """Was its node stale from an election timeout before it to its end? Such a node may lose a delegation at once:
     docs/reference/consistency.md, "The wait beside a sick node"."""
-    since = operation.began - ELECTION_TIMEOUT_SECONDS
+    since = operation.began - arena.election_seconds
     return not any(first <= operation.ended and since <= last for first, last in periods[operation.node])
 
 
@@ -57,19 +56,19 @@ def rough_periods(arena):
     return [(fault.began, fault.ended) for fault in arena.faults if fault.name not in GENTLE or not fault.is_alone]
 
 
-def stale_reads(history, workload, tree, was_fresh):
+def stale_reads(arena, workload, tree, was_fresh):
     """Of the reads that had to be fresh, yields a description for each stale one, and None for each other."""
-    for target, operations in history.by_target(workload).items():
+    for target, operations in arena.history.by_target(workload).items():
         ids = tree.get(f"{workload}/{target}", {}).get("ids", [])
         positions = {id: position for position, id in enumerate(ids, 1)}
         done = [each for each in operations if each.outcome == ACKNOWLEDGED and each.id in positions]
         # The writer's node may have lost the leader while it waited for a reader:
         # docs/reference/consistency.md, "Read leases".
-        done = [each for each in done if not has_timed_out(each, was_fresh)]
+        done = [each for each in done if not has_timed_out(arena, each, was_fresh)]
         done.sort(key=lambda each: each.ended)
         ends = [each.ended for each in done]
         newest = list(itertools.accumulate(done, lambda a, b: max(a, b, key=lambda each: positions[each.id])))
-        for read in history.reads:
+        for read in arena.history.reads:
             if (read["workload"], read["target"]) != (workload, target):
                 continue
             before = bisect.bisect_left(ends, read["began"])
@@ -81,7 +80,7 @@ def stale_reads(history, workload, tree, was_fresh):
 
 def check_fresh_reads(arena, tree):
     was_fresh = freshness(arena)
-    reads = [read for workload in READERS for read in stale_reads(arena.history, workload, tree, was_fresh)]
+    reads = [read for workload in READERS for read in stale_reads(arena, workload, tree, was_fresh)]
     stale = [text for text in reads if text]
     arena.say(f"of {len(reads)} reads that had to be fresh, {len(stale)} were stale")
     if arena.history.reads and not reads:
@@ -93,7 +92,9 @@ def check_survivors(arena):
     """A commit that is under way during a gentle fault gets no I/O error, unless its own node ends."""
     rough, was_fresh, periods = rough_periods(arena), freshness(arena), fresh_periods(arena)
     for operation in arena.history.of(Transactions.name):
-        if operation.outcome != UNKNOWN or has_timed_out(operation, was_fresh) or has_lagged(operation, periods):
+        if operation.outcome != UNKNOWN:
+            continue
+        if has_timed_out(arena, operation, was_fresh) or has_lagged(arena, operation, periods):
             continue
         ends = [(began, ended) for node, began, ended in arena.downtimes if node == operation.node]
         if not is_disturbed(rough + ends, operation.began, operation.ended):
