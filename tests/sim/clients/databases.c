@@ -229,16 +229,40 @@ static void make_void(struct database *d)
 		       outcome_of_errno(sim_one_in(4) ? sys_truncate(path, 0) : sys_unlink(path)));
 }
 
+static bool includes(const struct version *v, const struct version *earlier)
+{
+	while (v && v != earlier)
+		v = v->parent;
+	return v == earlier;
+}
+
+/* The renaming node must find the file at once, with the commits up to `due`. */
+static void check_renamed(struct database *d, const struct generation *removal,
+			  const struct version *due)
+{
+	const struct version *v = NULL;
+	const int rc = database_read_renamed(d, removal, &v);
+
+	if (rc == SQLITE_EMPTY)
+		sim_finding("%s is absent on the node that has renamed it", removal->renamed_to);
+	if (!rc && due && v->generation == due->generation && !includes(v, due))
+		sim_finding(
+			"%s has lost a transaction in its rename: it has version %u, but %u is committed",
+			removal->renamed_to, v->id, due->id);
+}
+
 /* As a program that puts a database aside and begins a new one. It may have a connection open itself, and use it afterwards. */
 static void rename_away(struct database *d)
 {
 	struct connection old = {.databases = {d}, .mode = mode_for(d), .synchronous = 2};
 	const bool is_open = sim_one_in(2) && !connection_open(&old) && !connection_write(&old);
+	const struct version *due = d->timeline.known->tip;
 	struct generation *g = generation_begin(&d->timeline, true);
 	char aside[PATH_BYTES];
 
 	snprintf(aside, sizeof(aside), "old-%d-%u%s", (int)(d - databases), g->serial,
 		 sim_one_in(2) ? ".db" : "");
+	g->renamed_to = sim_strdup(aside);
 	g->outcome = OUTCOME_UNKNOWN;
 	generation_end(g, outcome_of_errno(sys_rename(d->timeline.path, aside, 0)));
 	if (is_open && g->outcome == OUTCOME_ACKNOWLEDGED)
@@ -247,7 +271,7 @@ static void rename_away(struct database *d)
 		connection_write(&old);
 	connection_close(&old);
 	if (g->outcome == OUTCOME_ACKNOWLEDGED)
-		database_check_renamed(d, aside, g);
+		check_renamed(d, g, due);
 }
 
 static void make_parent(const struct database *d)
@@ -329,6 +353,27 @@ const char *database_is_current(void *database)
 	return NULL;
 }
 
+/* That includes the commits that a lagging node has made after the rename. */
+static const char *has_renamed_commits(void *database)
+{
+	struct database *d = database;
+
+	for (const struct generation *g = d->timeline.newest; g; g = g->previous) {
+		const struct version *v = NULL;
+		int rc;
+
+		if (!g->renamed_to || g->outcome != OUTCOME_ACKNOWLEDGED)
+			continue;
+		rc = database_read_renamed(d, g, &v);
+		if (rc)
+			return missing("%s cannot be read: %s", g->renamed_to, sqlite3_errstr(rc));
+		if (!includes(v, v->generation->tip))
+			return missing("%s has version %u, but %u is committed", g->renamed_to,
+				       v->id, v->generation->tip->id);
+	}
+	return NULL;
+}
+
 struct last_write {
 	struct connection connection;
 	bool dies;
@@ -406,6 +451,8 @@ static void databases_finish(void)
 		eventually_on_each_writer(takes_a_write, &databases[i]);
 	for (unsigned i = 0; i < database_count; i++)
 		eventually_on_each_node(database_is_current, &databases[i]);
+	for (unsigned i = 0; i < database_count && has_renames; i++)
+		eventually_on_each_node(has_renamed_commits, &databases[i]);
 }
 
 /* ---- the beginning ---- */

@@ -257,6 +257,19 @@ static bool is_proved(const struct version *v, const struct sim_node *node)
 	return v->is_confirmed || !(v->is_revocable || is_early_on(v, node));
 }
 
+/* May a rename have taken the generation's file away, before anything else has surely replaced it? */
+static bool may_be_renamed(const struct generation *g)
+{
+	bool may = false;
+
+	for (const struct generation *later = g->timeline->newest; later != g;
+	     later = later->previous)
+		if (later->renamed_to ? may_have_happened(later->outcome)
+				      : later->outcome == OUTCOME_ACKNOWLEDGED)
+			may = later->renamed_to;
+	return may;
+}
+
 void version_end(struct version *v, enum outcome outcome)
 {
 	sim_trace("%s: version %u is %s", path_of(v), v->id, outcome_words[outcome]);
@@ -268,7 +281,7 @@ void version_end(struct version *v, enum outcome outcome)
 	v->is_revocable = false;
 	if (v->is_early)
 		return;
-	if (is_before(v->generation->replaced_at, v->began_at))
+	if (is_before(v->generation->replaced_at, v->began_at) && !may_be_renamed(v->generation))
 		sim_finding("%s: version %u was acknowledged in a database that had been replaced",
 			    path_of(v), v->id);
 	version_confirm(v);

@@ -437,46 +437,49 @@ int connection_read(struct connection *c, bool is_thorough)
 }
 
 /* Inside a transaction. */
-static int check_renamed(struct connection *c, const char *path, const struct generation *removal)
+static int read_renamed(struct connection *c, const struct generation *removal,
+			const struct version **out)
 {
-	const struct version *v, *ancestor;
+	const struct version *v;
 	struct value id;
 	int rc = query(c, &id, "SELECT id FROM head");
 
 	if (rc)
 		return rc;
-	v = version_find(id.number);
+	*out = v = version_find(id.number);
 	if (!v || v->generation->timeline != removal->timeline ||
+	    v->generation->serial >= removal->serial ||
 	    v->generation->replaced_at < removal->change.acknowledged_at)
-		sim_finding("%s is not the database that was renamed: it has version %s", path,
-			    id.text);
+		sim_finding("%s is not the database that was renamed: it has version %s",
+			    removal->renamed_to, id.text);
 	if (v->outcome == OUTCOME_OPEN || v->outcome == OUTCOME_REFUSED)
-		sim_finding("%s has version %u, which was not committed", path, v->id);
-	for (ancestor = v; ancestor && ancestor != v->generation->tip;)
-		ancestor = ancestor->parent;
-	if (ancestor != v->generation->tip)
-		sim_finding(
-			"%s has lost a transaction in its rename: it has version %u, but %u is committed",
-			path, v->id, v->generation->tip->id);
+		sim_finding("%s has version %u, which was not committed", removal->renamed_to,
+			    v->id);
 	rc = check_rows(c, 0, v);
 	return rc ? rc : check_integrity(c, 0);
 }
 
-void database_check_renamed(struct database *d, const char *path, const struct generation *removal)
+int database_read_renamed(struct database *d, const struct generation *removal,
+			  const struct version **out)
 {
 	struct connection c = {.databases = {d}, .opened_at = history_now()};
-	char whole[PATH_BYTES + 1];
+	char path[PATH_BYTES + 1];
 	int rc;
 
 	c.returned_at = c.opened_at;
-	snprintf(whole, sizeof(whole), "/%s", path);
+	snprintf(path, sizeof(path), "/%s", removal->renamed_to);
 	sqlite_os_begin_open();
-	rc = judge(&c, "open", sqlite3_open_v2(whole, &c.db, SQLITE_OPEN_READWRITE, NULL));
+	rc = judge(&c, "open", sqlite3_open_v2(path, &c.db, SQLITE_OPEN_READWRITE, NULL));
 	if (rc == SQLITE_CANTOPEN && sqlite3_system_errno(c.db) == ENOENT)
-		sim_finding("%s is absent on the node that has renamed it", path);
-	if (!rc && !run(&c, "BEGIN") && !check_renamed(&c, path, removal))
+		rc = SQLITE_EMPTY;
+	if (!rc)
+		rc = run(&c, "BEGIN");
+	if (!rc)
+		rc = read_renamed(&c, removal, out);
+	if (!rc)
 		sim_count("renamed databases checked");
 	connection_close(&c);
+	return rc;
 }
 
 /* ---- writing ---- */

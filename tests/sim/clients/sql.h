@@ -84,8 +84,9 @@ int connection_create(struct connection *c);
 /* A checkpoint, a VACUUM or another statement that changes no row. */
 int connection_maintain(struct connection *c);
 
-/* The caller has renamed the database to `path`, which `removal` records. The file there must be whole, and have every commit. */
-void database_check_renamed(struct database *d, const char *path, const struct generation *removal);
+/* Reads the file that the acknowledged `removal` has renamed, and sets `*out` to its version. SQLITE_EMPTY: there is no such name. */
+int database_read_renamed(struct database *d, const struct generation *removal,
+			  const struct version **out);
 
 /* The file of a new database, in memory, as the first version of `g`. With NULL it belongs to no history. */
 struct bytes database_image(const struct database *d, struct generation *g, bool is_wal);
