@@ -5,6 +5,7 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "clients/kernel.h"
+#include "reads.h"
 
 #define TRANSFER_MS 300
 
@@ -126,6 +127,26 @@ void request_check_health(struct mount *m)
 	if (health.damages && !node->flipped_since && !node->failed_since && !may_resume)
 		sim_finding("node %u reports damage on a sound disk: %.300s", node->index,
 			    health.last_damage);
+}
+
+bool sys_reader_keeps_stale(void)
+{
+	struct wrep *w = process_self()->mount->wrep;
+	struct wrep_reads_status reads;
+	struct wrep_files_status files;
+	struct wrep_db_status *all;
+	bool is_held = false;
+	size_t count;
+
+	wrep_reads_status(w, &reads);
+	if (!reads.staleness || wrep_databases(w, &all, &count, &files))
+		return false;
+	for (size_t i = 0; i < count; i++)
+		is_held |= !strcmp(all[i].mode, "delete") && all[i].behind && all[i].held_by[0];
+	free(all);
+	if (is_held)
+		sim_count("known limit: a reader with a rollback journal kept a strict node stale");
+	return is_held;
 }
 
 int sys_status(void)

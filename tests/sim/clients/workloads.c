@@ -174,7 +174,7 @@ void expect_no_error(const char *path, const char *what)
 {
 	const struct sim_node *node = process_node();
 
-	if (sim_node_is_undisturbed(node))
+	if (sim_node_is_undisturbed(node) && !(sim_has_strict_reads() && sys_reader_keeps_stale()))
 		sim_finding("%s on node %u, which has survived with a majority: %s", path,
 			    node->index, what);
 }
