@@ -156,8 +156,15 @@ def test_everyday_seeds_have_the_modes_that_users_run():
     assert 1 <= counts["modes: an old format level"] <= 2
 
 
+def test_everyday_seeds_have_no_finding():
+    status, output = simulate("--first", FIRST_EVERYDAY_SEED, "--seeds", 40)
+    assert status == 0, output
+
+
 def test_everyday_seeds_remove_backing_files_and_rename_open_databases():
-    counts = counts_of("--seeds", 60)
+    """Only a cluster that is whole can spare a file, so most faults stay away."""
+    faults = "crashes disk-crashes disk-errors blackouts stops full-disks splits wipes sick".split()
+    counts = counts_of("--seeds", 80, "--set=replace=1", *BRIEF, *(f"--set={fault}=0" for fault in faults))
     assert counts["disk: backing files removed"] and counts["renamed databases checked"]
     assert counts["renames of a database that SQLite had open"]
 
