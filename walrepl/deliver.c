@@ -25,6 +25,7 @@
 #include "db/db.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/held.h"
 #include "db/links.h"
 #include "db/spool.h"
 #include "db/table.h"
@@ -144,6 +145,7 @@ static void prepare(const struct members *m) UNCHECKED
 		if (!m->of[i].db)
 			continue;
 		c->v = &m->of[i].db->state;
+		c->history = wrep_held_history(m->of[i].db);
 		if (own)
 			c->pages = (struct wrep_pages){
 				.known = true,
@@ -274,6 +276,7 @@ static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_sp
 	wrep_commit_detach(db);
 	if (!rc) { /* else a snapshot would count on what is not there */
 		assert(db->local.version == c->base_version);
+		wrep_held_note_commit(db);
 		wrep_db_shows(db, db->state.version, db->state.index, db->state.wal_mode);
 	}
 	return rc;

@@ -44,9 +44,11 @@
 #include "record/manifest.h"
 #include "repair/fetch.h"
 #include "repair/mender.h"
+#include "repair/own_writes.h"
 #include "repair/page_check.h"
 #include "repair/page_server.h"
 #include "repair/scrubber.h"
+#include "repair/wal_check.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/dir_move.h"
 #include "snapshot/restore.h"
@@ -353,6 +355,8 @@ static const struct wrep_up up = {
 	.damaged = wrep_damage_found,
 	.suspected = wrep_scrub_beginning,
 	.base_is_sound = wrep_base_is_sound,
+	.own_write = wrep_own_write,
+	.wal_is_copied = wrep_wal_is_copied,
 	.repair_noted = wrep_noted_damage_repair,
 	.db_closing = wrep_streaming_forget,
 	.db_freed = db_freed,

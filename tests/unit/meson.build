@@ -115,6 +115,7 @@ unit_tests = {
   'test_walrepl_names': [walrepl_inside],
   'test_walrepl_overlay': [walrepl_inside],
   'test_walrepl_pagesum': [walrepl_inside],
+  'test_walrepl_superseded': [walrepl_inside],
   'test_walrepl_overtaken': [walrepl_inside, threads],
   'test_walrepl_orphan': [walrepl_inside, threads],
   'test_walrepl_wal_hold': [walrepl_inside, threads],

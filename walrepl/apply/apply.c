@@ -36,6 +36,7 @@
 #include "db/db.h"
 #include "db/difference.h"
 #include "db/files.h"
+#include "db/held.h"
 #include "db/permission.h"
 #include "db/previous.h"
 #include "db/sides.h"
@@ -566,6 +567,7 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	if (f && plain && !is_moving(g))
 		wrep_growth_hide(db, wrep_growth_size(db));
 	db->local.is_padded = f && plain;
+	wrep_held_note_frames(db, 0);
 	pthread_mutex_unlock(&db->lock);
 	if (!f)
 		return rc ? rc : -ENOENT;
@@ -605,7 +607,7 @@ static int append(struct wrep_db *db, const struct wrep_gathered *g)
 	if (rc)
 		return rc;
 	txn.keep_wal = !wrep_wal_begin_reset(db);
-	rc = wrep_conn_apply_wal(db->conn, &txn);
+	rc = wrep_db_append(db, &txn);
 	wrep_wal_end_reset(db);
 	return rc;
 }
@@ -912,7 +914,7 @@ int wrep_apply_keep(struct wrep *w, struct wrep_db *db, struct wrep_spool *spool
 void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_gathered *g,
 		  struct wrep_spool *spool, uint64_t index)
 {
-	bool lags;
+	bool lags, drops;
 
 	assert(wrep_is_applier(db->w));
 	wrep_previous_spoil(db);
@@ -925,8 +927,12 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 	if (db->capture && !db->pending) /* what changes nothing does not wait for that */
 		wrep_capture_forget(db->capture);
 	lags = wrep_db_lags(db);
+	drops = db->local.has_unchecked_reads && wrep_held_is_known(db);
+	db->local.has_unchecked_reads &= !drops;
 	wrep_reader_review(db);
 	pthread_mutex_unlock(&db->lock);
+	if (drops) /* no commit may build on those pages */
+		wrep_db_invalidate(db, WREP_DB, 0, 0);
 	wrep_reader_unbar(db, false);
 	/* The fence is needless now: the lane lagged when this node came to lead, or this was its own late commit. */
 	if (wrep_db_needs_no_fence(db) && !lags)

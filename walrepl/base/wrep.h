@@ -12,6 +12,7 @@
 #include "map.h"
 #include "walrepl.h"
 
+struct wrep_conn_write;
 struct wrep_db;
 
 /* What lower floors ask of upper ones: the only calls that go up. replica.c hands them down at open. */
@@ -24,6 +25,9 @@ struct wrep_up {
 	/* As wrep_base_is_sound() and wrep_noted_damage_repair(). */
 	bool (*base_is_sound)(void *db, const uint8_t *bytes, size_t len, uint64_t off);
 	void (*repair_noted)(struct wrep *w);
+	/* As wrep_own_write() and wrep_wal_is_copied(). */
+	int (*own_write)(void *db, const struct wrep_conn_write *write);
+	bool (*wal_is_copied)(struct wrep_db *db);
 	/* The -wal's descriptor, or its capture, goes: nobody may go on with what it has seen. db->lock held. */
 	void (*db_closing)(struct wrep_db *db);
 	/* The last reference is gone. No lock held. [any thread] */

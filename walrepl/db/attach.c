@@ -11,6 +11,7 @@
 #include "db/db.h"
 #include "db/dir_times.h"
 #include "db/files.h"
+#include "db/held.h"
 #include "db/namesakes.h"
 #include "db/permission.h"
 #include "pages/capture.h"
@@ -158,6 +159,7 @@ int wrep_db_attach(struct wrep_db *db)
 		.is_taken = conn_is_taken,
 		.creating = conn_creating,
 		.maps_shm = conn_maps_shm,
+		.write = db->up->own_write,
 		.ctx = db,
 	};
 	struct wrep_conn *conn = NULL;
@@ -230,10 +232,42 @@ void wrep_db_detach(struct wrep_db *db)
 		malloc_trim(0);
 }
 
+/* Recovers the wal-index if the last call of the connection has found it wrong, because behind the fence nobody else can.
+ * True: that call is worth repeating. */
+static bool recovers_index(struct wrep_db *db)
+{
+	bool was_spoiled;
+
+	pthread_mutex_lock(&db->lock);
+	was_spoiled = db->apply.has_spoiled_index;
+	db->apply.has_spoiled_index = false;
+	pthread_mutex_unlock(&db->lock);
+	return was_spoiled && !wrep_conn_fence_close(db->conn, true);
+}
+
+int wrep_db_append(struct wrep_db *db, const struct wrep_conn_txn *txn)
+{
+	int rc = wrep_conn_apply_wal(db->conn, txn);
+
+	if (rc == -EBUSY && recovers_index(db))
+		rc = wrep_conn_apply_wal(db->conn, txn);
+	if (rc)
+		return rc;
+	LOCK_SCOPE(db->lock);
+	wrep_held_note_frames(db, (uint32_t)((wrep_conn_wal_end(db->conn) - WREP_WAL_HEADER_BYTES) /
+					     wrep_wal_frame_bytes(txn->page_size)));
+	if (db->capture && !db->pending)
+		wrep_capture_forget(db->capture);
+	return 0;
+}
+
 int wrep_db_checkpoint(struct wrep_db *db, bool all, uint32_t *frames, uint32_t *copied)
 {
+	int rc;
+
 	pthread_mutex_lock(&db->lock);
 	db->sync.unsynced = true;
 	pthread_mutex_unlock(&db->lock);
-	return wrep_conn_checkpoint(db->conn, all, frames, copied);
+	rc = wrep_conn_checkpoint(db->conn, all, frames, copied);
+	return recovers_index(db) ? wrep_conn_checkpoint(db->conn, all, frames, copied) : rc;
 }

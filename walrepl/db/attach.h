@@ -19,6 +19,8 @@ void wrep_db_fence(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_db_unfence(struct wrep_db *db) REQUIRES(db->lock);
 /* Let the writers of a database in; its connection goes. */
 void wrep_db_detach(struct wrep_db *db);
+/* As wrep_conn_apply_wal(), and notes the frames (held.h). */
+int wrep_db_append(struct wrep_db *db, const struct wrep_conn_txn *txn);
 /* As wrep_conn_checkpoint(). What is copied into the database file is not on the disk yet. */
 int wrep_db_checkpoint(struct wrep_db *db, bool all, uint32_t *frames, uint32_t *copied);
 /* Drop what the kernel keeps of the database's file of `kind`: as struct wrep_host's `invalidate`. */

@@ -59,8 +59,9 @@ struct wrep_file {
 	bool is_used : 1, was_shown : 1, hid_frames : 1;
 	bool is_new : 1; /* the same lock: an application here has made it, so its time is this node's alone */
 	uint8_t side_opens; /* the same lock: applications' handles of a -wal or -shm; it stays at UINT8_MAX */
-	_Atomic bool was_invalidated; /* the applier may have changed it since the host learned of it */
-	bool passing;			    /* it stands in for a database's: db/files.h */
+	_Atomic bool
+		was_invalidated; /* the applier may have changed it since the host learned of it */
+	bool passing;		 /* it stands in for a database's: db/files.h */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
 	struct wrep_linger *linger;	    /* db->lock: owned, or NULL; see db/files.h */
 	/* WREP_LOCAL, which has no db: local/local.h */
@@ -107,8 +108,8 @@ struct wrep_txn {
 	bool written : 1; /* COPY: it has done more than open the file with O_TRUNC */
 	bool strays : 1;  /* COPY: its copied side files are in it */
 	bool is_taken_over : 1; /* JOURNALED: a second handle has written, to play the journal back */
-	bool is_unnoted : 1; /* PLAIN: the disk was too full for its note (txn/unsynced.h) */
-	bool has_header : 1;  /* PLAIN: it has written a database header */
+	bool is_unnoted : 1;	/* PLAIN: the disk was too full for its note (txn/unsynced.h) */
+	bool has_header : 1;	/* PLAIN: it has written a database header */
 	bool is_promoted : 1; /* COPY: it was PLAIN until its commit, and is so again if that fails */
 	bool joins : 1;	      /* as in struct wrep_entry */
 	enum wrep_hold lock : 5; /* UNJOURNALED: what `process` held at the first write */
@@ -128,7 +129,7 @@ struct wrep_kept_attr {
 
 /* The failed commits of a regular file whose writes are kept: txn/retry.h. */
 struct wrep_stall {
-	int error;	   /* -errno of the last one; 0: none has failed */
+	int error; /* -errno of the last one; 0: none has failed */
 	/* One of them may still take effect. It builds on `base_version`, and leads to `checksum`. */
 	bool is_in_doubt;
 	uint64_t base_version, checksum;
@@ -179,9 +180,11 @@ struct wrep_db_local {
 	bool left_behind;  /* the file is gone, and the applier skips all further transactions */
 	bool lost;	   /* its backing file is a substitute, perhaps without a name */
 	bool damaged;	   /* nobody can open or read it until its repair (repair/mender.h) */
-	enum wrep_repair_state obstacle; /* why the last attempt at its repair has failed, or NONE */
+	enum wrep_repair_state
+		obstacle;    /* why the last attempt at its repair has failed, or NONE */
 	bool is_suspect : 1; /* damage was reported, so no snapshot transfer keeps it */
 	bool is_padded : 1; /* the applier is writing this regular file, which may have zeros behind `users.shown_bytes` */
+	bool has_unchecked_reads : 1; /* the kernel may have pages of this database that could not be judged */
 	uint8_t set_attributes; /* WREP_ATTR_ bits of the entries applied since the mender asked a member */
 };
 
@@ -190,7 +193,7 @@ struct wrep_db_users {
 	struct wrep_copier *copiers; /* have read it while other nodes may write */
 	uint64_t shown_bytes;	     /* its size while growth is hidden */
 	pid_t tid : 23;		     /* a thread of a process that has it open, or 0 */
-	unsigned byte_writers : 9; /* handles with WREP_ROLE_BYTE_WRITER */
+	unsigned byte_writers : 9;   /* handles with WREP_ROLE_BYTE_WRITER */
 	unsigned connections : 29;   /* handles with WREP_ROLE_CONNECTION */
 	bool has_uploader : 1;	     /* one of them has written it as a regular file */
 	bool by_sqlite : 1;	     /* it is empty, and an SQLite has it open */
@@ -205,7 +208,7 @@ struct wrep_db_sender {
 	bool syncs;	       /* the last transaction without a journal ended by fsync */
 	bool loss_bars_rename; /* writes were lost, and their handle has not reported it */
 	bool unreported_loss : 1; /* and their handles are gone: the next fsync or close fails */
-	bool may_return : 1;   /* a commit of a regular file has failed, perhaps only for now */
+	bool may_return : 1;	  /* a commit of a regular file has failed, perhaps only for now */
 };
 
 /* The write fence. Only the applier changes it, by wrep_db_set_fence(): OPEN <-> CLOSED <-> BARRED -> OPEN. */
@@ -224,7 +227,8 @@ struct wrep_db_apply {
 	bool conn_idle : 1;	  /* the applier knows, or will, that nobody has it open */
 	bool handover_queued : 1; /* a job for its delegation is queued */
 	bool outlasts_pause : 1;  /* a writer kept the fence from closing in the last pause */
-	bool delays_wal : 1;	  /* writes to the -wal wait, in place of a fence: see wal_delay.h */
+	bool delays_wal : 1; /* writes to the -wal wait, in place of a fence: see wal_delay.h */
+	bool has_spoiled_index : 1; /* its connection has met a wrong wal-index, and has to recover it */
 };
 
 /* How the database compares with the manifest of the last snapshot. Any state becomes CHANGED by wrep_db_touch(). */
@@ -319,7 +323,7 @@ struct wrep_db {
 	struct wrep_db_names names GUARDED_BY(lock);
 	struct wrep_db_sync sync GUARDED_BY(lock);
 
-	/* ---- changed by apply/ db/ ---- */
+	/* ---- changed by apply/ db/ repair/ ---- */
 	struct wrep_db_apply apply GUARDED_BY(lock);
 
 	/* ---- changed by names/ ---- */

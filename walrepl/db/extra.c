@@ -16,6 +16,8 @@ void wrep_extra_free(struct wrep_db *db) UNCHECKED /* the last reference */
 	if (db->extra == &initial)
 		return;
 	pthread_cond_destroy(&wrep_db_extra(db)->wal_free);
+	wrep_superseded_clear(&wrep_db_extra(db)->superseded);
+	wrep_numbers_clear(&wrep_db_extra(db)->copied_pages);
 	free(wrep_db_extra(db));
 }
 

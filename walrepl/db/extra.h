@@ -12,6 +12,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 #include "allowance.h"
+#include "pages/superseded.h"
 
 struct wrep_backlog;
 struct wrep_db;
@@ -82,6 +83,12 @@ struct wrep_extra {
 	pid_t refused_tid;		  /* was refused the -shm, and has not tried again; or 0 */
 	/* A mounted descriptor that holds RESERVED, for the next connection, or -1. */
 	int reserved;
+	/* What the files may hold: held.c. */
+	struct wrep_superseded superseded;
+	/* What checkpoints of this -wal have written: hashes by page number; 0 after a failed write. */
+	struct wrep_numbers copied_pages;
+	uint64_t file_version; /* before the first commit in the -wal */
+	uint32_t wal_frames;   /* committed to the -wal; 0: the file needs none of it */
 	/* A -wal that grows: long_wal.c. */
 	uint64_t long_wal_bytes;
 	bool long_wal_told;

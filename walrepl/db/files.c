@@ -16,6 +16,7 @@
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
+#include "db/held.h"
 #include "db/namesakes.h"
 #include "db/sides.h"
 #include "db/table.h"
@@ -166,7 +167,7 @@ struct wrep_file *wrep_db_file(struct wrep_db *db, enum wrep_kind kind)
 	return f ? wrep_file_ref(f) : NULL;
 }
 
-void wrep_db_forget_file(struct wrep_db *db, enum wrep_kind kind)
+void wrep_db_forget_incarnation(struct wrep_db *db, enum wrep_kind kind)
 {
 	struct wrep_file *f = db->files[kind];
 
@@ -182,6 +183,13 @@ void wrep_db_forget_file(struct wrep_db *db, enum wrep_kind kind)
 		f->fd = -1;
 	}
 	wrep_file_unref(f);
+}
+
+void wrep_db_forget_file(struct wrep_db *db, enum wrep_kind kind)
+{
+	if (kind == WREP_WAL)
+		wrep_held_note_frames(db, 0);
+	wrep_db_forget_incarnation(db, kind);
 }
 
 void wrep_db_forget_files(struct wrep_db *db)

@@ -21,6 +21,8 @@ int wrep_db_return_file(struct wrep_db *db, struct wrep_file *f) REQUIRES(db->lo
 /* Forget the current incarnation of a file whose name is gone, or of all four files. */
 void wrep_db_forget_file(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 void wrep_db_forget_files(struct wrep_db *db) REQUIRES(db->lock);
+/* As wrep_db_forget_file(), for a backing file that stays. */
+void wrep_db_forget_incarnation(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 /* Takes the file of `kind` out of the database. Returns its reference, or NULL. */
 struct wrep_file *wrep_db_take_file(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 /* Takes the capture of the -wal out of the database, up to date with that file. The caller owns it. NULL: there is none. */

@@ -16,6 +16,7 @@
 #include "base/wrep.h"
 #include "db/backlog.h"
 #include "db/db.h"
+#include "db/held.h"
 #include "db/inside.h"
 #include "db/links.h"
 #include "db/namesakes.h"
@@ -497,6 +498,7 @@ void wrep_db_shows(struct wrep_db *db, uint64_t version, uint64_t index, bool wa
 	db->local.version = version;
 	db->local.index = index;
 	db->local.wal_mode = wal_mode;
+	wrep_held_retire(db);
 }
 
 bool wrep_db_lags(const struct wrep_db *db)

@@ -9,6 +9,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "db/attach.h"
+#include "db/held.h"
 #include "db/permission.h"
 #include "db/sides.h"
 #include "db/table.h"
@@ -198,11 +199,14 @@ static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIR
 	}
 	outside = !db->overlay && !wrep_journal_is_hot(db);
 	wal = outside && db->local.wal_mode;
-	if ((outside && only_grows(f, w->bytes, w->len, w->off) &&
-	     !wrep_upload_may_continue(db, w)) ||
-	    (wal && wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0)) {
+	if (outside && only_grows(f, w->bytes, w->len, w->off) &&
+	    !wrep_upload_may_continue(db, w)) {
 		db->sync.unsynced = true;
 		return rlog_write_all(f->fd, w->bytes, w->len, w->off);
+	}
+	if (wal && wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0) {
+		db->sync.unsynced = true;
+		return wrep_held_checkpoint(db, f->fd, w->bytes, w->len, w->off);
 	}
 	rc = wal ? wrep_missed_check_checkpoint(db,
 						&(struct wrep_wal_write){w->bytes, w->len, w->off},

@@ -7,6 +7,7 @@
 #include "file/file.h"
 #include "pages/overlay.h"
 #include "repair/page_check.h"
+#include "repair/wal_check.h"
 #include "whole.h"
 
 /* Where a read of a regular file that begins now has to end. The applier writes whole pages, a long run from its end, and then
@@ -62,6 +63,13 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	if (damaged ||
 	    (f->kind == WREP_DB && !wrep_pages_are_sound(f, buf, n < 0 ? 0 : (size_t)n, len, off)))
 		return -EBADMSG;
+	if (f->kind == WREP_WAL) {
+		const struct wrep_found found = wrep_frames_look(f, buf, n < 0 ? 0 : (size_t)n, len, off);
+
+		wrep_found_repair(db, &found);
+		if (found.damaged || found.lacks_memory)
+			return found.damaged ? -EBADMSG : -ENOMEM;
+	}
 	if (n < 0)
 		return n == -EIO && f->kind == WREP_DB ? -EBADMSG : n;
 	return (ssize_t)MIN((uint64_t)n, end - MIN(end, off));

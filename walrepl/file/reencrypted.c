@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include "db/held.h"
 #include "db/shm.h"
 #include "db/users.h"
 #include "kind/role.h"
@@ -10,7 +11,6 @@
 #include "scope.h"
 #include "sqlite/cipher.h"
 #include "txn/encrypted.h"
-#include "whole.h"
 
 #define ATTEMPTS 100 /* to read the wal-index while a writer publishes its commit */
 
@@ -86,6 +86,6 @@ int wrep_reencrypted_write(struct wrep_db *db, const struct wrep_write *w)
 		return rc == -ENOENT ? -EPERM : rc;
 	db->sync.unsynced = true;
 	w->op->stored_other_bytes = true;
-	return rlog_write_all(w->file->fd, page, w->len, w->off);
+	return wrep_held_checkpoint(db, w->file->fd, page, w->len, w->off);
 }
 // NOLINTEND(clang-analyzer-unix.Malloc)

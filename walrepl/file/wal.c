@@ -8,6 +8,7 @@
 #include "base/report.h"
 #include "db/attach.h"
 #include "db/files.h"
+#include "db/held.h"
 #include "db/links.h"
 #include "db/shm.h"
 #include "db/users.h"
@@ -15,6 +16,7 @@
 #include "file/ops.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
+#include "repair/wal_check.h"
 #include "scope.h"
 #include "snapshot/snapshotter.h"
 #include "sqlite/formats.h"
@@ -93,12 +95,10 @@ bool wrep_wal_is_checkpoint_size(struct wrep_db *db, uint64_t size)
  * would take this node's files back to older pages, on which the next transactions would be built. */
 static bool may_go(struct wrep_db *db) REQUIRES(db->lock)
 {
-	struct wrep_file *f = db->files[WREP_DB];
-
-	/* The frames of a kept database are part of what its difference builds on. */
-	if (!db->capture || !f || (!wrep_db_is_current(db) && !wrep_db_is_kept(db)) ||
-	    wrep_wal_content_copied(db->capture, f->fd, &db->state.sum))
+	if (wrep_wal_is_copied(db)) {
+		wrep_held_note_frames(db, 0);
 		return true;
+	}
 	wrep_logf(db->w, 'W',
 		  "refused to remove the -wal, which holds transactions that the database "
 		  "file does not: PRAGMA wal_checkpoint first database=%s",

@@ -138,6 +138,14 @@ int wrep_wal_content_position(struct wrep_capture *c, struct wrep_wal_position *
  * file `db_fd`, so that the -wal may go? (Reads each of those pages.) */
 bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wrep_pagesum *sum);
 
+/* The same, but returns the number of a page that the file lacks; 0 if there is none, and 1 if the -wal cannot be read. */
+uint32_t wrep_wal_content_uncopied(struct wrep_capture *c, int db_fd,
+				   const struct wrep_pagesum *sum);
+
+/* Are `bytes` the header of the -wal (`off` 0), or the whole committed frame that begins at `off`? Call
+ * wrep_wal_content_position() first. */
+bool wrep_wal_content_matches(const struct wrep_capture *c, const uint8_t *bytes, uint64_t off);
+
 /* Is `hash` the content of page `pgno` in some committed frame of this generation? (A checkpoint may
  * copy an older one than the newest.) */
 bool wrep_wal_content_holds(struct wrep_capture *c, uint32_t pgno, uint64_t hash);

@@ -78,38 +78,60 @@ static int index_frames(struct wrep_capture *c)
 	return 0;
 }
 
-bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wrep_pagesum *sum)
+uint32_t wrep_wal_content_uncopied(struct wrep_capture *c, int db_fd,
+				   const struct wrep_pagesum *sum)
 {
-	bool copied = true;
-	uint32_t page_size, page_count;
+	uint32_t page_size, page_count, uncopied = 0;
 	uint8_t *page, *seen;
 
 	if (wrep_wal_chain_load(&c->chain) != 0)
-		return false;
+		return 1;
 	if (c->chain.committed == 0 || sum->page_size != c->chain.header.page_size)
-		return true; /* an emptied database, or one of another page size: nothing of it counts */
+		return 0; /* an emptied database, or one of another page size: nothing of it counts */
 	page_size = c->chain.header.page_size;
 	page_count = c->chain.frames[c->chain.committed - 1].page_count;
 	page = malloc(page_size);
 	seen = calloc(page_count / 8 + 1, 1);
 	if (page == NULL || seen == NULL)
-		copied = false;
+		uncopied = 1;
 	/* The -wal decides which image of a page is the newest. The replicated state cannot: if the files lag, it is ahead,
 	 * and may be back at the content of an older frame. */
-	for (uint32_t i = c->chain.committed; i > 0 && copied; i--) {
+	for (uint32_t i = c->chain.committed; i > 0 && !uncopied; i--) {
 		const struct wrep_wal_chain_frame *f = &c->chain.frames[i - 1];
 		uint8_t bit = (uint8_t)(1u << f->pgno % 8);
 
 		if (f->pgno > page_count || (seen[f->pgno / 8] & bit))
 			continue; /* cut off, or not the newest */
 		seen[f->pgno / 8] |= bit;
-		copied = rlog_read_exact(db_fd, page, page_size,
-					 (uint64_t)(f->pgno - 1) * page_size) == 0 &&
-			 wrep_page_hash(f->pgno, page, page_size) == f->hash;
+		if (rlog_read_exact(db_fd, page, page_size, (uint64_t)(f->pgno - 1) * page_size) ||
+		    wrep_page_hash(f->pgno, page, page_size) != f->hash)
+			uncopied = f->pgno;
 	}
 	free(page);
 	free(seen);
-	return copied;
+	return uncopied;
+}
+
+bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wrep_pagesum *sum)
+{
+	return !wrep_wal_content_uncopied(c, db_fd, sum);
+}
+
+bool wrep_wal_content_matches(const struct wrep_capture *c, const uint8_t *bytes, uint64_t off)
+{
+	const struct wrep_wal_header *header = &c->chain.header;
+	uint8_t expected[WREP_FRAME_HEADER_BYTES];
+	const struct wrep_wal_chain_frame *f;
+	uint64_t frame;
+
+	if (off == 0)
+		return memcmp(bytes, c->chain.header_bytes, WREP_WAL_HEADER_BYTES) == 0;
+	frame = (off - WREP_WAL_HEADER_BYTES) / wrep_wal_frame_bytes(header->page_size);
+	assert(frame < c->chain.committed);
+	f = &c->chain.frames[frame];
+	wrep_wal_frame_header(header, f->pgno, f->page_count, f->sum, expected);
+	return memcmp(bytes, expected, sizeof(expected)) == 0 &&
+	       wrep_page_hash(f->pgno, bytes + sizeof(expected), header->page_size) == f->hash;
 }
 
 int wrep_wal_content_find(struct wrep_capture *c, uint32_t page_size, const uint32_t *pgno,

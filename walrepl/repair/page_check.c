@@ -8,28 +8,27 @@
  * One read proves nothing: a page counts as damaged only if further reads from the disk fail or differ too. A read that fails
  * says nothing about the content, so it never takes the only copy of a database out of service.
  *
- * The hash is that of the newest committed content. The file may rightly be older than that: where the
- * applier has not come so far, and for pages that are in the -wal. Those are not judged.
+ * The file may rightly be older than the newest commit. db/held.h says which content a page may have.
  */
 #include "repair/page_check.h"
 
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include "apply/salvage.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/held.h"
 #include "db/table.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "repair/inside.h"
 #include "scope.h"
-#include "txn/side_files.h"
 
-#define READS 3 /* of a page, before it counts as damaged */
 #define WATCH_MS 5000 /* between two checks that the open files still have their names */
 
 enum verdict { SOUND, DIFFERS, UNREADABLE };
@@ -41,7 +40,7 @@ static bool has_committed_pages(const struct wrep_db *db) REQUIRES(db->lock)
 	       wrep_db_is_current(db) && db->files[WREP_DB] && db->state.sum.page_count;
 }
 
-/* Can nothing be said now of the pages that an application reads? db->lock held. */
+/* Does the file lack the newest version, or is it being written? */
 static bool in_motion(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return !has_committed_pages(db) || db->overlay || db->pending;
@@ -68,10 +67,29 @@ bool wrep_page_is_in_wal(struct wrep_db *db, uint32_t pgno)
 	return wrep_wal_content_holds(db->capture, pgno, db->state.sum.hash[pgno - 1]);
 }
 
+static bool has_frame(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock)
+{
+	uint64_t offset;
+
+	return wrep_page_is_in_wal(db, pgno) ||
+	       (db->capture &&
+		(wrep_wal_content_find(db->capture, db->state.sum.page_size, &pgno, 1, &offset) ||
+		 offset));
+}
+
 /* Is the page, read from the file under this hold of db->lock, what it may be? */
 static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)
 {
-	return wrep_page_is_newest(db, pgno, page) || wrep_page_is_in_wal(db, pgno);
+	const uint32_t size = db->state.sum.page_size;
+
+	if (wrep_held_allows(db, pgno, page, wrep_page_hash(pgno, page, size)))
+		return true;
+	/* A full disk may have stopped the overlay halfway into the file. Readers get those bytes from the overlay. */
+	if (db->overlay && !wrep_db_is_current(db) &&
+	    wrep_overlay_next(db->overlay, size, pgno) == pgno)
+		return true;
+	return wrep_held_lacks_file_version(db) && !wrep_held_is_copied(db, pgno) &&
+	       has_frame(db, pgno);
 }
 
 void wrep_page_damaged(struct wrep_db *db, uint32_t pgno)
@@ -81,12 +99,16 @@ void wrep_page_damaged(struct wrep_db *db, uint32_t pgno)
 	pthread_mutex_lock(&db->lock);
 	page_size = db->state.sum.page_size;
 	pthread_mutex_unlock(&db->lock);
-	wrep_damagef(db->w, true,
-		     "a page of a database file is damaged database=%s page=%u offset=%llu",
-		     db->name, pgno, (unsigned long long)(pgno - 1) * page_size);
+	if (pgno == WREP_IN_WAL)
+		wrep_damagef(db->w, true, "the -wal of a database is damaged database=%s",
+			     db->name);
+	else
+		wrep_damagef(db->w, true,
+			     "a page of a database file is damaged database=%s page=%u offset=%llu",
+			     db->name, pgno, (unsigned long long)(pgno - 1) * page_size);
 	pthread_mutex_lock(&db->w->repair->lock);
 	db->w->repair->spot_id = db->id;
-	db->w->repair->spot_page = pgno;
+	db->w->repair->spot_page = pgno == WREP_IN_WAL ? 0 : pgno;
 	pthread_mutex_unlock(&db->w->repair->lock);
 	db->w->up->damaged(db->w, NULL, db);
 }
@@ -110,20 +132,18 @@ static void page_unreadable(struct wrep_db *db, uint32_t pgno)
 		wrep_damagef(db->w, true,
 			     "the disk cannot read a page: check the disk, and keep the file, "
 			     "because the next read tries again database=%s page=%u",
-			     db->name, pgno);
+			     db->name, pgno == WREP_IN_WAL ? 0 : pgno);
 }
 
-/* Reads the page into `page` until it `is_good`, from the second time on past the kernel's cache. db->lock held. */
-static enum verdict read_page(struct wrep_db *db, uint32_t pgno, uint8_t *page,
-			      bool (*is_good)(struct wrep_db *, uint32_t, const uint8_t *))
-	REQUIRES(db->lock)
+/* Reads the page into `page` until it is sound, from the second time on past the kernel's cache. db->lock held. */
+static enum verdict read_page(struct wrep_db *db, uint32_t pgno, uint8_t *page) REQUIRES(db->lock)
 {
 	const uint32_t size = db->state.sum.page_size;
 	const off_t off = (off_t)(pgno - 1) * size;
 	const int fd = db->files[WREP_DB]->fd;
 	enum verdict verdict = DIFFERS;
 
-	for (int i = 0; i < READS; i++) {
+	for (int i = 0; i < WREP_READS; i++) {
 		const ssize_t n = pread(fd, page, size, off);
 
 		if (n < 0) {
@@ -131,7 +151,7 @@ static enum verdict read_page(struct wrep_db *db, uint32_t pgno, uint8_t *page,
 			continue;
 		}
 		memset(page + n, 0, size - (size_t)n);
-		if (is_good(db, pgno, page))
+		if (page_is_sound(db, pgno, page))
 			return SOUND;
 		wrep_page_uncache(fd, (uint64_t)off, size);
 	}
@@ -147,39 +167,44 @@ void wrep_page_uncache(int fd, uint64_t off, uint32_t size)
 		      POSIX_FADV_DONTNEED);
 }
 
-/* The bytes that were read from a file. */
-struct piece {
-	uint8_t *bytes;
-	size_t len;
-	uint64_t off;
-};
+void wrep_piece_correct(const struct wrep_piece *piece, const struct wrep_piece *sound)
+{
+	const uint64_t from = MAX(piece->off, sound->off);
+	const uint64_t to = MIN(piece->off + piece->len, sound->off + sound->len);
 
-/* Look again, under the lock, at a page that seemed to be damaged. If it is sound, it replaces what was read of it. */
-static void look_again(struct wrep_file *f, uint32_t pgno, const struct piece *piece,
-		       struct wrep_found *found)
+	if (from < to)
+		memcpy(piece->bytes + (from - piece->off), sound->bytes + (from - sound->off),
+		       to - from);
+}
+
+/* The page size, if the pages of `f` can be judged now. Otherwise 0, and `found` says so. */
+static uint32_t judged_size(const struct wrep_file *f, struct wrep_found *found)
+	REQUIRES(f->db->lock)
 {
 	struct wrep_db *db = f->db;
-	uint8_t *page;
+	const bool is_judged = db->files[WREP_DB] == f && !db->local.damaged && wrep_held_is_known(db);
 
-	pthread_mutex_lock(&db->lock);
-	page = in_motion(db) || db->files[WREP_DB] != f ? NULL : malloc(db->state.sum.page_size);
-	if (page) {
-		const enum verdict verdict = read_page(db, pgno, page, page_is_sound);
-		const uint64_t size = db->state.sum.page_size, at = (pgno - 1) * size;
-		const uint64_t end = piece->off + piece->len;
-		const uint64_t from = at > piece->off ? at : piece->off;
-		const uint64_t to = at + size < end ? at + size : end;
+	found->in_motion |= !is_judged || in_motion(db);
+	db->local.has_unchecked_reads |= !is_judged && db->opens && wrep_db_holds_database(db);
+	return is_judged ? db->state.sum.page_size : 0;
+}
 
-		if (verdict != SOUND) {
-			found->damaged = pgno;
-			found->unreadable = verdict == UNREADABLE;
-		} else if (from < to) {
-			memcpy(piece->bytes + (from - piece->off), page + (from - at), to - from);
-		}
+/* Look again at a page that seemed to be damaged. If it is sound, it replaces what was read of it. */
+static void look_again(struct wrep_db *db, uint32_t pgno, const struct wrep_piece *piece,
+		       struct wrep_found *found) REQUIRES(db->lock)
+{
+	const size_t size = db->state.sum.page_size;
+	uint8_t *page = malloc(size);
+	const enum verdict verdict = page ? read_page(db, pgno, page) : UNREADABLE;
+
+	if (!page) {
+		found->lacks_memory = found->in_motion = true;
+	} else if (verdict == SOUND) {
+		wrep_piece_correct(piece, &(struct wrep_piece){page, size, (pgno - 1) * size});
 	} else {
-		found->in_motion = true;
+		found->damaged = pgno;
+		found->unreadable = verdict == UNREADABLE;
 	}
-	pthread_mutex_unlock(&db->lock);
 	free(page);
 }
 
@@ -188,49 +213,50 @@ struct wrep_found wrep_pages_look(struct wrep_file *f, uint8_t *buf, size_t got,
 {
 	struct wrep_db *db = f->db;
 	struct wrep_found found = {0};
-	uint64_t at;
+	uint64_t end;
 	uint32_t size;
 
 	pthread_mutex_lock(&db->lock);
-	size = in_motion(db) || db->files[WREP_DB] != f ? 0 : db->state.sum.page_size;
+	size = judged_size(f, &found);
 	/* What lies behind the last page is nobody's. */
-	if (size && off + len > (uint64_t)db->state.sum.page_count * size)
-		len = off < (uint64_t)db->state.sum.page_count * size
-			      ? (size_t)((uint64_t)db->state.sum.page_count * size - off)
-			      : 0;
+	end = MIN(off + len, (uint64_t)db->state.sum.page_count * size);
 	pthread_mutex_unlock(&db->lock);
-	found.in_motion = !size;
-	if (!size)
+	if (off >= end)
 		return found;
-	/* A page that was read only in part is read again, whole. */
-	for (at = off / size * size; len && at < off + len && !found.damaged; at += size) {
-		uint32_t pgno = (uint32_t)(at / size + 1);
-		bool whole = at >= off && at + size <= off + got, differs;
-		uint64_t hash = whole ? wrep_page_hash(pgno, buf + (at - off), size) : 0;
+	for (uint64_t at = off / size * size; at < end && !found.damaged; at += size) {
+		const uint32_t pgno = (uint32_t)(at / size + 1);
+		const bool is_whole = at >= off && at + size <= off + got;
+		const uint8_t *page = is_whole ? buf + (at - off) : NULL;
+		const uint64_t hash = page ? wrep_page_hash(pgno, page, size) : 0;
+		LOCK_SCOPE(db->lock);
 
-		pthread_mutex_lock(&db->lock);
-		differs = db->state.sum.page_size == size && pgno <= db->state.sum.page_count &&
-			  db->state.sum.hash[pgno - 1] && db->state.sum.hash[pgno - 1] != hash;
-		pthread_mutex_unlock(&db->lock);
-		if (differs)
-			look_again(f, pgno, &(struct piece){buf, got, off}, &found);
+		if (judged_size(f, &found) != size)
+			break;
+		if (pgno > db->state.sum.page_count || !db->state.sum.hash[pgno - 1])
+			continue;
+		/* A page that was read only in part is read again, whole. */
+		if (!page || !wrep_held_allows(db, pgno, page, hash))
+			look_again(db, pgno, &(struct wrep_piece){buf, got, off}, &found);
 	}
 	return found;
 }
 
-/* Does the database file itself hold the newest committed pages? db->lock held. */
-static bool file_is_newest(struct wrep_db *db) REQUIRES(db->lock)
+bool wrep_page_is_damaged(struct wrep_db *db, uint32_t pgno)
 {
-	const bool is_copied = db->txn.kind == WREP_TXN_COPY || db->txn.kind == WREP_TXN_PLAIN;
+	struct wrep_found found = {0};
 
-	return db->life == WREP_LIVE && !db->state.unverified && !db->local.half_applied &&
-	       wrep_db_is_current(db) && db->files[WREP_DB] && db->state.sum.page_count &&
-	       (!db->state.wal_mode || (is_copied && !wrep_wal_has_frames(db)));
+	if (wrep_held_is_known(db))
+		look_again(db, pgno, &(struct wrep_piece){0}, &found);
+	return found.damaged && !found.unreadable;
 }
 
-static bool has_its_hash(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)
+void wrep_damage_note(struct wrep_db *db, uint32_t pgno)
 {
-	return db->state.sum.hash[pgno - 1] == wrep_page_hash(pgno, page, db->state.sum.page_size);
+	if (db->local.damaged)
+		return;
+	atomic_store(&db->w->repair->noted_page, pgno);
+	atomic_store(&db->w->repair->noted_id, db->id);
+	db->w->up->housekeeping_due(db->w);
 }
 
 /* `bytes` were read from `off` within the page. A bad read fails, and the damage is noted if further reads
@@ -243,17 +269,14 @@ static bool base_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t 
 	uint8_t *own;
 	bool is_sound;
 
-	if (!db->state.sum.hash[pgno - 1] || (whole && has_its_hash(db, pgno, bytes)))
+	if (!db->state.sum.hash[pgno - 1] || (whole && page_is_sound(db, pgno, bytes)))
 		return true;
 	own = malloc(db->state.sum.page_size);
-	verdict = own ? read_page(db, pgno, own, has_its_hash) : UNREADABLE;
+	verdict = own ? read_page(db, pgno, own) : UNREADABLE;
 	is_sound = verdict == SOUND && memcmp(own + off, bytes, len) == 0;
 	free(own);
-	if (verdict == DIFFERS) {
-		atomic_store(&db->w->repair->noted_page, pgno);
-		atomic_store(&db->w->repair->noted_id, db->id);
-		db->w->up->housekeeping_due(db->w);
-	}
+	if (verdict == DIFFERS)
+		wrep_damage_note(db, pgno);
 	return is_sound;
 }
 
@@ -263,7 +286,7 @@ bool wrep_base_is_sound(void *ctx, const uint8_t *bytes, size_t len,
 	struct wrep_db *db = ctx;
 	const uint64_t size = db->state.sum.page_size, end = db->state.sum.page_count * size;
 
-	if (!file_is_newest(db))
+	if (!wrep_held_is_known(db))
 		return true;
 	for (uint64_t at = off / size * size; at < off + len && at < end; at += size) {
 		const uint32_t pgno = (uint32_t)(at / size + 1);
@@ -306,8 +329,10 @@ bool wrep_pages_are_sound(struct wrep_file *f, uint8_t *buf, size_t got, size_t 
 	const struct wrep_found found = wrep_pages_look(f, buf, got, len, off);
 
 	wrep_found_repair(f->db, &found);
-	if (!found.in_motion || found.damaged)
-		return !found.damaged;
+	if (found.damaged || found.lacks_memory)
+		return false;
+	if (!found.in_motion)
+		return true;
 	LOCK_SCOPE(f->db->lock);
 	return !f->db->local.damaged; /* another thread has just found that, so nothing was checked */
 }

@@ -4,10 +4,24 @@
 
 #include "db/db.h"
 
+#define WREP_READS 3	       /* of a page or frame, before it counts as damaged */
+#define WREP_IN_WAL UINT32_MAX /* in place of a page number: the damage is in the -wal */
+
+/* Bytes that were read from a file. */
+struct wrep_piece {
+	uint8_t *bytes;
+	size_t len;
+	uint64_t off;
+};
+
+/* Copies what `sound` has of `piece` over it. */
+void wrep_piece_correct(const struct wrep_piece *piece, const struct wrep_piece *sound);
+
 struct wrep_found {
 	uint32_t damaged; /* the first page that is; 0: none */
+	bool lacks_memory; /* so nothing can be said */
 	bool unreadable;  /* the disk gave an error for that page */
-	bool in_motion;	  /* of some nothing can be said now: they are being written */
+	bool in_motion;	  /* the file lacks the newest version, or is being written */
 	bool missing;	  /* the file is not there */
 };
 
@@ -15,9 +29,7 @@ struct wrep_found {
  * A page that is sound at a later read is corrected in `buf`. Nothing else is done about it. */
 struct wrep_found wrep_pages_look(struct wrep_file *f, uint8_t *buf, size_t got, size_t len,
 				  uint64_t off);
-/* `len` bytes were asked for of the database file at `off`, and `got` were read: are the pages in there
- * what was committed? If not, this node's copy is on its way to be repaired, and nobody shall get what
- * was read. */
+/* As wrep_pages_look(): are the pages what was committed? If not, their repair has begun, and nobody may get what was read. */
 bool wrep_pages_are_sound(struct wrep_file *f, uint8_t *buf, size_t got, size_t len, uint64_t off);
 /* Repair what was found, if anything was; no lock held. */
 void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found);
@@ -26,6 +38,10 @@ bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t 
 	REQUIRES(db->lock);
 /* Is the newest content of the page in the -wal, so that the file may hold an older one? */
 bool wrep_page_is_in_wal(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock);
+/* Reads a page of the pinned database file. Is it one that the file may not hold (db/held.h)? */
+bool wrep_page_is_damaged(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock);
+/* Has another thread call wrep_page_damaged(). */
+void wrep_damage_note(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock);
 void wrep_page_damaged(struct wrep_db *db, uint32_t pgno); /* say so, and repair; no lock held */
 /* Makes the next read of a page, at `off` in the file `fd`, come from the disk, unless the page is dirty. */
 void wrep_page_uncache(int fd, uint64_t off, uint32_t size);

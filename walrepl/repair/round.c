@@ -21,12 +21,14 @@
 #include "db/attach.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/held.h"
 #include "db/state_files.h"
 #include "db/sync.h"
 #include "db/table.h"
 #include "locals.h"
 #include "repair/inside.h"
 #include "repair/page_check.h"
+#include "repair/wal_check.h"
 #include "repair/wire.h"
 #include "scope.h"
 #include "whole.h"
@@ -434,8 +436,13 @@ static int check_page(struct repair *r, uint32_t pgno)
 	if (!hash || hash == wrep_page_hash(pgno, r->round->page, r->page_size))
 		return 0;
 	/* SQLite also reads from the file what a checkpoint has copied, and a file that was cut has lost those pages too. */
-	if (wrep_page_is_in_wal(db, pgno) && !(is_blank && pgno == 1))
-		return 0;
+	if (wrep_page_is_in_wal(db, pgno) && !(is_blank && pgno == 1)) {
+		if (!wrep_page_is_damaged(db, pgno))
+			return 0;
+		/* Readers may need the older content, which no node has any more. The -wal has the newest. */
+		if (!wrep_held_is_copied(db, pgno) || is_alone(r->round))
+			return r->is_isolated ? -EBUSY : -ESTALE;
+	}
 	if (is_blank && db->capture && !r->is_isolated)
 		return is_alone(r->round) ? -ENODATA : -ESTALE;
 	r->wanted[r->wanted_count++] = pgno;
@@ -452,7 +459,8 @@ static int store_page(struct repair *r, uint32_t pgno, const uint8_t *page)
 	struct stat st;
 	int fd;
 
-	if (rc || pgno > db->state.sum.page_count || wrep_page_is_in_wal(db, pgno))
+	if (rc || pgno > db->state.sum.page_count ||
+	    (wrep_page_is_in_wal(db, pgno) && !wrep_held_is_copied(db, pgno)))
 		return rc;
 	if (wrep_page_hash(pgno, page, r->page_size) != db->state.sum.hash[pgno - 1])
 		return -ENODATA;
@@ -609,7 +617,7 @@ static int isolate_unless_usable(struct repair *r)
 
 	pthread_mutex_lock(&r->db->lock);
 	is_open = r->db->opens;
-	is_broken = wrep_wal_is_broken(r->db);
+	is_broken = wrep_wal_lacks_frames(r->db) || wrep_wal_is_broken(r->db);
 	is_emptied = wrep_wal_is_emptied(r->db);
 	pthread_mutex_unlock(&r->db->lock);
 	if (is_broken)

@@ -22,6 +22,7 @@
 #include "repair/inside.h"
 #include "repair/page_check.h"
 #include "repair/scrub_record.h"
+#include "repair/wal_check.h"
 #include "repair/wire.h"
 #include "scope.h"
 #include "sqlite/names.h"
@@ -66,6 +67,30 @@ static bool rest(struct wrep_scrub *s, uint64_t ns)
 
 enum source { FROM_DISK, FROM_CACHE };
 
+/* Looks at the committed frames of the pinned database's -wal. */
+static struct wrep_found scrub_wal(struct wrep_db *db, enum source source, uint8_t *chunk)
+{
+	struct wrep_found found = {0};
+	struct wrep_file *wal;
+	uint64_t end;
+
+	pthread_mutex_lock(&db->lock);
+	wal = db->extra->wal_frames ? wrep_db_file(db, WREP_WAL) : NULL;
+	end = wal ? wrep_wal_frame_offset(db->state.sum.page_size, db->extra->wal_frames) : 0;
+	pthread_mutex_unlock(&db->lock);
+	if (wal && source == FROM_DISK)
+		posix_fadvise(wal->fd, 0, 0, POSIX_FADV_DONTNEED);
+	for (uint64_t off = 0; off < end && !found.damaged && !found.in_motion;
+	     off += WREP_SCRUB_CHUNK) {
+		const ssize_t n = pread(wal->fd, chunk, WREP_SCRUB_CHUNK, (off_t)off);
+
+		found = wrep_frames_look(wal, chunk, n < 0 ? 0 : (size_t)n, WREP_SCRUB_CHUNK, off);
+		found.in_motion = found.lacks_memory;
+	}
+	wrep_file_unref(wal);
+	return found;
+}
+
 /* Look at some pages from byte `*off` on, read into `chunk`. Returns the bytes read, and
  * moves on; 0: that was the end, or the file is missing; -errno: it cannot be opened. Nothing is done about what is `found`. */
 static ssize_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off, uint8_t *chunk,
@@ -97,6 +122,8 @@ static ssize_t scrub_chunk(struct wrep_db *db, enum source source, uint64_t *off
 		posix_fadvise(f->fd, (off_t)*off, (off_t)len, POSIX_FADV_DONTNEED);
 	n = pread(f->fd, chunk, len, (off_t)*off);
 	*found = wrep_pages_look(f, chunk, n < 0 ? 0 : (size_t)n, len, *off);
+	if (!*off && !found->damaged && !found->in_motion)
+		*found = scrub_wal(db, source, chunk);
 	pthread_mutex_lock(&db->lock);
 	wrep_db_unpin(db);
 	pthread_mutex_unlock(&db->lock);

@@ -10,7 +10,6 @@
 #include "db/files.h"
 #include "db/sync.h"
 #include "guarded.h"
-#include "pages/capture.h"
 #include "record/manifest.h"
 #include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
@@ -106,11 +105,8 @@ int wrep_wal_release(struct wrep_db *db)
 	if (held && !rc &&
 	    db->files[WREP_DB]) /* else it is being renamed, and this is done there */
 		wrep_synced_take(db, &s, false);
-	if (s.files[0] && db->capture) {
-		if (wrep_db_is_fenced(db) && !db->pending)
-			wrep_capture_forget(db->capture);
-		copied = wrep_wal_content_copied(db->capture, s.files[0]->fd, &db->state.sum);
-	}
+	if (s.files[0])
+		copied = w->up->wal_is_copied(db);
 	pthread_mutex_unlock(&db->lock);
 	if (held && !rc) {
 		rc = !s.files[0] || !copied	     ? -EBUSY

@@ -51,6 +51,7 @@ struct wrep_conn {
 	sqlite3_stmt *probe; /* a read transaction that parses nothing */
 	bool leaving;	     /* WAL mode: what it takes of the database's locks for that it keeps */
 	bool barred;	     /* it keeps PENDING */
+	uint64_t wal_end;    /* of the last transaction that it has appended */
 	int code;	     /* SQLite's last result since the caller's last call */
 	struct wrep_vfs_failure failure; /* beneath it */
 };
@@ -386,10 +387,16 @@ int wrep_conn_apply_wal(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 	rc = sqlite3_wal_append(c->db, "main", (int)txn->page_size, txn->page_count,
 				(int)txn->image_count, append_fetch, &a);
 	wrep_vfs_keep_wal(c->vfs, false);
+	c->wal_end = wrep_vfs_take_wal_end(c->vfs);
 	rc = conn_errno(c, rc);
 	if (a.error)
 		c->code = SQLITE_OK; /* it was not SQLite that failed */
 	return a.error ? a.error : rc;
+}
+
+uint64_t wrep_conn_wal_end(const struct wrep_conn *c)
+{
+	return c->wal_end;
 }
 
 /* Some images of a transaction, in order. */
@@ -448,7 +455,8 @@ static int write_database(struct wrep_conn *c, const struct wrep_conn_txn *txn)
 		for (uint32_t i = 0; i < b.count; i++) {
 			uint64_t off = (b.pgnos[i] - 1) * page_size;
 
-			r = rlog_write_all(fd, b.images[i], page_size, off);
+			r = wrep_vfs_write_page(c->vfs, WREP_CONN_PAGE, b.images[i], page_size,
+						off);
 			if (r)
 				return r;
 			if (off != run_end && run_end > run_start)

@@ -91,6 +91,8 @@ int wrep_conn_txn_fetch(const struct wrep_conn_txn *txn, uint32_t first, uint32_
  * SQLite. The fence must be closed for WAL mode. Readers keep their snapshots and are never blocked.
  * 0, -EBUSY (readers see nothing of it), -errno (the caller stops the node). */
 int wrep_conn_apply_wal(struct wrep_conn *c, const struct wrep_conn_txn *txn);
+/* After that has succeeded: the offset in the -wal behind the commit frame. */
+uint64_t wrep_conn_wal_end(const struct wrep_conn *c);
 
 /* Write the transaction into the database file itself, under SQLite's EXCLUSIVE lock (PENDING keeps
  * new readers out while old ones finish: call again on -EBUSY; PENDING stays held meanwhile). The

@@ -7,6 +7,20 @@
 #include <stdint.h>
 #include "walrepl.h"
 
+/* What the connection is about to do to a backing file. */
+struct wrep_conn_write {
+	enum wrep_conn_step {
+		WREP_CONN_RESTART,    /* empty the -wal `fd`, or replace its header */
+		WREP_CONN_APPEND,     /* begin a transaction in the -wal with the frame header `bytes` */
+		WREP_CONN_CHECKPOINT, /* copy a page of the -wal into the database file */
+		WREP_CONN_PAGE,	      /* write a page of a transaction into the database file */
+	} step;
+	int fd, database_fd;
+	const void *bytes;
+	size_t len;
+	uint64_t off;
+};
+
 struct wrep_conn_host {
 	int data_fd, shm_fd; /* directories of the backing files */
 	bool cached_shm;     /* as in struct wrep_config */
@@ -26,6 +40,9 @@ struct wrep_conn_host {
 	void (*creating)(void *ctx, bool begins);
 	/* Called with true before the -shm is mapped, and with false after that has ended. May be NULL. */
 	void (*maps_shm)(void *ctx, bool maps);
+	/* Admits a step in the -wal, or writes the page. 0; -EBUSY: refused, because the wal-index is wrong or a file is damaged;
+	 * -errno of the write. NULL admits everything. */
+	int (*write)(void *ctx, const struct wrep_conn_write *write);
 	void *ctx;
 };
 

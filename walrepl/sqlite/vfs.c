@@ -58,6 +58,7 @@ struct wrep_vfs {
 	int shm_lock_fd;		    /* mounted */
 	unsigned shm_shared, shm_exclusive; /* SQLite's locks, a bit each */
 	bool keep_wal;
+	uint64_t wal_end;    /* of what this transaction has written to the -wal, or 0 */
 	int transient_error; /* the last open failed for it: wrep_is_shortage(), -EBUSY, or 0 */
 	struct wrep_vfs_failure failure; /* the last one that nobody took */
 	struct wrep_shm_mirror *mirror;	 /* with host.cached_shm; it owns the regions then */
@@ -226,32 +227,53 @@ int wrep_vfs_grow_database(struct wrep_vfs *v, uint64_t size)
 	return grow(&f, 0, (sqlite3_int64)size);
 }
 
+int wrep_vfs_write_page(struct wrep_vfs *v, enum wrep_conn_step step, const void *page, size_t len,
+			uint64_t off)
+{
+	const struct wrep_conn_write write = {step, v->db_fd, v->db_fd, page, len, off};
+
+	return v->host.write ? v->host.write(v->host.ctx, &write)
+			     : rlog_write_all(v->db_fd, page, len, off);
+}
+
+/* May a transaction begin at `off` of the -wal? At 0 that ends the frames which are there. */
+static bool admits_to_wal(struct wrep_vfs_file *f, const void *bytes, size_t len, uint64_t off)
+{
+	const struct wrep_conn_write write =
+		{off ? WREP_CONN_APPEND : WREP_CONN_RESTART, f->fd, f->v->db_fd, bytes, len, off};
+
+	return !f->v->host.write || !f->v->host.write(f->v->host.ctx, &write);
+}
+
 static int vfs_write(sqlite3_file *file, const void *buf, int len, sqlite3_int64 off)
 {
 	struct wrep_vfs_file *f = (struct wrep_vfs_file *)file;
-	const char *p = buf;
-	sqlite3_int64 at = off;
-	int left = len, rc = grow(f, off, off + len);
+	struct wrep_vfs *v = f->v;
+	const uint64_t at = (uint64_t)off, bytes = (uint64_t)len;
+	int rc;
 
+	if (f->kind == WREP_WAL && !v->wal_end && !admits_to_wal(f, buf, bytes, at))
+		return SQLITE_BUSY;
+	rc = grow(f, off, off + len);
 	if (rc)
 		return rc;
-	while (left > 0) {
-		ssize_t n = pwrite(f->fd, p, (size_t)left, at);
+	if (f->kind == WREP_WAL && v->wal_end < at + bytes)
+		v->wal_end = at + bytes;
+	rc = f->kind == WREP_WAL ? rlog_write_all(f->fd, buf, bytes, at)
+				 : wrep_vfs_write_page(v, WREP_CONN_CHECKPOINT, buf, bytes, at);
+	if (rc == -EBUSY)
+		return SQLITE_BUSY;
+	/* A write that failed may have written a part. */
+	v->host.invalidate(v->host.ctx, f->kind, at, bytes);
+	return rc ? fails_to_write(f, "pwrite", -rc, SQLITE_IOERR_WRITE) : SQLITE_OK;
+}
 
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0) {
-			rc = fails_to_write(f, "pwrite", errno, SQLITE_IOERR_WRITE);
-			break;
-		}
-		p += n;
-		left -= (int)n;
-		at += n;
-	}
-	/* also what was written of a write that failed */
-	if (at > off)
-		f->v->host.invalidate(f->v->host.ctx, f->kind, (uint64_t)off, (uint64_t)(at - off));
-	return rc;
+uint64_t wrep_vfs_take_wal_end(struct wrep_vfs *v)
+{
+	const uint64_t end = v->wal_end;
+
+	v->wal_end = 0;
+	return end;
 }
 
 static int vfs_truncate(sqlite3_file *file, sqlite3_int64 size)
@@ -260,6 +282,8 @@ static int vfs_truncate(sqlite3_file *file, sqlite3_int64 size)
 	struct stat st;
 	uint64_t lo, hi;
 
+	if (f->kind == WREP_WAL && !size && !admits_to_wal(f, NULL, 0, 0))
+		return SQLITE_BUSY;
 	if (fstat(f->fd, &st) || ftruncate(f->fd, size))
 		return wrep_vfs_fails(f->v, "ftruncate", errno, SQLITE_IOERR_TRUNCATE);
 	if (f->known > size)

@@ -50,6 +50,12 @@ int wrep_vfs_database_fd(const struct wrep_vfs *v);
  * Returns an SQLite result code. SQLITE_BUSY: the kernel accepts no size while an application's truncation is waiting. */
 int wrep_vfs_grow_database(struct wrep_vfs *v, uint64_t size);
 
+/* Writes a page into the database file, through the host's `write`. Returns as that. */
+int wrep_vfs_write_page(struct wrep_vfs *v, enum wrep_conn_step step, const void *page, size_t len,
+			uint64_t off);
+/* Where SQLite's writes to the -wal have ended since the last call. Call it after each transaction. */
+uint64_t wrep_vfs_take_wal_end(struct wrep_vfs *v);
+
 /* ---- conn.c's own locks ---- */
 
 /* The locks that conn.c may hold. The first three are bytes of the database file (formats.h), the last is

@@ -234,6 +234,10 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 	/* (An ordinary file has at least another time.) */
 	c->nothing = !c->pages.count && e->page_size == v->sum.page_size &&
 		     e->page_count == v->sum.page_count && !e->plain && !e->tail && !v->tail;
+	if (c->history && !e->plain && e->page_count && e->page_size == v->sum.page_size)
+		wrep_superseded_add(c->history, &v->sum,
+				    &(struct wrep_superseding){v->version, e->page_count,
+							       c->pages.count, c->pages.changes});
 	if (v->without_sums) {
 		v->sum.page_size = e->page_size;
 		v->sum.page_count = e->page_count;

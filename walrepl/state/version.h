@@ -9,6 +9,7 @@
 #include <stdint.h>
 #include <string.h>
 #include "pages/pagesum.h"
+#include "pages/superseded.h"
 #include "record/entry.h"
 #include "record/manifest.h"
 #include "state/parts.h"
@@ -50,11 +51,12 @@ struct wrep_pages {
 	bool sets_wal_mode, wal_mode; /* page 1 is among them */
 };
 
-/* What a COMMIT, or one of those of a multi-commit, does to its database. The caller fills in `e` and the first three
+/* What a COMMIT, or one of those of a multi-commit, does to its database. The caller fills in `e` and the first four
  * (of `pages`: what is known), state/state.c the rest. */
 struct wrep_change {
 	struct wrep_version *v;	  /* NULL: there is no such database (any more) */
 	struct wrep_pages pages;  /* `changes` may point into `parts` */
+	struct wrep_superseded *history; /* gets the hashes that it supersedes; or NULL */
 	bool past;		  /* the database has it already: it was restored with it */
 	bool holds;		  /* it may take effect, as far as this database goes */
 	bool nothing;		  /* it changes nothing but the version */

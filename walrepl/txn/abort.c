@@ -157,7 +157,7 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 	old[1] = wrep_db_file(db, WREP_WAL);
 	if (old[1])
 		old[1]->revoked = true;
-	wrep_db_forget_file(db, WREP_WAL);
+	wrep_db_forget_incarnation(db, WREP_WAL);
 	wrep_previous_revoke(db, old[0], db->files[WREP_SHM]);
 	unlinkat(wrep_dir_fd(w, WREP_SHM), name, 0);
 	wrep_db_forget_file(db, WREP_SHM);

@@ -104,8 +104,15 @@ static int read_images(struct wrep_commit *c, uint32_t i, uint32_t most, uint8_t
 	ssize_t n;
 
 	if (c->txn) {
-		n = wrep_capture_image(db->capture, &c->txn->images[position(c, i)], pages);
-		return n < 0 ? (int)n : 1;
+		const struct wrep_wal_image *image = &c->txn->images[position(c, i)];
+
+		n = wrep_capture_image(db->capture, image, pages);
+		if (n < 0 || wrep_page_hash(pgno, pages, c->page_size) == image->hash)
+			return n < 0 ? (int)n : 1;
+		wrep_damagef(db->w, true,
+			     "commit refused: the disk has changed a page in the -wal database=%s",
+			     db->name);
+		return -EIO;
 	}
 	while (count < most && page_number(c, i + count) == pgno + count)
 		count++;

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "db/db.h"
+#include "db/held.h"
 #include "log/segment.h"
 #include "log/snapshot.h"
 #include "lossy/disk.h"
@@ -140,14 +141,12 @@ bool sim_damage_log(struct sim_node *node)
 
 /* ---- reads that the daemon cannot check ----
  *
- * The daemon knows only the hash of a page's newest version. It cannot check a file that lags behind the log or has a
- * commit under way, nor a page whose newest version is in the -wal. docs/reference/consistency.md states that limit. Such a read does
- * not show a flip here, and is counted. Every other read does. */
+ * docs/reference/consistency.md states when the daemon lacks the hashes of a file's version. Such a read does not show a flip
+ * here, and is counted. Every other read does. */
 
 static bool cannot_be_checked(const struct wrep_db *db)
 {
-	return !wrep_db_is_current(db) || db->state.unverified || db->pending || db->overlay ||
-	       db->life != WREP_LIVE || (db->state.wal_mode && db->files[WREP_WAL]);
+	return !wrep_held_is_known(db) || wrep_held_lacks_file_version(db);
 }
 
 static void hide_flips(uint8_t *buf, size_t got, uint64_t off)
@@ -168,12 +167,11 @@ SIM_WRAPS(wrep_pages_are_sound);
 bool __wrap_wrep_pages_are_sound(struct wrep_file *f, uint8_t *buf, size_t got, size_t len,
 				 uint64_t off)
 {
-	const uint64_t version = f->db->state.version;
 	const bool could_not = cannot_be_checked(f->db);
 	const bool sound = sim_planted("reads-not-checked") ||
 			   __real_wrep_pages_are_sound(f, buf, got, len, off);
 
-	if (sound && (could_not || cannot_be_checked(f->db) || version != f->db->state.version))
+	if (sound && (could_not || cannot_be_checked(f->db)))
 		hide_flips((uint8_t *)buf, got, off);
 	return sound;
 }
