@@ -231,6 +231,13 @@ static bool end_journal(struct wrep_db *db) REQUIRES(db->lock)
 	return true;
 }
 
+/* May a writer have written to the database file? The kernel puts a write into its cache before it sends the request. If the
+ * writer is killed in between, no overlay begins, but the page stays in other programs' mappings. */
+static bool may_have_written(struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->overlay || (db->opens && db->files[WREP_JOURNAL] && wrep_journal_is_hot(db));
+}
+
 /* Discards the journal and the overlay that a dead or refused writer has left. While the daemon has
  * the writers' lock, or nobody has the database open, no application is in a transaction, and the
  * database file is the committed state. A journal without an overlay goes too: its writer died
@@ -243,8 +250,8 @@ static void discard_overlay(struct wrep_db *db)
 	bool changed, has_super, stays;
 
 	pthread_mutex_lock(&db->lock);
-	changed = db->overlay && !db->pending && (wrep_db_is_fenced(db) || !db->opens);
-	if (changed)
+	changed = !db->pending && (wrep_db_is_fenced(db) || !db->opens) && may_have_written(db);
+	if (changed && db->overlay)
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 	wrep_txn_unlock(db);
 	/* The journal goes last: without it a reader takes what the kernel has for committed. */
@@ -268,14 +275,20 @@ static void discard_overlay(struct wrep_db *db)
 		wrep_super_orphaned(db->w, super);
 }
 
-static bool has_overlay(struct wrep_db *db)
+/* Keeps readers out if a writer may have left pages. Returns as wrep_conn_keep_out(). Without an overlay, a reader that is in
+ * proves that no page was written, or rolls the journal back. */
+static int keep_readers_out(struct wrep_db *db, bool *alone)
 {
-	bool has;
+	bool has_overlay, is_needed;
+	int rc;
 
 	pthread_mutex_lock(&db->lock);
-	has = db->overlay;
+	has_overlay = db->overlay;
+	is_needed = may_have_written(db);
 	pthread_mutex_unlock(&db->lock);
-	return has;
+	rc = is_needed ? wrep_conn_keep_out(db->conn) : 0;
+	*alone = is_needed && !rc;
+	return rc == -EBUSY && !has_overlay ? 0 : rc;
 }
 
 /* As wrep_conn_fence_close(), but waits for the lock's holder until `fences_await_until_ns`, if that is set. */
@@ -318,11 +331,11 @@ static int close_fence(struct wrep_db *db)
 	rc = wrep_db_attach(db);
 	/* What a dead writer left must be gone before the fence's RESERVED lock is there: beside that, a
 	 * reader takes the journal for a living writer's, and what lies in the overlay for committed. */
-	if (!rc && !wal_mode && has_overlay(db)) {
-		rc = wrep_conn_keep_out(db->conn);
-		alone = !rc;
+	if (!rc && !wal_mode)
+		rc = keep_readers_out(db, &alone);
+	if (alone) {
 		pthread_mutex_lock(&db->lock);
-		direct = alone && wrep_txn_lacks_journal(db) && !db->pending;
+		direct = db->overlay && wrep_txn_lacks_journal(db) && !db->pending;
 		waits = direct && can_still_commit(db);
 		pthread_mutex_unlock(&db->lock);
 		if (waits)
