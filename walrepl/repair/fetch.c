@@ -1140,18 +1140,6 @@ static void resume_log(struct wrep_fetch *f, struct rlog_buf *image, uint64_t in
 			     manifest); /* the next attempt repeats a failed one */
 }
 
-/* Takes the files that have a damage mark out of service. Their damage is the leader's, or was reported before. The proof would
- * count it as newly found, and so send the operator to a sound disk. */
-static void withhold_suspects(struct wrep *w)
-{
-	struct wrep_db *db;
-
-	WREP_EACH_DB(db, w) {
-		LOCK_SCOPE(db->lock);
-		db->local.damaged |= db->local.is_suspect && !wrep_db_is_kept(db);
-	}
-}
-
 /* Restores the databases from the manifest that raftlog has installed, and takes its content. After a
  * shortage the transfer begins again, and finds its pages. On any other failure the node stops. */
 static int take_up(struct wrep_fetch *f, struct wrep_manifest *m, uint64_t index)
@@ -1173,7 +1161,6 @@ static int take_up(struct wrep_fetch *f, struct wrep_manifest *m, uint64_t index
 			    strerror(-rc), wrep_remedy(rc));
 		return rc;
 	}
-	withhold_suspects(w);
 	atomic_store(&w->delivery.last, index);
 	wrep_copiers_drop_saved(w, index);
 	wrep_current_manifest_adopt(w, m, index);

@@ -668,7 +668,8 @@ static bool has_wal_aside(void *arg, uint64_t id)
 	return has;
 }
 
-/* Makes a file with a damage mark or a substitute fail the proof, so that its repair begins again. Returns whether that stays. */
+/* Takes a file with a damage mark or a substitute out of service, so that its repair begins again. That is no new damage: it was
+ * reported before, and may be another node's. Returns whether the mark stays. */
 static bool resume_repair(void *arg, uint64_t id)
 {
 	struct wrep_db *db = wrep_db_by_id(arg, id);
@@ -678,6 +679,7 @@ static bool resume_repair(void *arg, uint64_t id)
 		LOCK_SCOPE(db->lock);
 		stays = !wrep_db_is_kept(db);
 		db->local.is_suspect |= stays;
+		db->local.damaged |= stays;
 	}
 	wrep_db_unref(db);
 	return stays;

@@ -119,12 +119,10 @@ void clients_work_queued(const struct sim_node *node, struct wrep_work *work)
 void request_check_health(struct mount *m)
 {
 	const struct sim_node *node = m->node;
-	/* A start cannot tell why the repair that it resumes was begun. */
-	const bool may_resume = node->skipped_life && node->skipped_life < node->life;
 	struct wrep_health health;
 
 	wrep_health(m->wrep, &health);
-	if (health.damages && !node->flipped_since && !node->failed_since && !may_resume)
+	if (health.damages && !node->flipped_since && !node->failed_since)
 		sim_finding("node %u reports damage on a sound disk: %.300s", node->index,
 			    health.last_damage);
 }
