@@ -309,6 +309,8 @@ static int admit_to_wal(struct wrep_file *f, const uint8_t *buf, size_t len, uin
 		wrep_commit_log_refused(db, WREP_REFUSED_NO_LEADER);
 		return -EIO;
 	}
+	if (!wrep_wal_can_continue(db))
+		return -EIO;
 	if (wrep_capture_uncommitted(db->capture, len, off) > db->w->config.max_transaction_bytes) {
 		rc = wrep_refuse_large(db);
 		wrep_streaming_stop(db);

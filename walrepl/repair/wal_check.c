@@ -104,18 +104,34 @@ struct wrep_found wrep_frames_look(struct wrep_file *f, uint8_t *buf, size_t got
 				   .unreadable = rc && rc != -EBADMSG};
 }
 
-bool wrep_wal_lacks_frames(struct wrep_db *db)
+/* Checks all committed frames. Returns as read_part(). */
+static int check_all(struct wrep_db *db) REQUIRES(db->lock)
 {
 	struct wrep_wal_position at;
 	int rc;
 
 	if (!db->extra->wal_frames)
-		return false;
+		return 0;
 	rc = load(db, &at, wrep_db_is_fenced(db));
 	at.frame_count = db->extra->wal_frames;
-	if (!rc)
-		rc = check_parts(db, &at, &(struct wrep_piece){0}, SIZE_MAX);
+	return rc ? rc : check_parts(db, &at, &(struct wrep_piece){0}, SIZE_MAX);
+}
+
+bool wrep_wal_lacks_frames(struct wrep_db *db)
+{
+	const int rc = check_all(db);
+
 	return rc == -EBADMSG || rc == -EIO;
+}
+
+bool wrep_wal_can_continue(struct wrep_db *db)
+{
+	struct wrep_wal_position at;
+
+	if (load(db, &at, false) != -EBADMSG)
+		return true;
+	wrep_damage_note(db, WREP_IN_WAL);
+	return false;
 }
 
 void wrep_wal_blame_index(struct wrep_db *db)
@@ -124,7 +140,7 @@ void wrep_wal_blame_index(struct wrep_db *db)
 
 	if (db->local.damaged)
 		return;
-	if (wrep_wal_lacks_frames(db)) { /* a recovery would drop those commits */
+	if (check_all(db) == -EBADMSG) { /* a recovery would drop those commits */
 		wrep_damage_note(db, WREP_IN_WAL);
 		return;
 	}

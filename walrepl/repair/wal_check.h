@@ -16,6 +16,8 @@ struct wrep_found wrep_frames_look(struct wrep_file *f, uint8_t *buf, size_t got
 bool wrep_wal_load(struct wrep_db *db, struct wrep_wal_position *at) REQUIRES(db->lock);
 /* Does the disk lack committed frames? Reads all of the -wal. */
 bool wrep_wal_lacks_frames(struct wrep_db *db) REQUIRES(db->lock);
+/* May an application write the -wal? Not if the capture has found committed frames damaged, which is noted for repair. */
+bool wrep_wal_can_continue(struct wrep_db *db) REQUIRES(db->lock);
 /* Has the database file every page of the -wal, so that the -wal may go? If the cause of a no is damage, that is noted for
  * repair. If it is a wrong wal-index, and the fence is open, that is invalidated. */
 bool wrep_wal_is_copied(struct wrep_db *db) REQUIRES(db->lock);

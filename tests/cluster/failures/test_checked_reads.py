@@ -171,6 +171,35 @@ def test_damage_that_stops_writes_is_repaired_under_the_connection(cluster, db):
     check_heals(cluster, seen, db, "second value")
 
 
+def test_damaged_wal_of_a_new_leader_is_repaired(cluster, db):
+    """Nobody reads the damaged frame, but no commit can follow it."""
+    create(cluster, db)
+    leader, node = cluster.leader(), cluster.followers()[0]
+    seen = Fetches(node)
+    with connect(node, db) as writer:
+        sql(leader, db, "UPDATE t SET x = 'second value' WHERE i = 100;", busy_ms=20000)
+        cluster.wait_shown(db)
+        flip(node.data / f"{db}-wal", offset_of(node, f"{db}-wal", "second value"))
+        cluster.have_lead(node)
+        with pytest.raises(SqlError, match="I/O"):
+            writer.execute("INSERT INTO other VALUES(1)")
+        check_heals(cluster, seen, db, "second value")
+
+
+def test_single_node_takes_a_damaged_page_from_its_wal(workspace, db):
+    cluster = Cluster(workspace, count=1, options=OPTIONS).start()
+    node = cluster.leader()
+    create(cluster, db)
+    seen = Fetches(node)
+    with connect(node, db) as writer:
+        writer.execute("UPDATE t SET x = 'second value' WHERE i = 100")
+        writer.execute("PRAGMA wal_checkpoint")
+        damage(node, db, "second value")
+        check_right_or_error(writer, "second value")
+        seen.wait_repaired(20)
+    assert sql(node, db, f"{ROW};", busy_ms=20000) == "second value"
+
+
 def test_checkpoint_of_the_daemon_copies_no_damaged_frame(cluster, db):
     create(cluster, db)
     node = cluster.followers()[0]
