@@ -1,4 +1,4 @@
-"""The daemon misses a WAL commit, because its writer leaves bytes out. It then notices, and acknowledges no second one."""
+"""The daemon misses a WAL commit whose writer leaves bytes out. It notices, and acknowledges no second one."""
 
 import json
 import shutil
@@ -16,7 +16,8 @@ ROWS = "SELECT group_concat(n) FROM t"
 
 def miss_commit(node, db, tmp_path_factory, locking="NORMAL"):
     """Row 1 is committed. Returns a connection that has been told that row 2 is."""
-    sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(n); INSERT INTO t VALUES(1); PRAGMA wal_checkpoint(TRUNCATE)")
+    sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(n); INSERT INTO t VALUES(1)")
+    sql(node, db, "PRAGMA wal_checkpoint(TRUNCATE)")
     shutil.copy(node.data / db, node.dir / "salvaged.db")
     node.misses_commits = True
     env = {"LD_PRELOAD": str(preloaded(tmp_path_factory, "other_habits")), "HABIT_SKIP": "1"}
@@ -37,7 +38,7 @@ def check_alarm(node, db, writer):
 
 
 @pytest.mark.parametrize("locking", ["NORMAL", "EXCLUSIVE"])
-@pytest.mark.parametrize("statement", ["INSERT INTO t VALUES(3)", "PRAGMA wal_checkpoint"], ids=["commit", "checkpoint"])
+@pytest.mark.parametrize("statement", ["INSERT INTO t VALUES(3)", "PRAGMA wal_checkpoint"], ids=["commit", "copy"])
 def test_next_call_fails_and_so_does_each_later_commit(node, db, tmp_path_factory, statement, locking):
     writer = miss_commit(node, db, tmp_path_factory, locking)
     for each in statement, "INSERT INTO t VALUES(4)":

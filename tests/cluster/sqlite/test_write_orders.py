@@ -10,7 +10,7 @@ FILL = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c WHERE i <
 
 
 def write(connection, page_size):
-    """Commits 10 times in each of three generations of the -wal. Equal pages make frames valid before they are written."""
+    """Commits 10 times in each of three generations of the -wal. Equal pages make frames valid too early."""
     for _ in range(3):
         for n in range(8):
             connection.execute(f"INSERT INTO t VALUES({n}, zeroblob({n * page_size // 2}))")

@@ -16,9 +16,10 @@ static int wal_fd = -1;
 static uint32_t below(uint32_t n)
 {
 	static unsigned state;
+	const char *seed = getenv("HABIT_SEED");
 
-	if (!state)
-		state = (unsigned)strtoul(getenv("HABIT_SEED"), NULL, 10);
+	if (!state && seed)
+		state = (unsigned)strtoul(seed, NULL, 10);
 	return (uint32_t)rand_r(&state) % n;
 }
 
