@@ -536,6 +536,13 @@ static bool is_label(const char *source)
 	       (source[0] && !strchr(source, '/') && (stat(source, &st) || !S_ISDIR(st.st_mode)));
 }
 
+/* Is the source written as for another file system, /dev/NAME or HOST:/PATH? A new data directory there would be a mistake. */
+static bool is_foreign(const char *source)
+{
+	return (!fnmatch("/dev/*", source, FNM_PATHNAME) || source[strcspn(source, ":/")] == ':') &&
+	       access(source, F_OK) != 0;
+}
+
 /* Parses mount(8)'s arguments. Flags may follow the two names, and -s the -o that it affects. False after an error message. */
 static bool parse(int argc, char **argv, struct request *r)
 {
@@ -560,6 +567,12 @@ static bool parse(int argc, char **argv, struct request *r)
 	while (good && (c = getopt(argc, argv, flags)) != -1)
 		if (c == 'o')
 			good = fsd_fstab_add_options(&r->line, optarg, r->sloppy);
+	if (good && !is_label(r->source) && is_foreign(r->source)) {
+		fsd_complain("the source %s names no device or server here: give 'none' or the data "
+			     "directory, and name other nodes with join=HOST",
+			     r->source);
+		return false;
+	}
 	if (good && !is_label(r->source)) {
 		r->line.data = r->source;
 		good = fstab_add(&r->line, "--data=", r->source);

@@ -242,7 +242,7 @@ static void print_mode(json_t *status)
 	else if (fsd_says_at(status, "mode", "all"))
 		printf("mode     all: every node writes\n");
 	else if (json_object_get(status, "mode"))
-		printf("mode     none: every node writes, but most locks hold on one node (see --mode=any)\n");
+		printf("mode     none: every node writes, but most locks hold on one node (that is --mode=any)\n");
 }
 
 static void print_handovers(json_t *follow)

@@ -654,7 +654,8 @@ static int ask_again(struct fsd_start *st)
 			"the data directory %s belongs to one cluster, "
 			"%s to another: leave out --join, or give another --data "
 			"DIR; if that cluster was recovered without this node, move "
-			"the data directory aside and join again",
+			"the data directory aside and join again; do the same if you first "
+			"mounted this node without --join by mistake",
 			st->data, st->peer);
 }
 

@@ -333,8 +333,12 @@ static void report_application_commands(const struct fsd_job *job)
 
 	FSD_EACH_KEY(key, FSD_KEY_OF_HEALTH)
 		health = fsd_setup_text("%s%s", health, option(job, NULL, key));
-	fsd_setup_say(
-		"  # Let your init system keep these running, and run the mount at every boot:");
+	if (fsd_setup_is_mount_only(job) && !of[FSD_PLAN_ADDRESS] && !of[FSD_PLAN_CLAIM] &&
+	    !of[FSD_PLAN_ARCHIVE])
+		fsd_setup_say("  # Let your init system run the mount at every boot.");
+	else
+		fsd_setup_say(
+			"  # Let your init system keep these running, and run the mount at every boot:");
 	if (!fsd_setup_is_mount_only(job))
 		fsd_setup_say("  dqlitefs run %s%s%s%s%s%s%s%s", directory,
 			      fsd_job_is_single(job) ? " --on-leader --settle 0" : "",

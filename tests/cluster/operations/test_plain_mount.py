@@ -72,6 +72,13 @@ def test_word_as_the_source_is_a_label_unless_it_names_a_directory(machine):
     assert (machine.data / ".dqlitefs").is_dir()
 
 
+@pytest.mark.parametrize("source", ["/dev/dqlitefs-test", "m1:/var/lib/dqlite"])
+def test_device_or_server_as_the_source_is_refused(machine, source):
+    """With -f, so that the helper would create nothing there."""
+    result = machine.run(machine.dir / "mount.dqlitefs", source, machine.mnt, "-f")
+    assert result.code == 2 and "give 'none' or the data directory" in result.err, result
+
+
 def test_helper_without_options_repeats_the_last_mount_also_after_a_crash(machine):
     machine.mount("--data", machine.data, "--mode=all", "--secret", machine.dir / "key", "-onoexec")
     before = essence(machine)
