@@ -54,6 +54,15 @@ struct attempt {
 
 /* ---- the table ----------------------------------------------------------------------------------- */
 
+/* Does a connection that uses a -shm ask whether it is the only one? Newer versions of SQLite do before they try to leave WAL
+ * mode. The daemon's connection does not count, because it makes way for that attempt. */
+static bool asks_if_alone(const struct wrep_lock_holder *own, const struct wrep_lock_request *r)
+{
+	return r->command == WREP_LOCK_TEST && r->file->kind == WREP_SHM &&
+	       r->lock.bytes.first == SHM_DEAD_MAN && r->lock.bytes.last == SHM_DEAD_MAN &&
+	       wrep_lock_table_meets(own, F_WRLCK, r->lock.bytes);
+}
+
 /* The first other owner whose lock is in the request's way. For a call that locks, applications come before the daemon. */
 static struct wrep_lock_holder *obstacle(struct wrep_locks *all, const struct wrep_lock_request *r)
 	REQUIRES(all->lock)
@@ -64,6 +73,8 @@ static struct wrep_lock_holder *obstacle(struct wrep_locks *all, const struct wr
 
 	WREP_EACH_HOLDER(h, file) {
 		if (h == own || !wrep_lock_table_meets(h, r->lock.type, r->lock.bytes))
+			continue;
+		if (h->owner.is_daemon && asks_if_alone(own, r))
 			continue;
 		if (!h->owner.is_daemon || r->command == WREP_LOCK_TEST)
 			return h;

@@ -39,6 +39,28 @@ def test_plain_begin_never_fails_without_contention(pool, journal):
         c.execute("COMMIT")
 
 
+ASK_IF_ALONE = """
+import fcntl, os, sqlite3, struct, sys
+db = sqlite3.connect(sys.argv[1])
+db.execute("SELECT count(*) FROM t").fetchall()
+lock = struct.pack("hhqqi", fcntl.F_WRLCK, 0, 128, 1, 0)
+print(struct.unpack("hhqqi", fcntl.fcntl(os.open(sys.argv[1] + "-shm", os.O_RDWR), fcntl.F_GETLK, lock))[0])
+"""
+
+
+def test_only_connection_of_a_node_does_not_see_the_daemon_on_the_wal_index(three, db):
+    """SQLite 3.55 asks that before it tries to leave WAL mode, and gives up if there is another lock."""
+    writer, reader = three.nodes[:2]
+    command = [PYTHON, "-c", ASK_IF_ALONE, reader.path(db)]
+    with Connection(writer, db, busy_ms=20000) as holder:
+        for statement in "PRAGMA journal_mode=WAL", "CREATE TABLE t(x)":
+            holder.execute(statement)
+        assert int(subprocess.check_output(command, timeout=PATIENCE)) == fcntl.F_UNLCK
+        with Connection(reader, db) as second:
+            second.execute("SELECT count(*) FROM t")
+            assert int(subprocess.check_output(command, timeout=PATIENCE)) == fcntl.F_RDLCK
+
+
 UPDATE_IN_LOOP = """
 import sqlite3, sys
 db = sqlite3.connect(sys.argv[1], timeout=0, isolation_level=None)
