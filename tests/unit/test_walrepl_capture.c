@@ -1722,6 +1722,28 @@ static void rolled_back_page_does_not_count_for_a_commit_header(void **state)
 	}
 }
 
+/* A transaction replaces its first page in place, and is rolled back. The next one meets the bug of SQLite before 3.50.2: it
+ * replaces its third page, goes back to its second frame, and will compute checksums only from the third on. */
+static void page_replaced_before_a_rollback_promises_no_checksums(void **state)
+{
+	(void)state;
+	synth_header(false, 1);
+	write_uncommitted(0, 32, 0);
+	for (uint32_t i = 0; i < 3; i++)
+		synth_frame(i + 1, 0, 'a');
+	assert_int_equal(write_frame(0, false), 0);
+	write_uncommitted(frame_at(0) + 24, frame_at(1), 0);
+
+	for (uint32_t i = 0; i < 3; i++)
+		assert_int_equal(write_frame(i, false), 0);
+	write_uncommitted(frame_at(2) + 24, frame_at(3), 0);
+	synth_frame(4, 4, 'b');
+	for (uint32_t i = 1; i < 4; i++) {
+		strip_checksum(i);
+		assert_int_equal(write_frame(i, false), i == 3 ? -EBADMSG : 0);
+	}
+}
+
 /* An engine may commit by changing only the header of its last frame, or only the checksums that it has left out. */
 static void header_or_checksum_alone_completes_the_last_frame(void **state)
 {
@@ -1957,6 +1979,7 @@ int main(void)
 		synth_test(checksums_that_come_after_the_commit_frame_are_awaited),
 		synth_test(appended_frames_are_told_from_those_of_another_transaction),
 		synth_test(rolled_back_page_does_not_count_for_a_commit_header),
+		synth_test(page_replaced_before_a_rollback_promises_no_checksums),
 		synth_test(header_or_checksum_alone_completes_the_last_frame),
 		synth_test(transaction_may_begin_where_a_refused_one_ended),
 		synth_test(new_size_within_a_frame_keeps_what_is_written),

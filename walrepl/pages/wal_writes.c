@@ -207,7 +207,8 @@ static void follow_appends(struct wrep_wal_writes *ws, uint32_t frame, bool is_p
 		return;
 	}
 	ws->unpaired = 0;
-	if (frame < ws->overwritten && !(flags_of(ws, frame) & SUM_DUE))
+	/* A writer that appends a frame with its checksum has no earlier one left to compute. */
+	if (!(flags_of(ws, frame) & SUM_DUE))
 		ws->overwritten = 0;
 	if (frame == ws->base && ws->appended > frame)
 		ws->attempt++;
