@@ -1744,6 +1744,29 @@ static void page_replaced_before_a_rollback_promises_no_checksums(void **state)
 	}
 }
 
+/* SQLite before 3.50.2 replaces its second page, goes back to that frame, and computes the checksums from there on. */
+static void commit_frame_over_the_page_that_was_just_replaced_awaits_its_checksum(void **state)
+{
+	uint8_t header[24];
+
+	(void)state;
+	synth_header(false, 1);
+	write_uncommitted(0, 32, 0);
+	synth_frame(1, 0, 'a');
+	synth_frame(2, 0, 'b');
+	for (uint32_t i = 0; i < 2; i++)
+		assert_int_equal(write_frame(i, false), 0);
+	write_uncommitted(frame_at(1) + 24, frame_at(2), 0);
+	synth_header(false, 1);
+	synth_frame(1, 0, 'a');
+	synth_frame(3, 3, 'c');
+	memcpy(header, s.bytes + frame_at(1), sizeof(header));
+	strip_checksum(1);
+	assert_int_equal(write_frame(1, false), 0);
+	memcpy(s.bytes + frame_at(1), header, sizeof(header));
+	write_commit(frame_at(1), frame_at(1) + 24, 1);
+}
+
 /* An engine may commit by changing only the header of its last frame, or only the checksums that it has left out. */
 static void header_or_checksum_alone_completes_the_last_frame(void **state)
 {
@@ -1980,6 +2003,7 @@ int main(void)
 		synth_test(appended_frames_are_told_from_those_of_another_transaction),
 		synth_test(rolled_back_page_does_not_count_for_a_commit_header),
 		synth_test(page_replaced_before_a_rollback_promises_no_checksums),
+		synth_test(commit_frame_over_the_page_that_was_just_replaced_awaits_its_checksum),
 		synth_test(header_or_checksum_alone_completes_the_last_frame),
 		synth_test(transaction_may_begin_where_a_refused_one_ended),
 		synth_test(new_size_within_a_frame_keeps_what_is_written),

@@ -196,17 +196,26 @@ static uint32_t lowest_overwritten(const struct wrep_wal_writes *ws)
 	return ws->overwritten ? MIN(ws->overwritten, ws->unpaired) : ws->unpaired;
 }
 
-/* Tells an appended frame, whose parts come together, from a page that is replaced in place. Streaming and the refusal of
- * missing checksums depend on this. No commit does. */
-static void follow_appends(struct wrep_wal_writes *ws, uint32_t frame, bool is_page)
+/* Tells an appended frame, whose parts come together, from a page that is replaced in place. `before` are the flags that the
+ * frame had without this part. Streaming and the refusal of missing checksums depend on this. No commit does.
+ *
+ * Where a frame is already, a page and then a header may also be a replacement and, after a rollback, the start of an append.
+ * The writer's order in a new place settles that. Its padding may have another order. */
+static void follow_appends(struct wrep_wal_writes *ws, uint32_t frame, unsigned before,
+			   bool is_page)
 {
-	if (ws->unpaired != frame + 1 || ws->unpaired_is_page == is_page) {
+	const bool is_new = (before & BOTH) != BOTH;
+
+	if (ws->unpaired != frame + 1 || ws->unpaired_is_page == is_page ||
+	    (!is_page && !is_new && ws->is_header_first)) {
 		ws->overwritten = lowest_overwritten(ws);
 		ws->unpaired = frame + 1;
 		ws->unpaired_is_page = is_page;
 		return;
 	}
 	ws->unpaired = 0;
+	if (is_new && !(flags_of(ws, frame) & COMMIT))
+		ws->is_header_first = is_page;
 	/* A writer that appends a frame with its checksum has no earlier one left to compute. */
 	if (!(flags_of(ws, frame) & SUM_DUE))
 		ws->overwritten = 0;
@@ -231,9 +240,11 @@ static void set_flags(struct wrep_wal_writes *ws, uint32_t frame, unsigned now)
 
 static void count_page(struct wrep_wal_writes *ws, uint32_t frame)
 {
-	set_flags(ws, frame, (flags_of(ws, frame) | PAGE | NEW_PAGE) & ~(unsigned)DOUBT);
+	const unsigned before = flags_of(ws, frame);
+
+	set_flags(ws, frame, (before | PAGE | NEW_PAGE) & ~(unsigned)DOUBT);
 	ws->last_page = frame + 1;
-	follow_appends(ws, frame, true);
+	follow_appends(ws, frame, before, true);
 }
 
 /* Is the page of `frame` in doubt if a commit header replaces the header that it has? */
@@ -265,7 +276,7 @@ static int count_header(struct wrep_wal_writes *ws, uint32_t frame, const uint8_
 	if (ws->commit && (before & SUM_DUE) && !(flags_of(ws, ws->commit - 1) & SUM_DUE))
 		ws->has_news = true;
 	set_flags(ws, frame, now);
-	follow_appends(ws, frame, false);
+	follow_appends(ws, frame, before, false);
 	if (!is_unsummed || !(now & COMMIT))
 		return 0;
 	/* Only the salts and the checksum are missing. */

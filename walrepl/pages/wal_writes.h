@@ -42,8 +42,9 @@ struct wrep_wal_writes {
 	uint32_t
 		overwritten; /* the lowest whose page was replaced in place, which outdates the later checksums */
 	bool unpaired_is_page;
-	bool defers;   /* the header of `commit` first came without a checksum */
-	bool has_news; /* the last write may have completed the transaction */
+	bool is_header_first; /* the order of the last frame that was appended in a new place */
+	bool defers;	      /* the header of `commit` first came without a checksum */
+	bool has_news;	      /* the last write may have completed the transaction */
 
 	bool has_failed; /* the last write */
 	uint64_t failed_off;
