@@ -194,22 +194,29 @@ static int copy_bytes(struct fsd_copy *c, const struct fsd_entry *e, int fd)
 	return fsd_sink_content(fd, &bounded, &c->progress);
 }
 
-/* Writes the database from the export's temporary copy into `fd`, if it is to be read there, and sets `*mtime` to its time
- * there. 0; 1: it is to be read in the mount; -errno. */
-static int copy_spared(struct fsd_copy *c, const struct fsd_entry *e, int fd,
-		       struct timespec *mtime)
+/* Writes the database into the draft `fd`. One that the export's temporary copy spares is read there, and sets `*mtime` to its
+ * time there. SQLite reads it in both cases, so that a damaged one replaces no earlier export. Returns as copy_database(). */
+static int write_database(struct fsd_copy *c, const struct fsd_entry *e, int fd,
+			  struct timespec *mtime, char problem[WREP_PROBLEM_SIZE])
 {
 	const char *name = fsd_copy_in_mount(c, e->path);
 	struct fsd_entry copied = *e;
-	AUTO_CLOSE const int from_fd = json_object_get(c->spared, name)
-					       ? fsd_name_open_file(c->copy.fd, name, &copied.st)
-					       : -1;
+	struct fsd_sink place;
+	AUTO_CLOSE const int dir_fd = json_object_get(c->spared, name)
+					      ? fsd_sink_find(&place, c->copy.fd, name, false)
+					      : -1;
+	AUTO_CLOSE const int from_fd =
+		dir_fd < 0 ? -1 : fsd_name_open_file(dir_fd, e->name, &copied.st);
+	int rv;
 
-	if (from_fd < 0)
-		return 1;
-	copied.fd = from_fd;
-	*mtime = copied.st.st_mtim;
-	return copy_bytes(c, &copied, fd);
+	if (from_fd >= 0) {
+		copied.dir_fd = dir_fd;
+		copied.fd = from_fd;
+		*mtime = copied.st.st_mtim;
+		e = &copied;
+	}
+	rv = copy_database(c, e, problem);
+	return rv ? rv : copy_trailer(e, fd);
 }
 
 enum content { REGULAR, DATABASE, DAMAGED_DATABASE };
@@ -232,12 +239,8 @@ static int write_copy(struct fsd_copy *c, struct fsd_entry *e, enum content cont
 		return -errno;
 	rv = is_database ? fsd_room_admit(fd, size_with_wal(e)) : 0;
 	if (!rv)
-		rv = is_database ? copy_spared(c, e, fd, &source.st_mtim) : copy_bytes(c, e, fd);
-	if (rv > 0) {
-		rv = copy_database(c, e, problem);
-		if (!rv)
-			rv = copy_trailer(e, fd);
-	}
+		rv = is_database ? write_database(c, e, fd, &source.st_mtim, problem)
+				 : copy_bytes(c, e, fd);
 	if (!rv && content == REGULAR &&
 	    needs_sqlite(c, e, fd)) /* it was read without SQLite's locks */
 		rv = -ESTALE;

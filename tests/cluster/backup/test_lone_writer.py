@@ -3,10 +3,11 @@
 import sqlite3
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 from backups import backup, ok, unpack
-from harness import PROGRAM, Cluster, Connection, sql, sql_file, until
+from harness import PROGRAM, Cluster, Connection, run, sql, sql_file, until
 
 ROUNDS = 3
 
@@ -53,3 +54,15 @@ def test_backup_does_not_wait_for_an_open_transaction_in_wal_mode(node, tmp_path
         assert result.code == 0 and "temporary copy" not in result.out, result
         writer.execute("COMMIT")
     assert sql_file(unpack(tmp_path / "a.tar", tmp_path / "unpacked") / "a.db", "SELECT count(*) FROM t") == "0"
+
+
+@pytest.mark.parametrize("name", ["a.db", "sub/a.db"])
+def test_damaged_database_that_is_open_replaces_no_earlier_export(node, tmp_path, name):
+    node.path("sub").mkdir()
+    with closing(sqlite3.connect(node.path(name), isolation_level=None)) as writer:
+        writer.executescript("CREATE TABLE t(n); INSERT INTO t VALUES(7)")
+        ok(PROGRAM, "export", node.mnt, tmp_path / "exported")
+        writer.executescript("PRAGMA writable_schema=ON; UPDATE sqlite_master SET sql = 'CREATE TABLE ('")
+        result = run([PROGRAM, "export", node.mnt, tmp_path / "exported"])
+    assert result.code == 1 and "malformed" in result.err, result
+    assert sql_file(tmp_path / "exported" / name, "SELECT n FROM t") == "7"
