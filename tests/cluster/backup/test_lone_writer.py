@@ -2,12 +2,13 @@
 
 import sqlite3
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 
 import pytest
 from backups import backup, ok, unpack
 from harness import PROGRAM, Cluster, Connection, run, sql, sql_file, until
+from pauses import standstill
 
 ROUNDS = 3
 
@@ -66,3 +67,16 @@ def test_damaged_database_that_is_open_replaces_no_earlier_export(node, tmp_path
         result = run([PROGRAM, "export", node.mnt, tmp_path / "exported"])
     assert result.code == 1 and "malformed" in result.err, result
     assert sql_file(tmp_path / "exported" / name, "SELECT n FROM t") == "7"
+
+
+@pytest.mark.parametrize("journal", ["wal", "delete"])
+def test_pause_holds_a_writer_whose_backing_file_is_gone(node, journal):
+    """The write fence cannot be closed without that file."""
+    writer = sqlite3.connect(node.path("a.db"), isolation_level=None, check_same_thread=False)
+    with closing(writer), ThreadPoolExecutor() as pool:
+        writer.executescript(f"PRAGMA journal_mode={journal}; CREATE TABLE t(n)")
+        (node.data / "a.db").unlink()
+        with standstill(node):
+            commit = pool.submit(writer.execute, "INSERT INTO t VALUES(1)")
+            assert not wait([commit], timeout=0.5).done
+        commit.result()
