@@ -5,6 +5,7 @@
  * own from the beginning. Until it is ready it keeps the terminal, for its one line when it fails;
  * the parent waits at a pipe, and goes with the daemon's exit code or, with 0, once it is ready.
  */
+#include <arpa/inet.h>
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -205,12 +206,20 @@ static bool parse_address(const char *option, const char *text, const char **out
 	return true;
 }
 
-/* As parse_address(), but a host alone gets the default port. A number alone is no host. */
+/* Has the text only digits and dots, and is no IPv4 address? That is a port alone, or a typing error, and no host. */
+static bool is_stray_number(const char *text)
+{
+	struct in_addr unused;
+
+	return !text[strspn(text, "0123456789.")] && inet_pton(AF_INET, text, &unused) != 1;
+}
+
+/* As parse_address(), but a host alone gets the default port. */
 static bool parse_node_address(const char *option, const char *text, const char **out)
 {
 	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE], *longer;
 
-	if (!fsd_addr_split(text, host, port) || !text[strspn(text, "0123456789")] ||
+	if (!fsd_addr_split(text, host, port) || is_stray_number(text) ||
 	    asprintf(&longer, "%s:" DEFAULT_PORT, text) < 0)
 		return parse_address(option, text, out);
 	if (fsd_addr_split(longer, host, port)) {

@@ -132,6 +132,7 @@ def test_argument_too_many_is_refused(place):
     "option, value",
     [
         ("--listen", "7000"),
+        ("--listen", "127.0.0.1.7000"),
         ("--listen", "127.0.0.1:99999"),
         ("--listen", "127.0.0.1:"),
         ("--join", "no/where"),
