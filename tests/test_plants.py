@@ -169,6 +169,11 @@ def test_everyday_seeds_remove_backing_files_and_rename_open_databases():
     assert counts["renames of a database that SQLite had open"]
 
 
+def test_everyday_seeds_flip_bits_beside_commits_and_in_side_files():
+    counts = counts_of("--seeds", 20, "--set=busy-flips=1", "--set=faults=0", *BRIEF)
+    assert counts["disk: bits flipped beside commits"] and counts["disk: bits flipped in side files"]
+
+
 def test_seed_repeats_its_trace():
     first, again, other = (simulate("--seed", seed, "--trace") for seed in (1, 1, 2))
     assert first[0] == 0 and first == again and first != other

@@ -10,7 +10,8 @@
 #define SIM_FIRST_SETTINGS_SEED 10000000
 #define SIM_FIRST_HOUSEKEEPING_SEED 20000000
 #define SIM_FIRST_REORDERING_SEED 4294967296
-/* The modes in the shares that users run (world/mode.c), removed backing files, and renamed databases. */
+/* The modes in the shares that users run (world/mode.c), removed backing files, renamed databases, and bits that flip beside
+ * commits and in side files. */
 #define SIM_FIRST_EVERYDAY_SEED 4294967296
 
 #endif

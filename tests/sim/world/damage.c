@@ -112,6 +112,36 @@ bool sim_damage_file(struct sim_node *node, const char *name)
 	return flipped;
 }
 
+static bool find_side_file(const struct sim_node *node, const char *name,
+			   char side[WREP_PATH_MAX + 16])
+{
+	static const char *const suffixes[] = {"-wal", "-journal"};
+	const struct disk *disk = sim_machines[node->index].data.disk;
+
+	for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
+		char path[2 * WREP_PATH_MAX];
+		struct stat st;
+
+		snprintf(side, WREP_PATH_MAX + 16, "%s%s", name, suffixes[i]);
+		snprintf(path, sizeof path, "%s/%s", SIM_DATA_DIR, side);
+		if (!disk_stat(disk, inode_of(disk, path), &st) && st.st_size)
+			return true;
+	}
+	return false;
+}
+
+bool sim_damage_has_side_file(const struct sim_node *node, const char *name)
+{
+	return find_side_file(node, name, (char[WREP_PATH_MAX + 16]){0});
+}
+
+bool sim_damage_side_file(struct sim_node *node, const char *name)
+{
+	char side[WREP_PATH_MAX + 16];
+
+	return find_side_file(node, name, side) && sim_damage_file(node, side);
+}
+
 bool sim_damage_remove(struct sim_node *node, const char *name)
 {
 	struct disk *disk = sim_machines[node->index].data.disk;

@@ -6,6 +6,10 @@
 
 /* In the backing file of a replicated name. */
 bool sim_damage_file(struct sim_node *node, const char *name);
+/* In its -wal or its journal. */
+bool sim_damage_side_file(struct sim_node *node, const char *name);
+/* Does one of these have content? Does no harm. */
+bool sim_damage_has_side_file(const struct sim_node *node, const char *name);
 /* Removes that backing file. */
 bool sim_damage_remove(struct sim_node *node, const char *name);
 /* In the log of a node that is down. */

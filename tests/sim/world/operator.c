@@ -204,12 +204,36 @@ static const char *await_spare_file(void)
 	return name;
 }
 
+/* The same for a database that has a -wal or a journal with content. */
+static const char *await_busy_file(void)
+{
+	for (unsigned looks = 100; looks && sim_in_trouble(); looks--) {
+		const char *name = spare_file();
+
+		if (name && sim_damage_has_side_file(fragile, name))
+			return name;
+		sim_sleep(sim_below(LOOK_NS / 5));
+	}
+	return NULL;
+}
+
 static void damage_file(void)
 {
 	const char *name = spare_file();
 
 	if (name && sim_damage_file(fragile, name))
 		sim_count("disk: bits flipped in files");
+}
+
+/* Strikes the files that are being written, and their side files. */
+static void damage_busy_file(void)
+{
+	const char *name = await_busy_file();
+
+	if (name && sim_one_in(2) && sim_damage_side_file(fragile, name))
+		sim_count("disk: bits flipped in side files");
+	else if (name && sim_damage_file(fragile, name))
+		sim_count("disk: bits flipped beside commits");
 }
 
 /* As another program does, while the daemon runs or while it is down. */
@@ -267,10 +291,15 @@ void sim_operator_main(void *unused)
 		unsigned percent; /* of the runs */
 		bool is_everyday; /* lower seeds do not draw it */
 	} operations[] = {
-		{"transfers", transfer, 60, false}, {"votes", vote, 30, false},
-		{"wipes", replace, 30, false},	    {"moves", move, 15, false},
-		{"flips", damage_file, 25, false},  {"log-flips", damage_log, 10, false},
-		{"verifies", verify, 30, false},    {"removals", remove_file, 35, true},
+		{"transfers", transfer, 60, false},
+		{"votes", vote, 30, false},
+		{"wipes", replace, 30, false},
+		{"moves", move, 15, false},
+		{"flips", damage_file, 25, false},
+		{"log-flips", damage_log, 10, false},
+		{"verifies", verify, 30, false},
+		{"removals", remove_file, 35, true},
+		{"busy-flips", damage_busy_file, 40, true},
 	};
 	enum { COUNT = sizeof operations / sizeof *operations };
 	const uint64_t pause_ns = (300 * SIM_MS) << sim_below(4);

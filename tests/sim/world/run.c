@@ -12,9 +12,9 @@
  *              (tests/lossy/disk.h). What was synced stays. The peers are not told.
  *   Disks      A disk fills up, is slow or hangs for up to 4 s, or fails one call with EIO or EMFILE. After a failed fsync the data
  *              is still read, and is never written. A bit flips in a replicated file of one node, or in the snapshot or
- *              an old segment of a stopped one. No bit flips in a -wal, a journal, the page hashes or the newest segments.
- *              A read that the daemon cannot check does not show a flip (damage.c). In everyday seeds (../seeds.h), another
- *              program removes backing files of that node.
+ *              an old segment of a stopped one. No bit flips in the page hashes or the newest segments.
+ *              In everyday seeds (../seeds.h), bits also flip beside commits, in a -wal and in a journal, and another program
+ *              removes backing files of that node. A read that the daemon cannot check does not show a flip (damage.c).
  *   Network    TCP with small buffers and short writes. Packets are late or lost, links are slow, connections are reset, and
  *              the network splits, also in one direction only. No byte is changed, and members do not lie.
  *   Operator   Hands leadership over, changes the voters, moves a node to another address, removes and wipes a node,
