@@ -47,6 +47,17 @@ static int admit_restart(struct wrep_db *db, const struct wrep_conn_write *write
 	return 0;
 }
 
+/* A recovery ends at the first damaged frame, and all connections would go back to the commits before it. */
+static int admit_recovery(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	if (db->life != WREP_LIVE || !wrep_wal_lacks_frames(db))
+		return 0;
+	wrep_damage_note(db, WREP_IN_WAL);
+	return -EBUSY;
+}
+
 static bool follows(const struct wrep_conn_write *write, const struct wrep_wal_position *at)
 {
 	return write->off == wrep_wal_frame_offset(at->page_size, at->frame_count) &&
@@ -104,5 +115,7 @@ int wrep_own_write(void *ctx, const struct wrep_conn_write *write)
 {
 	if (write->step == WREP_CONN_RESTART)
 		return admit_restart(ctx, write);
+	if (write->step == WREP_CONN_RECOVER)
+		return admit_recovery(ctx);
 	return write->step == WREP_CONN_APPEND ? admit_append(ctx, write) : write_page(ctx, write);
 }

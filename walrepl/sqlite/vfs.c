@@ -99,11 +99,26 @@ static inline void wrep_vfs_opened(struct wrep_vfs *v, const char *call, int err
 
 /* SQLite reads and writes the backing files. Each write invalidates the kernel's cache of the mounted file. */
 
+#define SHM_RECOVER 2 /* SQLite's lock for a recovery of the wal-index */
+
+/* Does a read at `off` begin a recovery that the host refuses? */
+static bool bars_recovery(const struct wrep_vfs_file *f, sqlite3_int64 off)
+{
+	const struct wrep_vfs *v = f->v;
+	const struct wrep_conn_write write = {.step = WREP_CONN_RECOVER};
+
+	return f->kind == WREP_WAL && !off && v->shm_exclusive & 1u << SHM_RECOVER &&
+	       v->host.write && v->host.write(v->host.ctx, &write);
+}
+
 static int vfs_read(sqlite3_file *file, void *buf, int len, sqlite3_int64 off)
 {
 	struct wrep_vfs_file *f = (struct wrep_vfs_file *)file;
-	const ssize_t got = rlog_read_some(f->fd, buf, (size_t)len, (uint64_t)off);
+	ssize_t got;
 
+	if (bars_recovery(f, off))
+		return SQLITE_PROTOCOL; /* after SQLITE_BUSY, SQLite would retry for ten seconds */
+	got = rlog_read_some(f->fd, buf, (size_t)len, (uint64_t)off);
 	if (got < 0)
 		return wrep_vfs_fails(f->v, "pread", (int)-got, SQLITE_IOERR_READ);
 	if (got == len)

@@ -212,6 +212,21 @@ def test_checkpoint_of_the_daemon_copies_no_damaged_frame(cluster, db):
     check_heals(cluster, seen, db, "second value")
 
 
+def test_recovery_by_the_daemon_undoes_no_commit(cluster, db):
+    """The daemon rebuilds an invalid wal-index before another node may write."""
+    create(cluster, db)
+    leader, node = cluster.leader(), cluster.followers()[0]
+    seen = Fetches(leader)
+    with connect(leader, db) as writer:
+        writer.execute("UPDATE t SET x = 'second value' WHERE i = 100")
+        flip(leader.data / f"{db}-wal", offset_of(leader, f"{db}-wal", "second value"))
+        with open(leader.path(db), "r+b"), open(leader.path(f"{db}-shm"), "r+b", 0) as file:
+            file.write(bytes(96))
+        sql(node, db, "BEGIN IMMEDIATE; COMMIT;", busy_ms=20000)
+        check_right_or_error(writer, "second value")
+        check_heals(cluster, seen, db, "second value")
+
+
 def test_frame_that_is_damaged_before_its_commit_reaches_no_other_node(cluster, db):
     create(cluster, db)
     leader = cluster.leader()
