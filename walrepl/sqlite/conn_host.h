@@ -10,9 +10,9 @@
 /* What the connection is about to do to a backing file. */
 struct wrep_conn_write {
 	enum wrep_conn_step {
-		WREP_CONN_RESTART,    /* empty the -wal `fd`, or replace its header */
-		WREP_CONN_RECOVER,    /* rebuild the wal-index from the -wal */
-		WREP_CONN_APPEND,     /* begin a transaction in the -wal with the frame header `bytes` */
+		WREP_CONN_RESTART, /* empty the -wal `fd`, or replace its header */
+		WREP_CONN_RECOVER, /* rebuild the wal-index from the -wal */
+		WREP_CONN_APPEND, /* begin a transaction in the -wal with the frame header `bytes` */
 		WREP_CONN_CHECKPOINT, /* copy a page of the -wal into the database file */
 		WREP_CONN_PAGE,	      /* write a page of a transaction into the database file */
 	} step;
