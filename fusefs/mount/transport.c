@@ -33,9 +33,9 @@ static int join_within(pthread_t thread, time_t seconds)
 {
 	struct timespec until;
 
-	clock_gettime(CLOCK_REALTIME, &until);
+	clock_gettime(CLOCK_MONOTONIC, &until);
 	until.tv_sec += seconds;
-	return -pthread_timedjoin_np(thread, NULL, &until);
+	return -pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, &until);
 }
 
 static void give_up_uring(int device_fd)
