@@ -53,6 +53,7 @@
 #include "txn/commit.h"
 #include "txn/joined.h"
 #include "txn/plain.h"
+#include "txn/missed.h"
 #include "txn/proposal.h"
 #include "txn/recast.h"
 #include "txn/retry.h"
@@ -313,6 +314,8 @@ static void deliver_end_own(struct wrep_commit *c, int result)
 	wrep_commit_detach(db);
 	if (c->mode == WREP_COMMIT_WAL)
 		wrep_capture_refused(db->capture);
+	if (c->mode == WREP_COMMIT_WAL && !result)
+		wrep_missed_forget(db);
 	wrep_db_settled(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_commit_end(c, result);

@@ -48,7 +48,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 		      -EIO); /* first: the revocation waits for pages that a write has locked */
 	wrep_db_revoke(db);
 	pthread_mutex_lock(&db->lock);
-	wrep_db_extra(db)->acknowledged = (struct wrep_acknowledged){0};
+	wrep_missed_forget(db);
 	wrep_txn_unlock(db);
 }
 
@@ -144,6 +144,11 @@ void wrep_missed_note_frames(struct wrep_db *db, const struct wrep_wal_write *w,
 		a->spoiled_off = op->spoiled.off;
 		a->spoiled_byte = op->spoiled.byte;
 	}
+}
+
+void wrep_missed_forget(struct wrep_db *db)
+{
+	wrep_db_extra(db)->acknowledged = (struct wrep_acknowledged){0};
 }
 
 /* ---- the signs --------------------------------------------------------------------------------- */

@@ -26,6 +26,9 @@ int wrep_missed_check_frames(struct wrep_db *db, const struct wrep_wal_write *w,
 void wrep_missed_note_frames(struct wrep_db *db, const struct wrep_wal_write *w,
 			     const struct wrep_op *op) REQUIRES(db->lock);
 
+/* Forgets those writes, because their commit has reached the Raft log although it stays out of this -wal. */
+void wrep_missed_forget(struct wrep_db *db) REQUIRES(db->lock);
+
 /* Checks a write to the database file that copies no committed page. 0, WREP_PENDING, or -EIO: a revocation is due. */
 int wrep_missed_check_checkpoint(struct wrep_db *db, const struct wrep_wal_write *w,
 				 struct wrep_op *op) REQUIRES(db->lock);
