@@ -176,7 +176,6 @@ static int admit_unjudged(struct wrep_db *db, const struct wrep_op *op) REQUIRES
 			db->name);
 		return -EPERM;
 	}
-	op->handle->wrote_record = true;
 	return 0;
 }
 
@@ -256,7 +255,10 @@ int wrep_journal_admit_close(struct wrep_file *f, const struct wrep_handle *hand
 {
 	struct wrep_journal_header h;
 
+	/* An engine that merges its records has written the database behind them. A copier has done that before, or will later. */
 	if (!handle || handle->wrote_record || !handle->journal_end ||
+	    (f->db->txn.kind == WREP_TXN_JOURNALED && wrep_txn_owner(f->db) &&
+	     wrep_txn_owner(f->db)->was_synced) ||
 	    wrep_journal_read_header(f->fd, 0, &h) <= 0 || !h.page_count ||
 	    handle->journal_end < (uint64_t)h.sector + h.page_size)
 		return 0;
