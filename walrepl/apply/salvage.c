@@ -210,6 +210,22 @@ static int absorb_wal(struct wrep_db *db) REQUIRES(db->lock)
 	return 0;
 }
 
+int wrep_salvage_empty_wal(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	const struct wrep_file *f = db->files[WREP_DB], *wal = db->files[WREP_WAL];
+	const int rc = db->pending || !db->capture || !f
+			       ? -EBUSY
+			       : wrep_wal_copy(db->capture, wal->fd, f->fd);
+
+	if (rc)
+		return rc;
+	if (fsync(f->fd) < 0 || ftruncate(wal->fd, 0) < 0)
+		return -EIO;
+	wrep_capture_forget(db->capture);
+	return 0;
+}
+
 int wrep_salvage_isolate(struct wrep_db *db)
 {
 	bool is_used;

@@ -142,6 +142,9 @@ bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wre
 uint32_t wrep_wal_content_uncopied(struct wrep_capture *c, int db_fd,
 				   const struct wrep_pagesum *sum);
 
+/* Does the disk still have the newest committed image of every page in the -wal? Older frames may be damaged. */
+bool wrep_wal_content_has_newest(struct wrep_capture *c, const struct wrep_pagesum *sum);
+
 /* Are `bytes` the header of the -wal (`off` 0), or the whole committed frame that begins at `off`? Call
  * wrep_wal_content_position() first. */
 bool wrep_wal_content_matches(const struct wrep_capture *c, const uint8_t *bytes, uint64_t off);

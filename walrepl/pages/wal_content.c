@@ -78,8 +78,8 @@ static int index_frames(struct wrep_capture *c)
 	return 0;
 }
 
-uint32_t wrep_wal_content_uncopied(struct wrep_capture *c, int db_fd,
-				   const struct wrep_pagesum *sum)
+/* As wrep_wal_content_uncopied(), for the database file or the -wal itself. */
+static uint32_t find_lacking(struct wrep_capture *c, int fd, const struct wrep_pagesum *sum)
 {
 	uint32_t page_size, page_count, uncopied = 0;
 	uint8_t *page, *seen;
@@ -98,18 +98,32 @@ uint32_t wrep_wal_content_uncopied(struct wrep_capture *c, int db_fd,
 	 * and may be back at the content of an older frame. */
 	for (uint32_t i = c->chain.committed; i > 0 && !uncopied; i--) {
 		const struct wrep_wal_chain_frame *f = &c->chain.frames[i - 1];
+		const uint64_t off = fd == c->chain.fd
+					     ? wrep_wal_chain_offset(&c->chain, i) - page_size
+					     : (uint64_t)(f->pgno - 1) * page_size;
 		uint8_t bit = (uint8_t)(1u << f->pgno % 8);
 
 		if (f->pgno > page_count || (seen[f->pgno / 8] & bit))
 			continue; /* cut off, or not the newest */
 		seen[f->pgno / 8] |= bit;
-		if (rlog_read_exact(db_fd, page, page_size, (uint64_t)(f->pgno - 1) * page_size) ||
+		if (rlog_read_exact(fd, page, page_size, off) ||
 		    wrep_page_hash(f->pgno, page, page_size) != f->hash)
 			uncopied = f->pgno;
 	}
 	free(page);
 	free(seen);
 	return uncopied;
+}
+
+uint32_t wrep_wal_content_uncopied(struct wrep_capture *c, int db_fd,
+				   const struct wrep_pagesum *sum)
+{
+	return find_lacking(c, db_fd, sum);
+}
+
+bool wrep_wal_content_has_newest(struct wrep_capture *c, const struct wrep_pagesum *sum)
+{
+	return !find_lacking(c, c->chain.fd, sum);
 }
 
 bool wrep_wal_content_copied(struct wrep_capture *c, int db_fd, const struct wrep_pagesum *sum)

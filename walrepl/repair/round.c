@@ -609,19 +609,24 @@ static int check_beyond_spot(struct repair *r)
 
 /* ---- one file ---- */
 
-/* Isolates the file, unless it has connections that can continue after the repair. A single node keeps its -wal, because
- * nothing could replace those frames. */
+/* Isolates the file, unless it has connections that can continue after the repair. A single node keeps a -wal that has
+ * lost a page, because nothing could replace that. */
 static int isolate_unless_usable(struct repair *r)
 {
-	bool is_open, is_broken, is_emptied;
+	bool is_open, is_broken, is_emptied, has_newest;
+	struct wrep_wal_position at;
 
 	pthread_mutex_lock(&r->db->lock);
 	is_open = r->db->opens;
 	is_broken = wrep_wal_lacks_frames(r->db) || wrep_wal_is_broken(r->db);
 	is_emptied = wrep_wal_is_emptied(r->db);
+	has_newest = is_broken && r->db->extra->wal_frames && wrep_wal_load(r->db, &at) &&
+		     wrep_wal_content_has_newest(r->db->capture, &r->db->state.sum);
 	pthread_mutex_unlock(&r->db->lock);
 	if (is_broken)
 		r->spot = 0;
+	if (is_alone(r->round) && has_newest)
+		is_emptied = !wrep_salvage_empty_wal(r->db);
 	if (is_alone(r->round) && !is_emptied)
 		return is_broken ? -ENODATA : 0;
 	return is_open && !is_broken ? 0 : isolate(r);

@@ -200,6 +200,24 @@ def test_single_node_takes_a_damaged_page_from_its_wal(workspace, db):
     assert sql(node, db, f"{ROW};", busy_ms=20000) == "second value"
 
 
+def test_single_node_outlives_damage_in_a_frame_that_no_page_needs(workspace, db):
+    cluster = Cluster(workspace, count=1, options=OPTIONS).start()
+    node = cluster.leader()
+    create(cluster, db)
+    seen = Fetches(node)
+    with connect(node, db) as writer:
+        for value in "second value", "third value", "fourth value":
+            writer.execute(f"UPDATE t SET x = '{value}' WHERE i = 100")
+        damage(node, f"{db}-wal", "third value")
+        run([PROGRAM, "verify", node.mnt])
+        seen.wait_repaired(20)
+    assert sql(node, db, f"UPDATE t SET pad = 1; {ROW};", busy_ms=20000) == "fourth value"
+    node.kill9()
+    node.start()
+    assert sql(node, db, f"{ROW};", busy_ms=20000) == "fourth value"
+    assert run([PROGRAM, "verify", node.mnt]).code == 0
+
+
 def test_checkpoint_of_the_daemon_copies_no_damaged_frame(cluster, db):
     create(cluster, db)
     node = cluster.followers()[0]
