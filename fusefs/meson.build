@@ -200,6 +200,7 @@ fusefs_sources = files(
   'core/top.c',
   'daemon/app/address.c',
   'daemon/app/application.c',
+  'daemon/app/clients.c',
   'daemon/app/deposed.c',
   'daemon/app/fitness.c',
   'daemon/app/last_lines.c',

@@ -21,6 +21,8 @@ FINDINGS = {
     "addresses-not-compared": "an address is on no machine",
     "part-fails-the-whole": DOWN,
     "ready-by-run-alone": "a failover that was ready has failed",
+    "claim-not-tried": "a planned move leaves the clients behind",
+    "clients-forgotten": "the clients wait at a healthy standby",
 }
 
 

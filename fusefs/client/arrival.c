@@ -19,7 +19,7 @@ struct summary {
 	/* How many nodes have a supervisor; run the application, or have not failed too often yet; and run it. */
 	unsigned supervised, hopeful, running;
 	unsigned banned; /* for a cause that does not end by itself */
-	bool has_broken_part;
+	bool is_broken;	 /* a part or the claim keeps failing */
 	uint64_t failures;
 	char why[FSD_SHOWN_SIZE];
 };
@@ -48,6 +48,7 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 			fsd_number_at(fsd_entry_about(fsd_at(first, "application"), r), "failures");
 		const bool runs = fsd_says_at(r, "state", "running");
 		const json_t *part = fsd_member_down_part(status, r);
+		const json_t *claim = fsd_member_facts(status, r, "claim");
 		/* A drain has not caused an operator's stop, or a failure that preceded it. */
 		const bool is_excused = elsewhere && (!fsd_flag_at(part, "has_failed") ||
 						      fsd_member_down_part(first, r));
@@ -65,8 +66,14 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 		if (runs && elsewhere && lacks_address(status, r)) {
 			snprintf(s->why, sizeof(s->why), "%.300s lacks the floating address",
 				 address);
+		} else if (runs && elsewhere && claim && !fsd_flag_at(claim, "succeeded")) {
+			s->is_broken = fsd_string_at(claim, "failure");
+			snprintf(s->why, sizeof(s->why), "the --claim command %.300s on %.300s",
+				 s->is_broken ? fsd_client_text(claim, "failure", cause)
+					      : "has not succeeded",
+				 address);
 		} else if (runs && part && !is_excused) {
-			s->has_broken_part = failures >= before + FAILURES_MAX;
+			s->is_broken = failures >= before + FAILURES_MAX;
 			snprintf(s->why, sizeof(s->why),
 				 "%.200s is down on %.300s, while the rest runs",
 				 fsd_client_text(part, "name", cause), address);
@@ -136,7 +143,7 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 			    !fsd_says_at(status, "application_state", "unknown");
 		if (is_steady && (now.running || !now.supervised))
 			return now.running ? FSD_ARRIVAL_RUNS : FSD_ARRIVAL_UNSUPERVISED;
-		if ((is_steady && !now.hopeful) || now.has_broken_part ||
+		if ((is_steady && !now.hopeful) || now.is_broken ||
 		    waited_ms >= timeout_ms + STEADY_MS)
 			break;
 		if (!now.running && waited_ms >= EXPLAIN_MS && !is_explained) {

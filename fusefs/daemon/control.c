@@ -64,6 +64,7 @@
 #include <unistd.h>
 #include "conditions/conditions.h"
 #include "daemon/app/application.h"
+#include "daemon/app/clients.h"
 #include "daemon/app/fitness.h"
 #include "daemon/app/last_lines.h"
 #include "daemon/app/maintenance_request.h"
@@ -408,20 +409,20 @@ static bool is_drained(struct fsd *fs, const struct rlog_member *member)
 	return state.bits & FSD_IS_DRAINED;
 }
 
-/* Moves leadership to `id`, or to any voter for 0. A follower passes the request on to the leader, but only with an `id`: a
+/* Moves leadership to the next leader of `change`, or to any voter for 0. A follower passes the request on to the leader, but only with such a node: a
  * script may run a bare `transfer` on any node, to make sure that this node does not lead. */
-static int transfer_to(struct fsd *fs, uint64_t id, uint64_t term, const char *why,
-		       struct rlog_status *status)
+static int transfer_to(struct fsd *fs, fsd_move_fn *move, const struct fsd_member_change *change,
+		       const char *why, struct rlog_status *status)
 {
-	const struct fsd_member_change change = {.next_leader = id, .term = term};
+	const uint64_t id = change->next_leader, term = change->term;
 	struct rlog_quorum unused;
 
 	rlog_status(wrep_log(fs->wrep), status);
 	if (term && status->view.term != term)
 		return -ESTALE;
 	if (id && status->view.leader_id && status->view.role != RLOG_LEADER)
-		return fsd_change_members(fs, &change, &unused, status);
-	return fsd_move(fs, id, TRANSFER_TIMEOUT_MS, why);
+		return fsd_change_members(fs, change, &unused, status);
+	return move(fs, id, TRANSFER_TIMEOUT_MS, why);
 }
 
 static bool repeats(const json_t *request)
@@ -435,12 +436,14 @@ static int await_transfer(struct fsd *fs, const json_t *request, uint64_t id, co
 {
 	const uint64_t until_ms =
 		rlog_clock_ms() + (repeats(request) ? STOP_WAIT_MS : ONLY_STOP_WAIT_MS);
-	uint64_t term = fsd_number_at(request, "stopping");
+	fsd_move_fn *move = fsd_flag_at(request, "force") ? fsd_move_without_clients : fsd_move;
+	struct fsd_member_change change = {.next_leader = id,
+					   .term = fsd_number_at(request, "stopping")};
 	int rv;
 
-	while ((rv = transfer_to(fs, id, term, why, status)) == -EINPROGRESS &&
+	while ((rv = transfer_to(fs, move, &change, why, status)) == -EINPROGRESS &&
 	       rlog_clock_ms() < until_ms) {
-		term = status->view.term;
+		change.term = status->view.term;
 		usleep(FSD_MOVE_LOOK_MS * 1000);
 	}
 	return rv;
@@ -466,6 +469,8 @@ static json_t *transfer_error(struct fsd *fs, int rv, const char *to,
 			      const struct rlog_status *status)
 {
 	switch (rv) {
+	case -ENETUNREACH:
+		return json_pack("{s:o}", "error", fsd_clients_refusal(fs, status));
 	case -ESTALE:
 		return error_answer(
 			"leadership moved before the application had stopped, so its last "

@@ -47,7 +47,8 @@ enum what {
 static_assert(FSD_NOTE_TEXT == FSD_ZONE_SIZE, "a reply has room for a zone");
 
 /* On the wire, by their places: only append. */
-static const int results[] = {0, -EALREADY, -ENOENT, -EBUSY, -EHOSTUNREACH, -EAGAIN, -ETIMEDOUT};
+static const int results[] = {0, -EALREADY, -ENOENT, -EBUSY, -EHOSTUNREACH, -EAGAIN, -ETIMEDOUT,
+			      -ENETUNREACH};
 #define RESULTS (sizeof(results) / sizeof(results[0]))
 
 /* Somebody here asks, and has this on his stack. */

@@ -11,6 +11,7 @@
  *   ran                    when the application last ran on each server: daemon/app/run_history.h
  *   tour                   the last tour, and the failed visits: daemon/app/tours.h
  *   url                    how the URL of setup has answered: daemon/app/url.h
+ *   clients                the member that clients reach: daemon/app/clients.h
  *   archiver.0 ... .7      the directories of the expected archivers: daemon/archivers.h
  */
 #ifndef FUSEFS_DAEMON_SETTINGS_H

@@ -2,6 +2,7 @@
 #include "placement/leader.h"
 
 #include <errno.h>
+#include <string.h>
 #include <sys/param.h>
 #include "placement/backoff.h"
 
@@ -30,6 +31,66 @@ static bool has_lasted(uint64_t *since_ms, bool holds, uint64_t ms, uint64_t now
 	return holds && now_ms >= *since_ms + ms;
 }
 
+bool fsd_placement_needs_claim(const struct fsd_placement_view *v)
+{
+	const struct fsd_application_report *own = &v->self.report;
+
+	EACH_OTHER(c, v)
+		if (c->has_clients)
+			return false;
+	return v->self.is_leader && v->claim != FSD_CLAIM_NONE && !v->is_url_down &&
+	       !v->self.is_incomplete && own->partial != FSD_PARTIAL_UNSERVED &&
+	       (own->state == FSD_APP_RUNNING || own->state == FSD_APP_STARTING);
+}
+
+static bool would_lose_clients(const struct fsd_placement_view *v)
+{
+	return v->claim != FSD_CLAIM_WORKS && fsd_placement_needs_claim(v);
+}
+
+/* Do the clients wait at `c`, and could it serve them? An earlier failure there counts only until its rest has ended. */
+static bool is_awaited(const struct fsd_candidate *c)
+{
+	return c->has_clients && c->report.failover && fsd_rank_of(c) <= FSD_RANK_GAVE_UP;
+}
+
+static void observe_turns(struct fsd_placement *p, const struct fsd_placement_view *v,
+			  uint64_t now_ms)
+{
+	struct fsd_past_turn turns[RLOG_MEMBERS_MAX] = {0};
+
+	EACH_OTHER(c, v) {
+		struct fsd_past_turn *t = &turns[c - v->others];
+
+		t->id = c->id;
+		for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
+			if (p->turns[i].id == c->id)
+				*t = p->turns[i];
+		if (c->is_leader && v->claim != FSD_CLAIM_NONE)
+			t->unclaimed_ms = v->claim == FSD_CLAIM_WORKS ? 0 : now_ms;
+	}
+	memcpy(p->turns, turns, sizeof(turns));
+}
+
+/* Returns the view by which a leader that gives up chooses. A turn in which a member's claim has not succeeded counts as one that it gave
+ * up, because the application would only come back from there. */
+static struct fsd_placement_view with_past_turns(const struct fsd_placement *p,
+						 const struct fsd_placement_view *v,
+						 uint64_t now_ms)
+{
+	struct fsd_placement_view all = *v;
+
+	for (unsigned i = 0; i < v->other_count && v->self.report.failover == FSD_FAILOVER_YIELDS;
+	     i++) {
+		const struct fsd_past_turn *t = &p->turns[i];
+		uint32_t *ago_s = &all.others[i].report.yielded_ago_s;
+
+		if (t->unclaimed_ms)
+			*ago_s = MIN(*ago_s, (now_ms - t->unclaimed_ms) / 1000);
+	}
+	return all;
+}
+
 static void observe(struct fsd_placement *p, const struct fsd_placement_view *v, uint64_t now_ms)
 {
 	bool runs = v->self.is_leader && v->self.report.state == FSD_APP_RUNNING &&
@@ -40,6 +101,7 @@ static void observe(struct fsd_placement *p, const struct fsd_placement_view *v,
 		runs |= c->is_leader && c->report.state == FSD_APP_RUNNING;
 		failures = c->is_leader ? c->report.failures : failures;
 	}
+	observe_turns(p, v, now_ms);
 	has_lasted(&p->running_since_ms, runs, 0, now_ms);
 	/* A follower learns of a failing part only by the leader's count. */
 	if (failures != p->failures)
@@ -64,8 +126,9 @@ static enum fsd_placement_reason why_stay(const struct fsd_placement *p,
 	if (v->is_in_maintenance || (v->self.report.operator_stop == FSD_OPERATOR_STOP_YES &&
 				     v->self.report.failover != FSD_FAILOVER_YIELDS))
 		return FSD_STAY_BANNED;
-	return now_ms < MAX(p->pinned_until_ms, p->tour.until_ms) ? FSD_STAY_HELD
-								  : FSD_STAY_CONTENT;
+	if (now_ms < MAX(p->pinned_until_ms, p->tour.until_ms))
+		return FSD_STAY_HELD;
+	return would_lose_clients(v) ? FSD_STAY_WITH_CLIENTS : FSD_STAY_CONTENT;
 }
 
 /* Is `c` worth the move of an application of which only a part fails? If the health check passes, each member that is ready gets
@@ -102,6 +165,9 @@ static bool helps(const struct fsd_placement *p, const struct fsd_placement_view
 	if (v->self.is_tiebreaker)
 		return reason == FSD_LEAVE_TIEBREAKER;
 	switch (reason) {
+	case FSD_LEAVE_NO_CLIENTS:
+		return is_awaited(c) && (v->claim == FSD_CLAIM_FAILS ||
+					 (v->claim == FSD_CLAIM_NONE && p->is_returning));
 	case FSD_LEAVE_FAILING:
 		return own->failover == FSD_FAILOVER_YIELDS && has_turn &&
 		       (own->partial ? may_try_part(v, c, trouble_s)
@@ -167,11 +233,15 @@ struct fsd_placement_action fsd_placement_step(struct fsd_placement *p,
 	bool waits;
 
 	observe(p, v, now_ms);
-	if (a.reason == FSD_STAY_CONTENT)
-		a = choose(p, v, now_ms);
+	if (a.reason == FSD_STAY_CONTENT) {
+		const struct fsd_placement_view all = with_past_turns(p, v, now_ms);
+
+		a = choose(p, &all, now_ms);
+	}
 	waits = a.reason == FSD_LEAVE_TIEBREAKER || a.reason == FSD_LEAVE_NO_RUN;
 	if (!has_lasted(&p->absent_since_ms, waits, wait_ms, now_ms) && waits)
 		a.to = 0;
+	p->is_returning = a.reason == FSD_LEAVE_NO_CLIENTS;
 	if (!a.to)
 		p->stopping_since_ms = 0;
 	a.is_forced = p->stopping_since_ms && now_ms >= p->stopping_since_ms + FSD_MOVE_PATIENCE_MS;
@@ -217,7 +287,7 @@ bool fsd_placement_suits(const struct fsd_placement_view *v, uint64_t id)
 		fails_over |= c->report.failover;
 		has_equal |= fsd_rank_is_sound(c) && !c->is_different;
 	}
-	if (it.is_different && has_equal)
+	if ((it.is_different && has_equal) || would_lose_clients(v))
 		return false;
 	/* Raftlog has newer knowledge of these than the view. */
 	it.is_voter = it.is_connected = true;
@@ -230,10 +300,14 @@ const struct fsd_candidate *fsd_placement_standby(const struct fsd_placement_vie
 {
 	const struct fsd_candidate *best = NULL;
 
-	EACH_OTHER(c, v)
-		if (fsd_rank_takes_planned_move(c) &&
-		    (!best || fsd_rank_precedes(c, best, 0) ||
-		     (fsd_rank_is_sound(c) && !fsd_rank_is_sound(best))))
+	EACH_OTHER(c, v) {
+		if (!fsd_rank_takes_planned_move(c))
+			continue;
+		if (v->claim != FSD_CLAIM_NONE && is_awaited(c))
+			return c;
+		if (!best || fsd_rank_precedes(c, best, 0) ||
+		    (fsd_rank_is_sound(c) && !fsd_rank_is_sound(best)))
 			best = c;
+	}
 	return best;
 }

@@ -12,11 +12,21 @@
 #define FSD_APP_ABSENT_MS 5000	    /* for `run` to start or restart on a leader */
 #define FSD_MOVE_PATIENCE_MS 300000 /* for a stop that no operator watches */
 
+/* The command of `setup --claim` on the leader. */
+enum fsd_claim_state {
+	FSD_CLAIM_NONE,	   /* there is no such command, or the application has no instance */
+	FSD_CLAIM_PENDING, /* the first call has not ended, or the calls have only begun to fail */
+	FSD_CLAIM_WORKS,
+	FSD_CLAIM_FAILS,
+};
+
 /* What a node knows of its cluster at one moment. */
 struct fsd_placement_view {
 	struct fsd_candidate self, others[RLOG_MEMBERS_MAX];
 	unsigned other_count;
 	bool is_in_maintenance; /* or a restore is unfinished */
+	bool is_url_down;	/* for every standby, and lastingly */
+	enum fsd_claim_state claim;
 	uint64_t
 		handed_by; /* the member whose transfer has made this node the leader; 0 after an election */
 };
@@ -32,6 +42,11 @@ struct fsd_placement {
 		uint64_t id, until_ms;
 	} avoided[RLOG_MEMBERS_MAX]; /* a ring of the members that did not take over */
 	unsigned avoided_count;
+	struct fsd_past_turn {
+		uint64_t id;
+		uint64_t
+			unclaimed_ms; /* when it last led with a claim that had not succeeded; 0 after a success */
+	} turns[RLOG_MEMBERS_MAX]; /* in the order of the view's `others` */
 	uint64_t running_since_ms; /* the application, on any member; or 0 */
 	uint64_t steady_since_ms;  /* as that, but also without the failure of a part */
 	uint64_t calm_ms;	   /* when it had last been steady for FSD_CALM_MS; or 0 */
@@ -39,17 +54,20 @@ struct fsd_placement {
 	uint64_t
 		absent_since_ms; /* this node leads without `run --failover-after`, and has a successor; or 0 */
 	uint64_t stopping_since_ms; /* a handover waits for the application's stop; or 0 */
-	bool has_followed;	    /* since this node was drained */
+	bool is_returning; /* to the clients; that stop ends the claim which is its reason */
+	bool has_followed; /* since this node was drained */
 };
 
 enum fsd_placement_reason {
 	/* Leadership stays. */
 	FSD_STAY_CONTENT,
 	FSD_STAY_FOLLOWER,
-	FSD_STAY_BANNED, /* maintenance, or an operator's stop */
-	FSD_STAY_HELD,	 /* a pin, or a tour's lease */
+	FSD_STAY_BANNED,       /* maintenance, or an operator's stop */
+	FSD_STAY_HELD,	       /* a pin, or a tour's lease */
+	FSD_STAY_WITH_CLIENTS, /* they would not follow */
 	/* Leadership should leave. */
 	FSD_LEAVE_TIEBREAKER,
+	FSD_LEAVE_NO_CLIENTS,
 	FSD_LEAVE_FAILING,
 	FSD_LEAVE_NO_RUN,
 	FSD_LEAVE_NO_ADDRESS,
@@ -64,6 +82,10 @@ struct fsd_placement_action {
 	bool is_forced; /* do not wait for the application's stop any longer */
 	bool holds_drain; /* this drained node has the application, so raftlog must not take its leadership away */
 };
+
+/* Would a move from this leader take the application away from clients that only a claim brings along? Then a planned move first
+ * tries the claim here, and is refused if that fails. */
+bool fsd_placement_needs_claim(const struct fsd_placement_view *v);
 
 /* Updates `p`, and returns what this node should do now. A repeated call returns the same. */
 struct fsd_placement_action fsd_placement_step(struct fsd_placement *p,
@@ -82,7 +104,7 @@ bool fsd_placement_lease(struct fsd_placement *p, uint64_t tour, uint64_t leader
 
 /* Is the other member `id` a good next leader? Raftlog asks that for a tiebreaker, and for a leader that is slow, sick or stopping.
  * Where any member has `run --failover-after`, it must be sound, and differ only if all sound ones do.
- * In maintenance, every member is good. */
+ * In maintenance, every member is good. While clients would not follow, none is. */
 bool fsd_placement_suits(const struct fsd_placement_view *v, uint64_t id);
 
 /* The best target of an operator's move that names none, borrowed from `v`. NULL: no member could start the application. */

@@ -22,6 +22,7 @@ struct fsd_candidate {
 	bool is_unfit;	       /* its proof has failed */
 	bool is_incomplete; /* it lacks one of the leader's units, or cannot hold the floating address */
 	bool has_address;		      /* it is set up for the floating address */
+	bool has_clients;		      /* the last successful claim has brought them there */
 	struct fsd_application_report report; /* all zeros if it reports nothing */
 };
 

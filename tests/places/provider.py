@@ -37,6 +37,7 @@ class Provider:
     def __init__(self, segment):
         self.segment, self.server, self.state = segment, None, "works"
         self.callers = []  # the machine of each call of the API
+        self.refused = set()  # the machines whose token has expired
         self.assigned = []  # each value of `server`
         self.held_back = {}  # for a machine, an event that its next assignment awaits
         self.hanging, self.ended = 0, threading.Event()
@@ -51,6 +52,7 @@ class Provider:
         if "/metadata/" in path:
             return 200, caller
         self.callers.append(caller)
+        is_authorized &= caller not in self.refused
         if self.state == "hangs":
             self.hanging += 1
             self.ended.wait()

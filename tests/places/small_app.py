@@ -119,9 +119,9 @@ class App:
 
 
 @contextlib.contextmanager
-def machines_for_setup(directory, system=None):
-    """Two booted machines with dqlitefs and the application's user; three in the soak."""
-    count = 3 if os.environ.get("DQLITEFS_SOAK") == "1" else 2
+def machines_for_setup(directory, system=None, count=2):
+    """So many booted machines with dqlitefs and the application's user; three in the soak."""
+    count = 3 if os.environ.get("DQLITEFS_SOAK") == "1" else count
     with booted_machines(directory, system or Borrowed(), count) as machines:
         install(directory / "usr")
         for machine in machines:

@@ -92,6 +92,41 @@ static void failing_part_gives_each_machine_one_turn(void **state)
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
 }
 
+static void served_application_stays_until_its_claim_works(void **state)
+{
+	struct fsd_placement_view v = healthy();
+	struct fsd_placement p = {0};
+
+	v.self.has_failed_visit = true;
+	v.claim = FSD_CLAIM_PENDING;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).reason, FSD_STAY_WITH_CLIENTS);
+	assert_false(fsd_placement_suits(&v, SECOND));
+	v.claim = FSD_CLAIM_WORKS;
+	assert_true(fsd_placement_needs_claim(&v));
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
+	v.claim = FSD_CLAIM_FAILS;
+	v.is_url_down = true;
+	assert_false(fsd_placement_needs_claim(&v));
+}
+
+static void application_returns_to_its_clients_unless_that_machine_is_drained(void **state)
+{
+	struct fsd_placement_view v = healthy();
+	struct fsd_placement p = {0};
+
+	v.others[1].has_clients = v.others[1].has_failed = true;
+	v.claim = FSD_CLAIM_PENDING;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+	assert_int_equal(fsd_placement_standby(&v)->id, THIRD);
+	v.claim = FSD_CLAIM_FAILS;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, THIRD);
+	v.claim = FSD_CLAIM_NONE; /* the stop has ended the calls */
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, THIRD);
+	v.claim = FSD_CLAIM_FAILS;
+	v.others[1].report.is_drained = true;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+}
+
 /* The second member leads for half an hour, in which a part fails every five minutes. The third has had its turn before. */
 static void standby_counts_no_turn_with_rare_failures_as_calm(void **state)
 {
@@ -276,6 +311,8 @@ int main(void)
 		cmocka_unit_test(doubtful_leader_hands_on_only_if_no_server_chose_it),
 		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
 		cmocka_unit_test(failing_part_gives_each_machine_one_turn),
+		cmocka_unit_test(served_application_stays_until_its_claim_works),
+		cmocka_unit_test(application_returns_to_its_clients_unless_that_machine_is_drained),
 		cmocka_unit_test(standby_counts_no_turn_with_rare_failures_as_calm),
 		cmocka_unit_test(ten_minutes_without_a_failure_give_each_machine_a_new_turn),
 		cmocka_unit_test(address_that_all_machines_lack_keeps_none_from_its_turn),

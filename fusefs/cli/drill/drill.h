@@ -154,6 +154,9 @@ void fsd_drill_aim(struct fsd_drill *d, json_t *to);
 /* Can each server that the application will leave kill it? True without --crash. */
 bool fsd_drill_can_crash(struct fsd_drill *d);
 
+/* Has the leader try its --claim command. Would clients follow a move? True without such a command. */
+bool fsd_drill_try_claim(struct fsd_drill *d);
+
 /* Stops or kills the application, and hands leadership over. */
 bool fsd_drill_transfer(struct fsd_drill *d);
 

@@ -106,10 +106,29 @@ bool fsd_drill_can_crash(struct fsd_drill *d)
 	return true;
 }
 
+bool fsd_drill_try_claim(struct fsd_drill *d)
+{
+	const json_t *leader = fsd_drill_leader(d);
+
+	for (; fsd_member_facts(d->status, leader, "claim"); usleep(FSD_DRILL_LOOK_MS * 1000)) {
+		json_auto_t *replies =
+			fsd_drill_call(d, json_pack("{s:s}", "name", "claim"), "only", leader);
+		const json_t *reply = json_object_get(replies, fsd_text_at(leader, "node"));
+
+		if (fsd_string_at(reply, "refusal"))
+			fsd_drill_explain(d, "%s", fsd_text_at(reply, "refusal"));
+		if (!fsd_flag_at(reply, "is_pending"))
+			return !fsd_string_at(reply, "refusal");
+	}
+	return true;
+}
+
 bool fsd_drill_transfer(struct fsd_drill *d)
 {
 	bool has_moved;
 
+	if (!fsd_is_same_node(d->move.from, d->move.to) && !fsd_drill_try_claim(d))
+		return false;
 	if (!d->kills)
 		return transfer(d);
 	has_moved = arm(d, d->move.from, true) ? transfer(d) : explain_no_crash(d, d->move.from);

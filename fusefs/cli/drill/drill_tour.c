@@ -156,6 +156,8 @@ static enum fsd_drill_result prepare(struct tour *t)
 		return FSD_DRILL_FAILED;
 	d->doubts_home =
 		fsd_conditions_find(d->status, "tour-failed", fsd_text_at(t->home, "node"));
+	if (!fsd_drill_try_claim(d))
+		return d->is_scheduled ? FSD_DRILL_SKIPPED : FSD_DRILL_REFUSED;
 	if (fsd_drill_find_targets(d))
 		return FSD_DRILL_PASSED;
 	return json_is_false(d->move.reached) ? FSD_DRILL_FAILED : FSD_DRILL_REFUSED;

@@ -78,7 +78,7 @@ static bool may_visit(struct fsd_drill *d, json_t *standby)
 		fsd_drill_aim(d, member ? member : standby);
 		obstacle = fsd_takeover_obstacle(d->status, d->move.to, FSD_TAKEOVER_RETRY);
 		if (!obstacle.why)
-			return has_same_version(d) && has_all_data(d);
+			return has_same_version(d) && has_all_data(d) && fsd_drill_try_claim(d);
 		if (rlog_clock_ms() - begun_ms >= patience_ms(d, &obstacle) ||
 		    fsd_drill_is_cancelled()) {
 			fsd_drill_explain_obstacle(d, d->move.to, &obstacle);

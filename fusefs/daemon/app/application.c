@@ -13,6 +13,7 @@
 #include "conditions/takeover.h"
 #include "conditions/url.h"
 #include "conditions/uses.h"
+#include "daemon/app/clients.h"
 #include "daemon/app/fitness.h"
 #include "daemon/app/maintenance.h"
 #include "daemon/app/outdated.h"
@@ -405,6 +406,7 @@ void fsd_application_view(const struct fsd *fs, const struct rlog_status *status
 			m->missing == 1 && !m->is_self && !c->report.is_drained && !is_tiebreaker;
 	}
 	out->self.is_tiebreaker = is_tiebreaker;
+	fsd_clients_view(fs, status, fsd_url_outcome(candidates), out);
 	out->self.report.partial = partial_by_url(out->self.report.partial, candidates);
 	pthread_mutex_lock(&lock);
 	if (status->view.is_by_transfer)
@@ -413,12 +415,13 @@ void fsd_application_view(const struct fsd *fs, const struct rlog_status *status
 }
 
 /* Asks the policy what this node should do now. */
-static struct fsd_placement_action decide(const struct fsd *fs, const struct rlog_status *status)
+static struct fsd_placement_action decide(struct fsd *fs, const struct rlog_status *status)
 {
 	struct fsd_placement_view view;
 	struct fsd_placement_action action;
 
 	fsd_application_view(fs, status, &view);
+	fsd_clients_remember(fs, &view);
 	pthread_mutex_lock(&lock);
 	if (status->view.leader_id) /* some facts are comparisons with the leader */
 		last_view = view;
@@ -430,17 +433,18 @@ static struct fsd_placement_action decide(const struct fsd *fs, const struct rlo
 /* Begins or continues the handover of `action`. [the task] */
 static void hand_over(struct fsd *fs, const struct fsd_placement_action *action)
 {
-	static const char *const reasons[] =
-		{[FSD_LEAVE_TIEBREAKER] = "handed over because this node is a tiebreaker",
-		 [FSD_LEAVE_FAILING] = "handed over because the application fails on this node",
-		 [FSD_LEAVE_NO_RUN] = "handed over because this node has no 'run --failover-after'",
-		 [FSD_LEAVE_NO_ADDRESS] =
-			 "handed over because this node cannot hold the floating address",
-		 [FSD_LEAVE_DRAINED] = "handed over because this node is drained",
-		 [FSD_LEAVE_DOUBTFUL] =
-			 "handed over because this node has failed its visit of a tour",
-		 [FSD_LEAVE_TOUR_DIED] =
-			 "handed over because a tour has left the application here"};
+	static const char *const reasons[] = {
+		[FSD_LEAVE_TIEBREAKER] = "handed over because this node is a tiebreaker",
+		[FSD_LEAVE_NO_CLIENTS] =
+			"handed over because the --claim command fails, and clients still reach that node",
+		[FSD_LEAVE_FAILING] = "handed over because the application fails on this node",
+		[FSD_LEAVE_NO_RUN] = "handed over because this node has no 'run --failover-after'",
+		[FSD_LEAVE_NO_ADDRESS] =
+			"handed over because this node cannot hold the floating address",
+		[FSD_LEAVE_DRAINED] = "handed over because this node is drained",
+		[FSD_LEAVE_DOUBTFUL] =
+			"handed over because this node has failed its visit of a tour",
+		[FSD_LEAVE_TOUR_DIED] = "handed over because a tour has left the application here"};
 	const char *why = reasons[action->reason];
 	const int rv =
 		(action->is_forced ? fsd_transfer : planned_move)(fs, action->to, TRANSFER_MS, why);
@@ -455,6 +459,8 @@ static void hand_over(struct fsd *fs, const struct fsd_placement_action *action)
 		return;
 	if (!rv)
 		fsd_log('W', "leadership was %s to=%08" PRIx64, why, action->to);
+	else if (rv == -ENETUNREACH)
+		fsd_log('W', "the application stays here, because the --claim command fails");
 	else if (has_failed)
 		fsd_log('W',
 			"a node did not take over the application node=%08" PRIx64 " error=\"%s\"",

@@ -9,7 +9,7 @@
  *   1. Each `run` holds a connection to its node, which tells it whether it may run its command (runs.h).
  *   2. The application fails on the leader, whose `run` gives up and reports that (this file).
  *   3. The policy ranks the others, by their proofs (fitness.h), versions (outdated.h), addresses (address.h) and visits of
- *      tours (tours.h). In maintenance, nothing moves (maintenance.h).
+ *      tours (tours.h). In maintenance, nothing moves (maintenance.h). While claims fail, it follows the clients (clients.h).
  *   4. The leader lets its instance stop, and then transfers leadership (move.h). If the machine is lost instead, an election
  *      takes the place of steps 2 to 4, and the old instance can never write again (deposed.h).
  *   5. The new leader's `run` starts the application and its jobs (timers.h). The cluster notes that it ran there (run_history.h).

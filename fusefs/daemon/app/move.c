@@ -9,6 +9,7 @@
 #include "conditions/inquiry.h"
 #include "conditions/takeover.h"
 #include "daemon/app/application.h"
+#include "daemon/app/clients.h"
 #include "daemon/app/maintenance.h"
 #include "daemon/app/runs.h"
 #include "daemon/daemon.h"
@@ -174,7 +175,36 @@ static int find_target(struct fsd *fs, const struct rlog_status *status, uint64_
 	return rv;
 }
 
+/* Returns as fsd_clients_try_claim(), and 0 if a move needs no claim or has begun already. */
+static int try_claim(struct fsd *fs, struct rlog_status *status)
+{
+	struct fsd_placement_view view;
+
+	rlog_status(wrep_log(fs->wrep), status);
+	if (fsd_runs_are_moving(status->view.term))
+		return 0;
+	fsd_application_view(fs, status, &view);
+	return fsd_placement_needs_claim(&view) ? fsd_clients_try_claim(fs, status) : 0;
+}
+
+json_t *fsd_move_try_claim(struct fsd *fs)
+{
+	struct rlog_status status;
+	const int rv = try_claim(fs, &status);
+
+	return json_pack("{s:b, s:o?}", "is_pending", rv == -EINPROGRESS, "refusal",
+			 rv == -ENETUNREACH ? fsd_clients_refusal(fs, &status) : NULL);
+}
+
 int fsd_move(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
+{
+	struct rlog_status status;
+	const int rv = try_claim(fs, &status);
+
+	return rv ? rv : fsd_move_without_clients(fs, to, timeout_ms, why);
+}
+
+int fsd_move_without_clients(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
 {
 	struct rlog_status status;
 	int rv;

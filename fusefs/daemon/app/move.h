@@ -33,11 +33,19 @@ json_t *fsd_move_refusal(const struct fsd *fs, const struct rlog_status *status,
 
 /* Begins or continues a move to node `to`, or to any voter if that is 0. Returns as fsd_transfer(), or:
  *
- *   -EINPROGRESS  the application is stopping: call again within a second
+ *   -EINPROGRESS  the claim is being tried, or the application is stopping: call again within a second
+ *   -ENETUNREACH  the claim has failed, so clients would not follow (clients.h); nothing was changed
  *   -EAGAIN       the target is drained or catching up, or its disk is full or hangs; nothing was changed
  *
  * It waits for the members' answers and for the transfer, but not for the application. [any thread that may wait] */
 int fsd_move(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
+
+/* As fsd_move(), even if clients would not follow. */
+int fsd_move_without_clients(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
+
+/* Performs the call {"name": "claim"} (peer_calls.h): the trial with which a move begins, so that a drill does not count it as an
+ * outage. Returns {"is_pending": BOOL, "refusal": TEXT or null}. [any thread] */
+json_t *fsd_move_try_claim(struct fsd *fs);
 
 /* The type of fsd_move(), for the files that it builds on. */
 typedef int fsd_move_fn(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);

@@ -124,6 +124,8 @@ static json_t *perform(struct fsd *fs, const json_t *call)
 		return fsd_application_lease(call);
 	if (fsd_says_at(call, "name", "crash"))
 		return fsd_runs_arm_crash(call);
+	if (fsd_says_at(call, "name", "claim"))
+		return fsd_move_try_claim(fs);
 	if (fsd_says_at(call, "name", "halt"))
 		return fsd_move_halt(fs, call);
 	if (fsd_says_at(call, "name", "own_files"))

@@ -1,11 +1,12 @@
 /* Calls from root's commands on one node to the daemons of all members. `drill` needs them, because it has no other way to a machine.
  *
- * A call is a JSON object whose "name" is one of these. None runs a program.
+ * A call is a JSON object whose "name" is one of these. None names a program.
  *
  *   reach        connects to the application: reach.h
  *   last_lines   returns the application's last output: last_lines.h
  *   lease        reserves the cluster for one tour: application.h
  *   crash        lets the next move kill the application: runs.h
+ *   claim        has the leader's `run` repeat its own --claim command: move.h
  *   halt         stops the application for some seconds: move.h
  *   own_files    checks the daemon's own files for `verify`: own_files.h
  *

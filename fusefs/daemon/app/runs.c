@@ -8,6 +8,7 @@
 #include "core/activity.h"
 #include "daemon/app/address.h"
 #include "daemon/app/application.h"
+#include "daemon/app/clients.h"
 #include "daemon/app/deposed.h"
 #include "daemon/app/maintenance.h"
 #include "daemon/app/outdated.h"
@@ -264,7 +265,7 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	if (o.is_leaving || (o.maintenance && !fsd_flag_at(request, "of_node")))
 		serves = leads = o.is_moving = false;
 	return json_pack(
-		"{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:b, s:s?, s:o, s:o, s:o, s:b, s:o, s:b, s:b}",
+		"{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:b, s:s?, s:o, s:o, s:o, s:b, s:o, s:b, s:b, s:b}",
 		"single", (int)!fs->follow_writer, "serves", (int)serves, "leads",
 		(int)(leads && !o.is_moving), "has_leader", status.view.leader_id != 0, "forwards",
 		(int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)), "election_timeout_ms",
@@ -273,5 +274,6 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 		fsd_number_json(fsd_maintenance_start_order(fs)), "activity",
 		fsd_number_json(fsd_activity()), "led_term", fsd_number_json(led_term), "deposed",
 		(int)fsd_deposed_is_awaited(), "outdated", fsd_outdated_json(fs), "rests",
-		(int)rlog_rests_through(wrep_log(fs->wrep), 0), "crash", o.is_moving && o.is_crash);
+		(int)rlog_rests_through(wrep_log(fs->wrep), 0), "crash", o.is_moving && o.is_crash,
+		"claim", (int)fsd_clients_await_claim());
 }

@@ -31,7 +31,8 @@
  * "maintenance", "leaving" and "moving" in the answer are the orders to stop. They also clear "leads", and the first two clear
  * "serves", so that the `run` of an earlier release obeys them. "start_order" changes with each `app start`, and "activity" while
  * programs write to the mount. "led_term" ignores all orders: it is the term in which this node leads, or 0. "deposed": the node
- * waits until a command of an earlier term is killed (deposed.h). "rests": the node is idle; an order or a change of leader ends that. */
+ * waits until a command of an earlier term is killed (deposed.h). "rests": the node is idle; an order or a change of leader ends that.
+ * "claim": a move waits for a call of the --claim command (clients.h). */
 json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_caller *caller);
 
 /* Forgets the `run` of a connection to the status socket, which has ended. */

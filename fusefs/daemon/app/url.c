@@ -141,6 +141,7 @@ json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 	json_auto_t *address =
 		!has_answered && way == BY_NAME && known != BY_NAME ? floating_address(fs) : NULL;
 	json_auto_t *fact = NULL;
+	struct rlog_status status;
 
 	if (address)
 		return json_pack("{s:O}", "try", address);
@@ -155,6 +156,8 @@ json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 			 (json_int_t)time(NULL), "is_lasting",
 			 (int)is_lasting(is_failing, began_ms), "has_answered_here",
 			 (int)has_answered_here(has_answered, began_ms));
+	rlog_status(wrep_log(fs->wrep), &status);
+	json_object_set_new(fact, "term", fsd_number_json(status.view.term));
 	if (has_answered && way > remembered)
 		remember(fs, request, way);
 	fsd_facts_put("url", fact, is_failing ? VALID_MS / 2 : VALID_MS);

@@ -9,6 +9,7 @@
  *   "by_name"     false: the request went to a floating address
  *   "cause"       of a failure, or null
  *   "at"          the Unix time of the outcome
+ *   "term"        Raft's term at that time
  *   "is_lasting"  it has failed for half a minute, and no start or move of the application explains that
  *   "has_answered_here"  it has answered since the application began to run on this leader
  */

@@ -86,11 +86,14 @@ static void report(const struct calls *c, struct fsd_query *query)
 {
 	const bool is_lasting =
 		c->failing_since_ms && c->ended_ms - c->failing_since_ms >= LASTING_MS;
+	json_auto_t *failure = c->failing_since_ms ? fsd_bytes_json(c->failure) : NULL;
 	json_auto_t *fact =
-		json_pack("{s:b, s:s?}", "succeeded", c->ended_ms && !c->failing_since_ms,
-			  "failure", is_lasting ? c->failure : NULL);
+		json_pack("{s:b, s:o, s:O?, s:O?}", "succeeded", c->ended_ms && !failure,
+			  "ended_ms", fsd_number_json(c->ended_ms), "last_failure", failure,
+			  "failure", is_lasting ? failure : NULL);
 
-	fsd_facts_report(query, "claim", fact, VALID_MS);
+	if (fsd_query_is_mounted(query))
+		fsd_facts_report(query, "claim", fact, VALID_MS);
 }
 
 /* The time until the next call, by the node's status. A node that is silent or has lost the leadership gets none. */
@@ -106,44 +109,61 @@ static uint64_t time_to_call_ms(const struct calls *c, struct fsd_query *query)
 	return at_ms - MIN(at_ms, rlog_clock_ms());
 }
 
-/* The child. It ends with SIGTERM, or when `setup` has changed the command. */
+static int open_signal(int number)
+{
+	sigset_t signals;
+
+	sigemptyset(&signals);
+	sigaddset(&signals, number);
+	return signalfd(-1, &signals, SFD_CLOEXEC | SFD_NONBLOCK);
+}
+
+/* Takes a pending order for a call. The parent repeats its order, so one that a call has just fulfilled does not count. */
+static bool is_ordered(const struct calls *c, int order_fd)
+{
+	struct signalfd_siginfo info;
+
+	return read(order_fd, &info, sizeof(info)) > 0 && rlog_clock_ms() >= c->ended_ms + RETRY_MS;
+}
+
+/* The child. It ends with SIGTERM, or when `setup` has changed the command. SIGUSR1 orders a call. */
 static void keep_claiming(const char *mountpoint, const json_t *command)
 {
-	struct pollfd stop = {.events = POLLIN};
+	const int stop_fd = open_signal(SIGTERM), order_fd = open_signal(SIGUSR1);
+	struct pollfd signals[] = {{stop_fd, POLLIN, 0}, {order_fd, POLLIN, 0}};
 	struct calls calls = {0};
 	struct fsd_query query;
-	sigset_t signals;
 
 	prctl(PR_SET_NAME, "fsd-claim");
 	unsetenv("NOTIFY_SOCKET");
-	sigemptyset(&signals);
-	sigaddset(&signals, SIGTERM);
-	stop.fd = signalfd(-1, &signals, SFD_CLOEXEC);
-	if (stop.fd < 0)
+	if (stop_fd < 0 || order_fd < 0)
 		return;
 	fsd_query_prepare(&query, mountpoint, PATIENCE_MS);
+	report(&calls, &query);
 	for (;;) {
 		const uint64_t wait_ms = calls.ended_ms ? time_to_call_ms(&calls, &query) : 0;
 		json_auto_t *recorded = NULL;
 
-		if (poll(&stop, 1, (int)MIN(wait_ms, LOOK_MS)))
+		if (poll(signals, 2, (int)MIN(wait_ms, LOOK_MS)) < 0 || signals[0].revents)
 			break;
 		recorded = read_command(mountpoint);
 		if (!json_equal(recorded, command))
 			break;
-		if (!wait_ms)
-			call(&calls, json_string_value(command), stop.fd);
-		if (fsd_query_is_mounted(&query))
-			report(&calls, &query);
+		if (is_ordered(&calls, order_fd) || !wait_ms)
+			call(&calls, json_string_value(command), stop_fd);
+		report(&calls, &query);
 	}
 	if (fsd_query_is_mounted(&query))
 		fsd_facts_report(&query, "claim", NULL, 0);
 }
 
-void fsd_claim_advance(struct fsd_claim *c, struct fsd_run_child *child, const char *mountpoint)
+void fsd_claim_advance(struct fsd_claim *c, struct fsd_run_child *child, const char *mountpoint,
+		       bool is_awaited)
 {
 	json_auto_t *command = NULL;
 
+	if (child->pid && is_awaited)
+		kill(child->pid, SIGUSR1);
 	if (child->pid || rlog_clock_ms() < c->due_ms)
 		return;
 	c->due_ms = rlog_clock_ms() + LOOK_MS;

@@ -6,13 +6,16 @@
  *   after a failure            with a pause that doubles from one second to 15
  *   for three minutes          every 5 to 15 seconds, because a call of the previous leader may arrive late
  *   while the URL fails        every 15 seconds
+ *   before a planned move      which the daemon refuses if that call fails
  *   otherwise once an hour     which finds an expired token before a failover needs it
  *
  * The command may hold a token, so no command line or fact has it. The log gets only its output.
  * The outcome is this node's fact "claim":
  *
- *   "succeeded"  the last call for this instance has succeeded
- *   "failure"    completes "the command ..." once the calls have failed for ten seconds or more; or null
+ *   "succeeded"     the last call for this instance has succeeded
+ *   "ended_ms"      when that call ended, by this machine's rlog_clock_ms(); or 0
+ *   "last_failure"  completes "the command ..." if it has failed; or null
+ *   "failure"       the same, once the calls have failed for ten seconds or more
  *
  * [main thread]
  */
@@ -31,8 +34,10 @@ struct fsd_claim {
 	uint64_t due_ms; /* of the next look at the record of `setup`, by rlog_clock_ms() */
 };
 
-/* Starts `child` if it does not run and `setup` has recorded a command. Never waits. Call it while the leader has an instance. */
-void fsd_claim_advance(struct fsd_claim *c, struct fsd_run_child *child, const char *mountpoint);
+/* Starts `child` if it does not run and `setup` has recorded a command. Never waits. Call it while the leader has an instance.
+ * `is_awaited` makes a call due. */
+void fsd_claim_advance(struct fsd_claim *c, struct fsd_run_child *child, const char *mountpoint,
+		       bool is_awaited);
 
 /* Tells `child` to kill its call and to end. Never waits. */
 void fsd_claim_end(struct fsd_claim *c, const struct fsd_run_child *child);

@@ -88,6 +88,7 @@ enum fsd_run_place fsd_run_node_ask(struct fsd_run_node *n, enum fsd_run_activit
 		answer = ask_role(n, activity, false);
 	n->order = order_of(answer);
 	n->is_crash = fsd_flag_at(answer, "crash");
+	n->awaits_claim = fsd_flag_at(answer, "claim");
 	n->rests = n->query.uses_control && fsd_flag_at(answer, "rests");
 	if (fsd_flag_at(answer, "leads") || n->order == FSD_ORDER_MOVE)
 		place = FSD_RUN_LEADER;

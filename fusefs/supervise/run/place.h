@@ -38,6 +38,7 @@ struct fsd_run_node {
 	enum fsd_run_order order;
 	const char *why_down; /* a constant */
 	bool is_crash;	      /* the move is that of `drill --crash` */
+	bool awaits_claim;    /* a move waits for a call of the --claim command */
 	bool is_single;	      /* only the leader may write */
 	bool rests;	      /* the node is idle, and can tell when that ends */
 	uint64_t start_order, activity;

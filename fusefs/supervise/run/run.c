@@ -751,7 +751,7 @@ static void look_after_clients(struct run *r)
 	enum fsd_url_role role = FSD_URL_IDLE;
 
 	if (moves && r->board && r->seen == FSD_RUN_LEADER && has_instance(r))
-		fsd_claim_advance(&r->claim, &r->processes.claim, mountpoint);
+		fsd_claim_advance(&r->claim, &r->processes.claim, mountpoint, r->node.awaits_claim);
 	if (moves && r->seen == FSD_RUN_FOLLOWER)
 		role = FSD_URL_STANDS_BY;
 	else if (moves && r->seen == FSD_RUN_LEADER && r->state == RUNNING)

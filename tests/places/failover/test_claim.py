@@ -10,12 +10,13 @@ import debian
 import pytest
 from conditions import provokes
 from proofs import renew_proofs
-from provider import ADDRESS, ASSIGN, ROUTER, TOKEN, guide_blocks, rented
+from provider import ADDRESS, ASSIGN, ASSIGN_SECONDS, ROUTER, TOKEN, guide_blocks, rented
 from small_app import App, machines_for_setup, refused, stop_all, wait
 from systems import Borrowed, unpack_missing
 
 PAGE = ":8080/uploads/one"
 CURL_HTTP_ERROR = 22
+FRESH_SECONDS = 3  # for which the outcome of a call decides a move
 UNSETTLED_SECONDS = 180  # after a start, in which the leader repeats its call anyway
 KEY = 'key "app" { algorithm hmac-sha256; secret "c3dvcmRmaXNoIHN3b3JkZmlzaCBzd29yZGZpc2g="; };\n'
 NAMED = f"""{KEY}controls {{ }};
@@ -36,7 +37,7 @@ def programs():
 def machines(module_directory):
     system = Borrowed()
     system.layers.append(programs())
-    with machines_for_setup(module_directory, system) as machines:
+    with machines_for_setup(module_directory, system, 3) as machines:
         yield machines
 
 
@@ -48,7 +49,7 @@ def provider(machines):
 
 @pytest.fixture
 def first(machines, provider):
-    provider.state, provider.server, provider.callers = "works", None, []
+    provider.state, provider.server, provider.callers, provider.refused = "works", None, [], set()
     app = App(machines[0])
     app.listen(8080)
     yield app.start_with_data()
@@ -153,17 +154,72 @@ def test_call_that_fails_or_hangs_is_a_condition_and_stops_nothing(first, machin
 
 
 def test_leader_takes_back_what_a_late_call_of_the_previous_one_has_moved(first, machines, provider):
-    standby = form(first, machines, f"--address {ADDRESS} --claim {shlex.quote(ASSIGN)}")
+    form(first, machines, f"--address {ADDRESS} --claim {shlex.quote(ASSIGN)}")
     late = provider.held_back[1] = threading.Event()
     wait("the leader's call is on its way", lambda: not provider.held_back)
-    first.machine.sh(f"dqlitefs transfer {first.quoted} --to {standby.status()['address']}")
-    wait("the new leader serves", lambda: provider.server == 2 and is_served(first))
+    first.machine.sh(f"dqlitefs drain {first.quoted} --force")  # any other move would wait for that call
+    wait("the new leader serves", lambda: provider.server != 1 and is_served(first))
+    leader = provider.server
     provider.callers.clear()
     provider.assigned.clear()
     late.set()
     wait("the late call has had its effect", lambda: 1 in provider.assigned)
-    wait("the leader has the clients again", lambda: provider.server == 2)
-    assert is_served(first) and set(provider.callers) == {2}
+    wait("the leader has the clients again", lambda: provider.server == leader)
+    assert is_served(first) and set(provider.callers) == {leader}
+
+
+def form_served(first, machines, options=""):
+    """Returns the second machine's application, once each member knows that the first has the clients."""
+    standby = form(first, machines, f"--address {ADDRESS} --claim {shlex.quote(ASSIGN)} {options}")
+    wait("a failover is ready", lambda: is_served(first) and first.status()["failover_ready"])
+    return standby
+
+
+def test_planned_move_is_refused_as_soon_as_the_provider_fails(first, machines, provider):
+    standby = form_served(first, machines)
+    pid, provider.state = first.pid(), "fails"
+    time.sleep(ASSIGN_SECONDS + FRESH_SECONDS)
+    for app, command in (first, "drain"), (first, "transfer"), (standby, "transfer --to m2"), (standby, "drill"):
+        refused(app.machine.run(f"dqlitefs {command} {first.quoted}"), "clients would not follow")
+        assert first.pid() == pid and is_served(first) and "drained" not in conditions(first)
+    first.machine.sh(f"dqlitefs drain {first.quoted} --force")
+    assert not first.pid()
+    first.machine.sh(f"dqlitefs drain {first.quoted} --undo")
+    wait("it is back with the clients", lambda: is_served(first))
+    provider.state = "works"
+    wait("the claim succeeds", lambda: first.status()["facts"][first.status()["node"]]["claim"]["succeeded"])
+    first.machine.sh(f"dqlitefs drain {first.quoted}")
+    assert provider.server != 1 and is_served(first)
+
+
+def test_drain_fails_and_the_application_returns_if_only_the_next_leader_cannot_claim(first, machines, provider):
+    form_served(first, machines)
+    provider.refused = {2, 3}
+    refused(first.machine.run(f"dqlitefs drain {first.quoted}"), "the --claim command exited with 22")
+    wait("it is back with the clients", lambda: is_served(first))
+    assert provider.server == 1
+
+
+def test_application_follows_the_clients_after_a_reboot_while_the_provider_fails(first, machines, provider):
+    form_served(first, machines, f"--url http://{ADDRESS}{PAGE}")
+    provider.state = "fails"
+    first.machine.power_off()
+    first.machine.boot()
+    wait("it is back with the clients", lambda: is_served(first))
+
+    first.machine.sh(f"dqlitefs transfer {first.quoted} --to m1; dqlitefs drain {first.quoted} --force")
+    leader = wait("it has moved", lambda: int(first.status()["leader"]["address"].partition(":")[0][-1]) - 1) + 1
+    provider.assign(leader)  # as by hand, in the provider's console
+    wait("a standby has had an answer there", lambda: is_served(first) and has_url_answered_since_the_move(first))
+    first.machine.sh(f"dqlitefs drain {first.quoted} --undo")
+    wait("the claim still fails", lambda: "claim-failed" in conditions(first))
+    time.sleep(FRESH_SECONDS)
+    assert is_served(first) and not first.pid()
+
+
+def has_url_answered_since_the_move(app):
+    status = app.status()
+    return status["url"]["state"] == "answers" and status["url"]["term"] == status["term"]
 
 
 @pytest.mark.soak

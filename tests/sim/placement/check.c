@@ -45,13 +45,37 @@ void check_start(struct cluster *c, const struct member *m)
 		find(c, m, "a follower starts the application");
 }
 
+static bool can_claim(const struct cluster *c, const struct member *m)
+{
+	return !c->provider_fails && !m->has_bad_token;
+}
+
+void check_planned_stop(struct cluster *c, const struct member *m)
+{
+	if (is_healthy(m) && !m->lost_addresses && c->reached == m && !can_claim(c, m))
+		find(c, m, "a planned move leaves the clients behind");
+}
+
+/* Do the clients wait at a machine that would serve them, while the leader cannot fetch them? */
+static bool are_clients_waiting(const struct cluster *c)
+{
+	const struct member *m = c->reached;
+
+	return m && c->leader && m != c->leader && !can_claim(c, c->leader) && is_server(m) &&
+	       !is_banned(m) && !m->is_drained && !m->is_unfit && !m->lost_addresses &&
+	       m->behaviour == WORKS;
+}
+
 void check_handover(struct cluster *c, const struct member *from, const struct member *to)
 {
 	const bool is_for_part = from->part_fails && !from->is_drained && !from->has_failed_visit &&
 				 from->lost_addresses <= to->lost_addresses;
 
-	if (c->now_ms < c->calm_ms || !is_healthy(from))
+	if (c->now_ms < c->calm_ms || !is_healthy(from) || to == c->reached)
 		return;
+	if (from == c->reached && to->lost_claim_ms > c->calm_ms &&
+	    c->now_ms < to->lost_claim_ms + ROUND_MS)
+		find(c, from, "a failing claim moves the application in circles");
 	if (is_flawed(to) && (!from->part_fails || c->has_health_check))
 		find(c, from, "a healthy application moves to a machine that is not ready");
 	if (is_for_part && to->gave_up_part_ms && to->run.backoff.yielded_ms &&
@@ -83,8 +107,19 @@ static uint64_t deadline_of(struct cluster *c)
 		waits_ms = MAX(waits_ms, m->run.due_ms);
 		turns_ms += turn_ms(m);
 		longest_ms = MAX(longest_ms, turn_ms(m));
+		if (c->has_provider &&
+		    !can_claim(c, m)) /* its turn, and another one of the clients' machine */
+			turns_ms += SETTLE_MS + (c->reached ? turn_ms(c->reached) : 0);
 	}
 	return MIN(waits_ms, c->now_ms + FSD_STALL_MS) + longest_ms + turns_ms + SETTLE_MS;
+}
+
+/* Would the application serve on `m`? While the clients wait at a machine on which it fails, it keeps returning there from each
+ * machine that cannot claim them. */
+static bool would_stay(const struct cluster *c, const struct member *m)
+{
+	return m->behaviour == WORKS && (!c->reached || can_claim(c, m) || !is_server(c->reached) ||
+					 c->reached->behaviour == WORKS);
 }
 
 /* Should the application run? */
@@ -93,7 +128,7 @@ static bool is_due(struct cluster *c)
 	bool can_run = false;
 
 	EACH_MEMBER(m, c)
-		can_run |= is_server(m) && !is_banned(m) && m->behaviour == WORKS;
+		can_run |= is_server(m) && !is_banned(m) && would_stay(c, m);
 	return can_run && has_majority(c) && !c->is_in_maintenance &&
 	       !(c->leader && c->leader->run.state == PAUSED);
 }
@@ -161,11 +196,13 @@ bool check_outcome(struct cluster *c)
 	}
 	while (!c->finding && c->now_ms < steady_ms + rest_ms) {
 		tick(c);
-		if (runs_once(c) || !is_due(c))
+		if ((runs_once(c) && !are_clients_waiting(c)) || !is_due(c))
 			continue;
 		steady_ms = MAX(steady_ms, c->now_ms);
 		if (c->now_ms > deadline_ms)
-			find(c, NULL, "not exactly one instance runs, although no ban holds");
+			find(c, NULL,
+			     runs_once(c) ? "the clients wait at a healthy standby"
+					  : "not exactly one instance runs, although no ban holds");
 	}
 	if (c->leader && !runs_once(c))
 		check_named_bans(c);
@@ -196,7 +233,7 @@ void check_readiness(struct cluster *c)
 	bool is_promised = false;
 
 	EACH_MEMBER(m, c)
-		is_promised |= is_ready(c, m) && m->behaviour == WORKS;
+		is_promised |= is_ready(c, m) && m->behaviour == WORKS && can_claim(c, m);
 	if (!is_promised || c->finding)
 		return;
 	trace(c, leader, "* fails while a failover is ready");

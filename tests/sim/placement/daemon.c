@@ -109,6 +109,8 @@ void view_of(struct cluster *c, const struct member *m, struct fsd_placement_vie
 	view->self = (struct fsd_candidate){0};
 	view->other_count = 0;
 	view->is_in_maintenance = c->is_in_maintenance;
+	view->claim = FSD_CLAIM_NONE;
+	view->is_url_down = false;
 	view->handed_by = m == c->leader ? c->handed_by : 0;
 	EACH_MEMBER(o, c) {
 		struct fsd_candidate *it =
@@ -129,9 +131,13 @@ void view_of(struct cluster *c, const struct member *m, struct fsd_placement_vie
 					     .has_failed = note->has_failed &&
 							   note->report.state == FSD_APP_STANDBY,
 					     .has_address = c->has_addresses && note->until_ms,
+					     .has_clients = o == c->reached &&
+							    c->plant != CLIENTS_FORGOTTEN,
 					     .is_unfit = note->is_unfit,
 					     .report = note->report};
 		lost[o->id] = note->lost_addresses;
+		if (o == c->leader)
+			view->claim = note->claim;
 		if (o == m)
 			continue;
 		/* Raftlog shows a drain as it shows a full disk. */
@@ -149,11 +155,24 @@ bool daemon_take_report(struct cluster *c, struct member *m)
 	m->daemon.own = (struct note){.until_ms = c->now_ms + FSD_APP_VALID_MS,
 				      .is_unfit = m->run.turn.is_unfit,
 				      .has_failed = m->run.has_failed,
+				      .claim = m->run.claim,
 				      .report = m->run.report};
 	if (m->run.report.failover != FSD_FAILOVER_YIELDS)
 		return false;
 	view_of(c, m, &view);
 	return fsd_placement_step(&m->daemon.placement, &view, c->now_ms).to;
+}
+
+/* The trial with which a planned move begins. */
+static bool may_leave_clients(struct cluster *c, struct member *m)
+{
+	struct fsd_placement_view view;
+
+	view_of(c, m, &view);
+	if (fsd_placement_needs_claim(&view) && c->plant != CLAIM_NOT_TRIED && !run_claim(c, m))
+		return false;
+	check_planned_stop(c, m);
+	return true;
 }
 
 int daemon_move(struct cluster *c, struct member *from, struct member *to, bool is_forced)
@@ -164,6 +183,8 @@ int daemon_move(struct cluster *c, struct member *from, struct member *to, bool 
 		from->daemon.moves_until_ms = 0;
 		return -EHOSTUNREACH;
 	}
+	if (!is_forced && c->now_ms >= from->daemon.moves_until_ms && !may_leave_clients(c, from))
+		return -ENETUNREACH;
 	from->daemon.moves_until_ms = c->now_ms + MOVE_LEASE_MS;
 	if (from->has_processes && c->now_ms < from->daemon.own.until_ms && !is_forced)
 		return -EINPROGRESS;
@@ -219,6 +240,8 @@ static void decide(struct cluster *c, struct member *m)
 	if (action.to) {
 		struct member *to = &c->members[action.to - 1];
 
+		if (action.reason == FSD_LEAVE_NO_CLIENTS && m->run.claim == FSD_CLAIM_FAILS)
+			m->lost_claim_ms = c->now_ms;
 		check_handover(c, m, to);
 		fsd_placement_moved(&m->daemon.placement, to->id,
 				    daemon_move(c, m, to, action.is_forced), c->now_ms);

@@ -109,6 +109,15 @@ static void switch_part(struct cluster *c, struct member *m)
 			toggle(c, o, &o->part_fails, "* has a failing part", "* has a sound part");
 }
 
+/* The provider begins or ceases to fail, for one machine or for all. */
+static void switch_provider(struct cluster *c, struct member *m)
+{
+	if (draw(c, 3))
+		toggle(c, NULL, &c->provider_fails, "* the provider fails", "* the provider works");
+	else
+		toggle(c, m, &m->has_bad_token, "* has a bad token", "* has a good token");
+}
+
 static void switch_bind(struct cluster *c, struct member *m)
 {
 	if (!m->has_processes)
@@ -277,6 +286,7 @@ void play_history(struct cluster *c)
 									   upgrade};
 	static const unsigned pauses_ms[] = {1, 2000, 8000, 40000};
 
+	c->has_provider = c->random % 4 == 0; /* by the seed */
 	boot(c, draw(c, 2) ? 3 : 1 + draw(c, MEMBERS_MAX));
 	c->has_addresses = draw(c, 2);
 	c->has_parts = draw(c, 2);
@@ -291,6 +301,8 @@ void play_history(struct cluster *c)
 		pass(c, draw(c, 100) ? draw(c, pauses_ms[draw(c, COUNT(pauses_ms))])
 				     : FSD_CALM_MS + HOLD_MS);
 		m = c->leader && !draw(c, 3) ? c->leader : &c->members[draw(c, c->count)];
+		if (c->has_provider && !draw(c, 3))
+			switch_provider(c, m);
 		steps[draw(c, COUNT(steps))](c, m);
 	}
 	end_faults(c);

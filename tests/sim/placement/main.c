@@ -24,7 +24,9 @@ static const char *const plants[PLANTS] = {[DRAINED_NEVER_TRIES] = "drained-neve
 					   [DOUBTS_NOT_SHARED] = "doubts-not-shared",
 					   [ADDRESSES_NOT_COMPARED] = "addresses-not-compared",
 					   [PART_FAILS_THE_WHOLE] = "part-fails-the-whole",
-					   [READY_BY_RUN_ALONE] = "ready-by-run-alone"};
+					   [READY_BY_RUN_ALONE] = "ready-by-run-alone",
+					   [CLAIM_NOT_TRIED] = "claim-not-tried",
+					   [CLIENTS_FORGOTTEN] = "clients-forgotten"};
 
 struct options {
 	uint64_t first, count;

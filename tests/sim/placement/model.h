@@ -35,12 +35,15 @@ struct run {
 	uint64_t due_ms;    /* when its instance becomes healthy, fails, or has stopped */
 	uint64_t proved_ms; /* when its first proof ends */
 	bool has_failed;    /* and has not run since */
+	enum fsd_claim_state claim;
+	uint64_t claim_due_ms, claim_failing_since_ms;
 };
 
 /* A node's report, with the facts that travel beside it. */
 struct note {
 	uint64_t until_ms;
 	bool is_unfit, has_failed;
+	enum fsd_claim_state claim;
 	unsigned lost_addresses;
 	struct fsd_application_report report;
 };
@@ -59,6 +62,8 @@ struct member {
 	bool is_drained, is_different, is_doubtful, has_failed_visit, is_unfit; /* ranks */
 	bool is_replaced, is_unbound;						/* bans */
 	enum behaviour behaviour;
+	bool has_bad_token;	 /* so only its own claims fail */
+	uint64_t lost_claim_ms;	 /* when it last began to hand over because of that; or 0 */
 	bool part_fails;	 /* while the rest works */
 	unsigned lost_addresses; /* the floating addresses that it cannot hold */
 	uint64_t
@@ -85,6 +90,8 @@ enum plant {
 	ADDRESSES_NOT_COMPARED,
 	PART_FAILS_THE_WHOLE,
 	READY_BY_RUN_ALONE,
+	CLAIM_NOT_TRIED,
+	CLIENTS_FORGOTTEN,
 	PLANTS
 };
 
@@ -97,6 +104,8 @@ struct cluster {
 	uint64_t election_ms; /* when the next leader is elected; or 0 */
 	bool is_in_maintenance;
 	bool has_addresses, has_parts, has_health_check;
+	bool has_provider, provider_fails;
+	const struct member *reached; /* by clients, through the provider's address; or NULL */
 	uint64_t calm_ms; /* when the last fault has ended and every report has arrived */
 	enum plant plant;
 	bool is_traced;
@@ -117,12 +126,14 @@ void make_leader(struct cluster *c, struct member *m, const struct member *from)
 void view_of(struct cluster *c, const struct member *m, struct fsd_placement_view *view);
 /* Stores the report of the member's `run`, and returns the reply: does the node hand over? */
 bool daemon_take_report(struct cluster *c, struct member *m);
-/* One step of a planned move, with the results of fsd_move(). */
+/* One step of a planned move, with the results of fsd_move(). `is_forced`: it waits for no stop, and tries no claim. */
 int daemon_move(struct cluster *c, struct member *from, struct member *to, bool is_forced);
 /* Advances the whole cluster by TICK_MS. */
 void tick(struct cluster *c);
 
 /* run.c */
+/* Calls the provider from a leader that has an instance. Returns whether that has succeeded. */
+bool run_claim(struct cluster *c, struct member *m);
 void run_restart(struct cluster *c, struct member *m);
 void run_step(struct cluster *c, struct member *m);
 
@@ -140,6 +151,8 @@ void enter_state(struct cluster *c, uint64_t number);
 /* check.c: each may set `c->finding`. */
 void check_start(struct cluster *c, const struct member *m);
 void check_handover(struct cluster *c, const struct member *from, const struct member *to);
+/* A planned move begins to stop the application. */
+void check_planned_stop(struct cluster *c, const struct member *m);
 /* Runs the cluster without further faults until it is at rest. Returns whether the application runs then. */
 bool check_outcome(struct cluster *c);
 /* After check_outcome(): if a failover counts as ready, makes the leader fail, and checks the outcome again. */

@@ -2,6 +2,9 @@
 #include "model.h"
 
 #define BRIEF_MS 2000 /* at most, for a proof, and for a start or a stop that does not hang */
+#define CLAIM_LASTING_MS 10000
+#define CLAIM_RETRY_MS 15000
+#define CLAIM_ROUTINE_MS 3600000
 
 void run_restart(struct cluster *c, struct member *m)
 {
@@ -14,6 +17,37 @@ void run_restart(struct cluster *c, struct member *m)
 static bool has_instance(const struct run *r)
 {
 	return r->state >= STARTING;
+}
+
+bool run_claim(struct cluster *c, struct member *m)
+{
+	struct run *r = &m->run;
+	const bool works = !c->provider_fails && !m->has_bad_token && !m->is_cut_off;
+
+	if (works && c->reached != m)
+		trace(c, m, "has the clients");
+	c->reached = works ? m : c->reached;
+	if (works || !r->claim_failing_since_ms)
+		r->claim_failing_since_ms = works ? 0 : c->now_ms;
+	r->claim = works						       ? FSD_CLAIM_WORKS
+		   : c->now_ms >= r->claim_failing_since_ms + CLAIM_LASTING_MS ? FSD_CLAIM_FAILS
+									       : FSD_CLAIM_PENDING;
+	r->claim_due_ms = c->now_ms + (works ? CLAIM_ROUTINE_MS : 1 + draw(c, CLAIM_RETRY_MS));
+	m->daemon.own.claim = r->claim;
+	return works;
+}
+
+/* After a success, the next call is an hour away, so the provider usually fails unnoticed. */
+static void keep_claiming(struct cluster *c, struct member *m)
+{
+	struct run *r = &m->run;
+
+	if (!c->has_provider || !has_instance(r)) {
+		r->claim = FSD_CLAIM_NONE;
+		r->claim_due_ms = r->claim_failing_since_ms = 0;
+	} else if (c->now_ms >= r->claim_due_ms) {
+		run_claim(c, m);
+	}
 }
 
 static bool is_moving(const struct cluster *c, const struct member *m)
@@ -50,6 +84,7 @@ static enum fsd_application_state shown_state(const struct cluster *c, const str
 
 static void report(struct cluster *c, struct member *m)
 {
+	keep_claiming(c, m);
 	fsd_turn_report(turn_of(c, m), &m->run.backoff, shown_state(c, m), &m->run.report);
 	m->run.has_failed &= m->run.state != RUNNING || m->run.turn.partial;
 	m->run.turn.hands_over = daemon_take_report(c, m);
