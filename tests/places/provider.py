@@ -6,7 +6,6 @@ The client is that router. The mock has the calls of Hetzner Cloud and DigitalOc
 import json
 import re
 import threading
-import time
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
@@ -15,12 +14,13 @@ from debian import TOP
 ADDRESS, ROUTER, TOKEN = "203.0.113.7", "10.0.0.9", "swordfish"
 API = f"http://{ROUTER}:8000"
 ASSIGN_SECONDS = 2
+HETZNER_STATES, DIGITALOCEAN_STATES = ("running", "success", "error"), ("in-progress", "completed", "errored")
 # Like some providers' routers, this one answers ARP for addresses that lie elsewhere.
 FORWARD = """sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.switch.send_redirects=0
 sysctl -qw net.ipv4.conf.switch.proxy_arp=1 net.ipv4.conf.switch.proxy_arp_pvlan=1
 sysctl -qw net.ipv4.neigh.switch.proxy_delay=0"""
-# A command for --claim that needs only curl.
-ASSIGN = f"""curl -fsS -H 'Authorization: Bearer {TOKEN}' {API}/v1/floating_ips/4711/actions/assign \
+# A command for --claim that needs only curl. No real provider has that query.
+ASSIGN = f"""curl -fsS -H 'Authorization: Bearer {TOKEN}' '{API}/v1/floating_ips/4711/actions/assign?wait' \
 -d "{{\\"server\\": $(tr -d m </etc/hostname)}}\""""
 
 
@@ -32,12 +32,14 @@ def guide_blocks(heading):
 
 
 class Provider:
-    """`server` is the number of the machine to which ADDRESS leads. `state` is "works", "fails" or "hangs"."""
+    """`server` is the number of the machine to which ADDRESS leads. `state` is "works", "fails" or "hangs", or
+    "aborts" if the API accepts each assignment, which then fails."""
 
     def __init__(self, segment):
         self.segment, self.server, self.state = segment, None, "works"
         self.callers = []  # the machine of each call of the API
         self.refused = set()  # the machines whose token has expired
+        self.actions = []  # by ID
         self.assigned = []  # each value of `server`
         self.held_back = {}  # for a machine, an event that its next assignment awaits
         self.hanging, self.ended = 0, threading.Event()
@@ -56,15 +58,35 @@ class Provider:
         if self.state == "hangs":
             self.hanging += 1
             self.ended.wait()
-        if self.state != "works" or not is_authorized:
-            return 503 if is_authorized else 401, {}
+        if self.state in ("fails", "hangs") or not is_authorized:
+            message = "the service is unavailable" if is_authorized else "unable to authenticate"
+            return 503 if is_authorized else 401, {"error": {"message": message}, "message": message}
+        if action := re.search(r"/actions/(\d+)$", path):
+            return 200, {"action": self.actions[int(action[1])]}
         if not body:
             return 200, {"floating_ip": {"server": self.server}, "reserved_ip": {"droplet": {"id": self.server}}}
         if caller in self.held_back:
             self.held_back.pop(caller).wait()
-        time.sleep(ASSIGN_SECONDS)
-        self.assign(json.loads(body)["server" if "/floating_ips/" in path else "droplet_id"])
-        return 201, {}
+        return 201, {"action": self.begin(path, json.loads(body))}
+
+    def begin(self, path, request):
+        """Returns the action of an assignment, which ends later, unless the path asks to wait."""
+        running, success, error = HETZNER_STATES if "server" in request else DIGITALOCEAN_STATES
+        action = {"id": len(self.actions), "status": running}
+
+        def end():
+            if self.state == "aborts":
+                action.update(status=error, error={"message": "the server is locked"})
+            else:
+                self.assign(request.get("server") or request["droplet_id"])
+                action["status"] = success
+
+        self.actions.append(action)
+        timer = threading.Timer(ASSIGN_SECONDS, end)
+        timer.start()
+        if path.endswith("?wait"):
+            timer.join()
+        return action
 
 
 class Handler(BaseHTTPRequestHandler):

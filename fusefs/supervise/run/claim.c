@@ -24,6 +24,8 @@
 #define ROUTINE_MS 3600000
 #define LASTING_MS 10000
 #define PATIENCE_MS 2000
+#define REASON "reason: "
+#define REASON_BYTES 160
 #define VALID_MS (FSD_CLAIM_TIMEOUT_MS + 3 * LOOK_MS)
 
 /* The calls of one command for one instance. Times are by rlog_clock_ms(). */
@@ -31,7 +33,7 @@ struct calls {
 	uint64_t begun_ms, ended_ms; /* of the first call, and of the last; 0: there was none */
 	uint64_t failing_since_ms;   /* 0: the last call has succeeded */
 	uint64_t retry_ms;	     /* the pause after the last failure */
-	char failure[64];
+	char failure[256];
 };
 
 /* Returns the recorded command as a new string, or NULL. */
@@ -53,6 +55,21 @@ static uint64_t due_ms(const struct calls *c, bool url_fails)
 	return c->ended_ms + ROUTINE_MS;
 }
 
+/* Writes how the child has failed to `out`, with the reason that it has marked in its output. */
+static void describe(const struct fsd_child *child, char *out, size_t size)
+{
+	const char *reason = strstr(child->output, REASON);
+
+	while (reason && reason != child->output && reason[-1] != '\n')
+		reason = strstr(reason + 1, REASON);
+	if (reason && child->failure[0])
+		snprintf(out, size, "%s (%.*s)", child->failure,
+			 (int)MIN(strcspn(reason + strlen(REASON), "\n"), REASON_BYTES),
+			 reason + strlen(REASON));
+	else
+		snprintf(out, size, "%s", child->failure);
+}
+
 /* Makes one call, unless `stop_fd` ends it. Logs only a change, with the beginning of the command's output. */
 static void call(struct calls *c, const char *command, int stop_fd)
 {
@@ -65,15 +82,17 @@ static void call(struct calls *c, const char *command, int stop_fd)
 						 .has_own_session = true};
 	const uint64_t begun_ms = rlog_clock_ms();
 	const int rv = fsd_child_run(&child);
+	char failure[sizeof(c->failure)];
 
 	if (rv == -ECANCELED)
 		return;
-	if (rv && strcmp(c->failure, child.failure) != 0)
+	describe(&child, failure, sizeof(failure));
+	if (rv && strcmp(c->failure, failure) != 0)
 		fsd_log('W', "dqlitefs: the --claim command %s, and is tried again: %.1000s",
 			child.failure, child.output);
 	else if (!rv && (!c->ended_ms || c->failing_since_ms))
 		fsd_log('I', "dqlitefs: the --claim command has succeeded");
-	snprintf(c->failure, sizeof(c->failure), "%s", child.failure);
+	memcpy(c->failure, failure, sizeof(failure));
 	c->retry_ms = c->failing_since_ms ? MIN(2 * c->retry_ms, PAUSE_MS) : RETRY_MS;
 	if (!rv || !c->failing_since_ms)
 		c->failing_since_ms = rv ? begun_ms : 0;

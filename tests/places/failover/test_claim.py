@@ -88,12 +88,17 @@ def tour(app):
 
 
 @pytest.mark.parametrize("heading", ["Hetzner Cloud", "DigitalOcean"])
-def test_script_of_the_guide_moves_the_address_and_fails_with_a_wrong_token(machines, provider, heading):
+def test_script_of_the_guide_succeeds_only_if_the_address_has_moved(machines, provider, heading):
     command = shlex.split(install_script(machines, heading))[-1]
     for machine in machines[1], machines[1], machines[0]:
         machine.sh(command)
         assert provider.server == machine.number
-    assert machines[0].run(f"sed -i s/{TOKEN}/expired/ /etc/claim.sh; {command}").code == CURL_HTTP_ERROR
+    provider.state = "aborts"
+    aborted = machines[1].run(command)
+    provider.state = "works"
+    assert aborted.code and aborted.out in ("reason: the server is locked\n", "reason: errored\n"), aborted
+    expired = machines[0].run(f"sed -i s/{TOKEN}/expired/ /etc/claim.sh; {command}")
+    assert (expired.code, expired.out) == (CURL_HTTP_ERROR, "reason: unable to authenticate\n")
 
 
 def test_setup_refuses_before_the_outage(first, provider):
@@ -145,7 +150,7 @@ def test_call_that_fails_or_hangs_is_a_condition_and_stops_nothing(first, machin
     assert "did not end within" not in first.machine.sh("journalctl"), "the stop has left the call to its time limit"
     first.machine.sh(f"dqlitefs app start {first.quoted}")
     pid = wait("the application runs", first.pid)
-    for provider.state, words in ("hangs", "within 20 s"), ("fails", "exited with 22"):
+    for provider.state, words in ("hangs", "within 20 s"), ("fails", "exited with 22 (the service is unavailable)"):
         wait(words, lambda words=words: words in conditions(standby).get("claim-failed", ""))
         assert first.pid() == pid and is_served(first)
     assert "clients would not follow" in tour(first)["reason"] and first.pid() == pid
