@@ -66,6 +66,12 @@ static void observe_turns(struct fsd_placement *p, const struct fsd_placement_vi
 		for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
 			if (p->turns[i].id == c->id)
 				*t = p->turns[i];
+		if (c->report.failover && c->report.yielded_ago_s != UINT32_MAX) {
+			t->reported_ms = now_ms;
+			t->yielded_ago_s = c->report.yielded_ago_s;
+		} else if (c->is_leader && c->report.state == FSD_APP_RUNNING) {
+			t->reported_ms = 0;
+		}
 		if (c->is_leader && v->claim != FSD_CLAIM_NONE)
 			t->unclaimed_ms = v->claim == FSD_CLAIM_WORKS ? 0 : now_ms;
 	}
@@ -73,7 +79,7 @@ static void observe_turns(struct fsd_placement *p, const struct fsd_placement_vi
 }
 
 /* Returns the view by which a leader that gives up chooses. A turn in which a member's claim has not succeeded counts as one that it gave
- * up, because the application would only come back from there. */
+ * up, because the application would only come back from there. While only a part fails, a turn also outlasts a reboot. */
 static struct fsd_placement_view with_past_turns(const struct fsd_placement *p,
 						 const struct fsd_placement_view *v,
 						 uint64_t now_ms)
@@ -85,6 +91,8 @@ static struct fsd_placement_view with_past_turns(const struct fsd_placement *p,
 		const struct fsd_past_turn *t = &p->turns[i];
 		uint32_t *ago_s = &all.others[i].report.yielded_ago_s;
 
+		if (t->reported_ms && v->self.report.partial)
+			*ago_s = MIN(*ago_s, t->yielded_ago_s + (now_ms - t->reported_ms) / 1000);
 		if (t->unclaimed_ms)
 			*ago_s = MIN(*ago_s, (now_ms - t->unclaimed_ms) / 1000);
 	}
@@ -151,7 +159,9 @@ static bool may_try_part(const struct fsd_placement_view *v, const struct fsd_ca
 		have_rested &=
 			!o->report.failover ||
 			o->report.yielded_ago_s >= fsd_backoff_rest_ms(FSD_APP_TURNS_MAX) / 1000;
-	return fsd_rank_of(c) < FSD_RANK_RESTING && (is_first_turn || have_rested);
+	/* A standby that has just started may be about to report that the URL answers. */
+	return fsd_rank_of(c) < FSD_RANK_RESTING &&
+	       (is_first_turn || (have_rested && c->report.hindrance != FSD_HINDRANCE_UNPROVEN));
 }
 
 /* Does `reason` hold on this leader, and would a handover to `c` help? */

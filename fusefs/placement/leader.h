@@ -45,6 +45,9 @@ struct fsd_placement {
 	struct fsd_past_turn {
 		uint64_t id;
 		uint64_t
+			reported_ms; /* when it last reported `yielded_ago_s`, which a reboot clears; or 0 */
+		uint32_t yielded_ago_s;
+		uint64_t
 			unclaimed_ms; /* when it last led with a claim that had not succeeded; 0 after a success */
 	} turns[RLOG_MEMBERS_MAX]; /* in the order of the view's `others` */
 	uint64_t running_since_ms; /* the application, on any member; or 0 */

@@ -92,6 +92,28 @@ static void failing_part_gives_each_machine_one_turn(void **state)
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
 }
 
+static void turn_with_a_failing_part_outlasts_a_reboot_but_not_a_healthy_run(void **state)
+{
+	struct fsd_placement_view v = healthy(), elsewhere = healthy();
+	struct fsd_placement p = {0};
+
+	v.self.report.failover = FSD_FAILOVER_YIELDS;
+	v.self.report.partial = FSD_PARTIAL_HEALTHY;
+	v.self.report.yielded_ago_s = 0;
+	v.others[0].report.yielded_ago_s = v.others[1].report.yielded_ago_s = 86400;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+	v.others[0] = (struct fsd_candidate){.id = SECOND};
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + 1000).to, 0);
+	v.others[0] = standby(SECOND);
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + 2000).to, 0);
+
+	elsewhere.others[0] = elsewhere.self;
+	elsewhere.others[0].id = SECOND;
+	elsewhere.self = standby(SELF);
+	fsd_placement_step(&p, &elsewhere, NOW + 3000);
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + 4000).to, SECOND);
+}
+
 static void served_application_stays_until_its_claim_works(void **state)
 {
 	struct fsd_placement_view v = healthy();
@@ -311,6 +333,7 @@ int main(void)
 		cmocka_unit_test(doubtful_leader_hands_on_only_if_no_server_chose_it),
 		cmocka_unit_test(lapsed_lease_returns_the_application_but_an_ended_one_does_not),
 		cmocka_unit_test(failing_part_gives_each_machine_one_turn),
+		cmocka_unit_test(turn_with_a_failing_part_outlasts_a_reboot_but_not_a_healthy_run),
 		cmocka_unit_test(served_application_stays_until_its_claim_works),
 		cmocka_unit_test(application_returns_to_its_clients_unless_that_machine_is_drained),
 		cmocka_unit_test(standby_counts_no_turn_with_rare_failures_as_calm),
