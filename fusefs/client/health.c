@@ -108,7 +108,8 @@ bool fsd_failover_is_missing(json_t *status, const char *mountpoint, char why[FS
 	json_object_del(judged, "application_expected"); /* so that a missing report counts */
 	json_object_set_new(judged, "application_state", json_string("unknown"));
 	fsd_conditions_judge(judged, mountpoint);
-	/* `setup` reports this one itself, because the status may not show its decision yet. */
+	/* `setup` reports these itself: the status may not show its decision yet, and the remedy for the name depends on the options. */
+	json_object_del(fsd_conditions_find(judged, "name-stays", NULL), "blocks_failover");
 	json_object_del(fsd_conditions_find(judged, "state-undecided", NULL), "blocks_failover");
 	if (!fsd_conditions_blocker(judged))
 		return awaits_proof(judged, why);

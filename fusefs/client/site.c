@@ -8,6 +8,7 @@
 #include <string.h>
 #include "client/cli.h"
 #include "client/units.h"
+#include "node/addr.h"
 #include "node/child.h"
 #include "node/json.h"
 #include "node/strv.h"
@@ -16,6 +17,7 @@
 
 #define REQUEST_S 8
 #define HANDSHAKE_S 3
+#define BLANKS " \t\r\n"
 
 bool fsd_url_parse(const char *text, struct fsd_url *out)
 {
@@ -55,6 +57,40 @@ bool fsd_url_of_setup(const char *mountpoint, struct fsd_url *out)
 	json_auto_t *record = fsd_units_record(mountpoint);
 
 	return !fsd_at(record, "url") || fsd_url_parse(fsd_text_at(record, "url"), out);
+}
+
+/* The format is that of hosts(5): an address, and then its names. */
+static bool is_in_hosts(const char *name)
+{
+	FILE *file = fopen("/etc/hosts", "re");
+	AUTO_FREE char *line = NULL;
+	bool is_found = false;
+
+	for (size_t size = 0; file && !is_found && getline(&line, &size, file) > 0;) {
+		char *rest;
+
+		line[strcspn(line, "#")] = '\0';
+		strtok_r(line, BLANKS, &rest);
+		for (const char *word; (word = strtok_r(NULL, BLANKS, &rest));)
+			is_found |= !strcasecmp(word, name);
+	}
+	if (file)
+		fclose(file);
+	return is_found;
+}
+
+json_t *fsd_url_why_local(const struct fsd_url *url)
+{
+	json_auto_t *address = json_sprintf("%s:%u", url->host, url->port);
+	char why[FSD_LOOPBACK_WHY_SIZE];
+
+	if (fsd_addr_is_loopback_here(json_string_value(address), why))
+		return fsd_bytes_json(why);
+	if (is_in_hosts(url->host))
+		return json_sprintf("%s is in this machine's /etc/hosts", url->host);
+	return fsd_addr_is_loopback(json_string_value(address))
+		       ? json_sprintf("%s is a loopback address", url->host)
+		       : NULL;
 }
 
 json_t *fsd_site_request(const struct fsd_url *url, const char *host)

@@ -22,6 +22,10 @@ bool fsd_url_parse(const char *text, struct fsd_url *out);
  * Returns false after an error message. */
 bool fsd_url_of_setup(const char *mountpoint, struct fsd_url *out);
 
+/* Does the URL's name mean something else on this machine than for a client: is it in /etc/hosts, or a loopback address? Returns the
+ * cause as a new string, or NULL. May wait for a name server. */
+json_t *fsd_url_why_local(const struct fsd_url *url);
+
 /* Requests the URL with curl, at `host`, or with NULL by its name. Verifies the certificate, and follows redirects, within eight
  * seconds. Returns NULL after a status below 400, and otherwise the cause as a new string. */
 json_t *fsd_site_request(const struct fsd_url *url, const char *host);

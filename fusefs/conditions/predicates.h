@@ -114,6 +114,7 @@ void fsd_find_state_undecided(struct fsd_inquiry *q);
 
 /* tours.c */
 void fsd_find_tour_failed(struct fsd_inquiry *q);
+void fsd_find_name_stays(struct fsd_inquiry *q);
 void fsd_find_tour_overdue(struct fsd_inquiry *q);
 
 /* uses.c */

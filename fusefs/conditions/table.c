@@ -601,7 +601,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .check = FSD_CHECK_APPLICATION,
 	 .summary = "the application runs, but its URL has stopped answering the standbys",
 	 .remedy =
-		 "check the name's DNS record, the standbys' /etc/hosts, the certificate, the proxy and the leader's network; "
+		 "check the name's DNS record, the certificate, the proxy and the leader's network; "
 		 "to try another machine, run 'dqlitefs transfer {dir}' on the leader; if the site has moved, give 'dqlitefs setup' another --url"},
 	{.name = "application-failed",
 	 .find = fsd_find_application_failed,
@@ -701,6 +701,15 @@ const struct fsd_condition fsd_conditions[] = {
 	 .same_problem_as = "standby-failed",
 	 .summary = "a machine has failed its last visit of a tour, or the last tour has failed",
 	 .remedy = "repair the cause, and repeat the tour with 'dqlitefs drill {dir} --all'",
+	 .command = "dqlitefs drill {dir} --all"},
+	{.name = "name-stays",
+	 .find = fsd_find_name_stays,
+	 .scope = FSD_OF_CLUSTER,
+	 .severity = FSD_WARNING,
+	 .effect = FSD_BLOCKS_FAILOVER,
+	 .summary = "the URL's name has not followed the application in the last tour",
+	 .remedy =
+		 "point the name at the floating address, or let --claim or a balancer move it; choose a page that no cache answers; then repeat the tour",
 	 .command = "dqlitefs drill {dir} --all"},
 	{.name = "tour-overdue",
 	 .find = fsd_find_tour_overdue,

@@ -25,6 +25,11 @@ void fsd_find_tour_failed(struct fsd_inquiry *q)
 		fsd_found(q, NULL, "the last tour has failed (%s)", cause);
 }
 
+void fsd_find_name_stays(struct fsd_inquiry *q)
+{
+	fsd_found_if(q, fsd_says_at(q->status, "tour.last.name", "stays"));
+}
+
 /* Reports an overdue tour, unless a failed one has the same remedy, or the node catches up and may lack the last tour. */
 void fsd_find_tour_overdue(struct fsd_inquiry *q)
 {

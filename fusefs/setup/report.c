@@ -139,6 +139,8 @@ static const char *doubt_of(const struct fsd_job *job, const json_t *last)
 				? "Check that --claim moves it, within a minute"
 				: "Let it lead to the machine that runs the application, by --claim or a balancer",
 			fsd_job_command(job, "drill"));
+	if (fsd_says_at(last, "name", "local"))
+		return "The tour has not checked the name in --url, which its machine has in /etc/hosts or on loopback.";
 	if (job->plan.of[FSD_PLAN_CLAIM] && !job->plan.of[FSD_PLAN_ADDRESS] &&
 	    !job->plan.of[FSD_PLAN_URL])
 		return fsd_setup_text(
@@ -284,7 +286,8 @@ void fsd_report_state(const struct fsd_job *job)
 		fsd_result_add("directories", path);
 	fsd_result_set("address", json_string(fsd_job_address(job)));
 	fsd_result_set("failover_ready",
-		       json_boolean(status && !fsd_await_lacks_failover(job, status, why)));
+		       json_boolean(status && !fsd_await_lacks_failover(job, status, why) &&
+				    !fsd_says_at(status, "tour.last.name", "stays")));
 }
 
 const char *fsd_report_ways_out(const struct fsd_job *job)

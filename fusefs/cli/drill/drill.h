@@ -41,6 +41,7 @@ enum fsd_drill_result {
 enum fsd_drill_name {
 	FSD_NAME_UNTRIED,
 	FSD_NAME_SILENT,  /* it did not answer before the first move */
+	FSD_NAME_LOCAL,	  /* it was not asked: fsd_url_why_local() */
 	FSD_NAME_STAYS,	  /* it did not follow a move, or it answers without the application */
 	FSD_NAME_FOLLOWS, /* it has answered before and after each move */
 	FSD_NAME_ONLY,	  /* the same, and no machine answers directly, as behind a tunnel */
@@ -82,9 +83,12 @@ struct fsd_drill {
 	uint32_t lease; /* the ID of the tour's lease while it has one, or 0 */
 	uint64_t lease_renewed_ms;
 	uint64_t tour_begun_ms; /* by rlog_clock_ms() */
-	bool kills;		/* the next move kills the application */
-	bool reports_progress;	/* to the notifiers, with each renewal */
-	bool may_be_cancelled;	/* a wait ends early if fsd_drill_is_cancelled() */
+	uint64_t outage_ms;	/* of clients, in the whole tour so far */
+	uint64_t
+		stayed_ms; /* the name stays behind, and `outage_ms` covers the time until then; or 0 */
+	bool kills;	   /* the next move kills the application */
+	bool reports_progress; /* to the notifiers, with each renewal */
+	bool may_be_cancelled; /* a wait ends early if fsd_drill_is_cancelled() */
 	struct fsd_drill_move move;
 };
 

@@ -75,6 +75,7 @@ static bool await_restart(struct fsd_drill *d, const json_t *leader, bool by_nam
 enum fsd_drill_halt fsd_drill_halt_for_name(struct fsd_drill *d)
 {
 	json_auto_t *leader = json_incref(fsd_drill_leader(d));
+	const uint64_t begun_ms = rlog_clock_ms();
 	bool has_stopped, has_answered, is_back;
 
 	fsd_drill_say(
@@ -85,6 +86,7 @@ enum fsd_drill_halt fsd_drill_halt_for_name(struct fsd_drill *d)
 	json_decref(halt(d, leader, 0));
 	is_back = await_restart(d, leader, has_stopped && !has_answered);
 	d->has_checked_name = has_stopped;
+	d->outage_ms += has_stopped && !has_answered ? rlog_clock_ms() - begun_ms : 0;
 	if (!is_back) {
 		fsd_drill_explain(d, "the application did not answer again after a restart on %s",
 				  FSD_DRILL_LABEL(d, leader));
@@ -181,6 +183,7 @@ bool fsd_drill_await_name(struct fsd_drill *d, uint64_t limit_ms)
 			return false;
 		}
 		d->name = FSD_NAME_STAYS;
+		d->stayed_ms = d->move.begun_ms;
 		fsd_complain("warning: the URL's name does not lead to %s: %s",
 			     FSD_DRILL_LABEL(d, d->move.to), json_string_value(cause));
 	}

@@ -131,6 +131,8 @@ static void say_checks(const struct fsd_drill *d, bool is_reached)
 			d, "%s",
 			d->name >= FSD_NAME_FOLLOWS
 				? "checked: that the URL answers by its name, as for a client"
+			: d->name == FSD_NAME_LOCAL
+				? "not checked: that the URL's name leads there, as this machine has it in /etc/hosts or on loopback"
 			: d->name == FSD_NAME_STAYS
 				? "NOT REACHED by the URL's name: it does not follow the application"
 				: "not checked: that the URL's name leads there, as it does not answer from this machine");
@@ -224,12 +226,13 @@ static void print_tour_json(const struct fsd_drill *d, enum fsd_drill_result res
 	const json_t *leader = fsd_drill_leader(d);
 	const json_t *end = fsd_drill_is_in_state(d, leader, "running") ? leader : NULL;
 	json_auto_t *all =
-		json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:O}", "result", results[result],
-			  "reason",
+		json_pack("{s:s, s:o?, s:O?, s:O?, s:O?, s:O?, s:O, s:o}", "result",
+			  results[result], "reason",
 			  result == FSD_DRILL_PASSED ? NULL : fsd_bytes_json(d->move.reason),
 			  "from", fsd_at(home, "address"), "from_machine", machine_of(d, home),
 			  "ended_on", fsd_at(end, "address"), "ended_on_machine",
-			  machine_of(d, end), "visits", visits);
+			  machine_of(d, end), "visits", visits, "outage_ms",
+			  fsd_number_json(d->outage_ms));
 
 	print_json(all);
 }
@@ -249,6 +252,10 @@ void fsd_drill_print_tour(const struct fsd_drill *d, enum fsd_drill_result resul
 							 : "the tour has failed",
 			     d->move.reason);
 	}
+	if (d->outage_ms)
+		fsd_drill_say(d, "in all, %s for about %.1f s",
+			      d->url.port ? "clients got no answer" : "the application was down",
+			      (double)d->outage_ms / FSD_SECOND_MS);
 	FSD_EACH(visit, visits)
 		quote_last_lines(d, visit);
 	if (d->prints_json)

@@ -293,8 +293,11 @@ static void advise_on_url(const struct fsd_drill *d)
 static bool finds_url(struct fsd_drill *d, const json_t *all, const json_t *leader)
 {
 	const json_t *silent = silent_url(d, all);
+	json_auto_t *local = d->name || silent ? NULL : fsd_url_why_local(&d->url);
 
-	if (!d->name)
+	if (local)
+		d->name = FSD_NAME_LOCAL;
+	else if (!d->name)
 		d->name = fsd_drill_name_answers(d) ? FSD_NAME_FOLLOWS : FSD_NAME_SILENT;
 	if (!silent || d->name == FSD_NAME_ONLY)
 		return true;

@@ -276,9 +276,13 @@ static enum fsd_drill_result conclude(struct tour *t)
 /* "tour.last.name" in docs/reference/formats.md, or NULL. */
 static const char *name_word(const struct fsd_drill *d)
 {
+	static const char *const words[FSD_NAME_FOLLOWS] = {[FSD_NAME_SILENT] = "silent",
+							    [FSD_NAME_LOCAL] = "local",
+							    [FSD_NAME_STAYS] = "stays"};
+
 	if (d->name >= FSD_NAME_FOLLOWS)
 		return d->has_checked_name ? "follows" : NULL;
-	return d->name == FSD_NAME_STAYS ? "stays" : d->name == FSD_NAME_SILENT ? "silent" : NULL;
+	return words[d->name];
 }
 
 /* Stores the tour's result in the cluster, with each machine's last visit. If an operator has ended the tour, or if its

@@ -9,6 +9,22 @@
 #define REST_MS 25000	/* for a standby that rests after failures, or whose instance still ends */
 #define RETURN_MS 20000 /* for a transfer to succeed, as after an election */
 
+/* Adds the move to the tour's outage, by the measurement that is closest to a client. If the name stays behind, the time between
+ * the moves counts too. */
+static void count_outage(struct fsd_drill *d)
+{
+	const struct fsd_drill_move *m = &d->move;
+	const json_t *measured = m->name_down_ms ? m->name_down_ms
+				 : m->reached_ms ? m->reached_ms
+						 : m->down_ms;
+	const uint64_t ms = measured && !json_is_false(m->reached) ? fsd_number_of(measured)
+								   : fsd_drill_elapsed_ms(d);
+
+	d->outage_ms += d->stayed_ms ? m->begun_ms + ms - d->stayed_ms : ms;
+	if (d->stayed_ms)
+		d->stayed_ms = m->begun_ms + ms;
+}
+
 static json_t *end_visit(struct fsd_drill *d, enum fsd_drill_result result, bool is_return)
 {
 	json_t *visit = fsd_drill_move_json(d, result);
@@ -18,6 +34,8 @@ static json_t *end_visit(struct fsd_drill *d, enum fsd_drill_result result, bool
 	json_object_set_new(visit, "last_lines", json_array());
 	json_object_set_new(visit, "depends_on",
 			    d->move.depends_on ? json_incref(d->move.depends_on) : json_array());
+	if (d->move.handover_ms)
+		count_outage(d);
 	fsd_drill_print_visit(d, visit);
 	/* Clients also wait during a failed visit, and the time of the move back does not include that. */
 	if (result == FSD_DRILL_FAILED && d->move.handover_ms && !json_is_true(d->move.reached))

@@ -130,7 +130,7 @@ static bool has_answered_here(bool has_answered, uint64_t began_ms)
 json_t *fsd_url_answer(struct fsd *fs, const json_t *request)
 {
 	const enum way way = fsd_flag_at(request, "by_name") ? BY_NAME : BY_ADDRESS;
-	/* A name that leads to loopback here shows nothing about the clients' way. */
+	/* A name from /etc/hosts, or one that leads to loopback here, shows nothing about the clients' way. */
 	const enum way best = fsd_flag_at(request, "is_local") ? BY_ADDRESS : BY_NAME;
 	const enum way remembered = known_way(fs, request, fs->daemon->identity.node);
 	const enum way known = MIN(remembered, best);

@@ -41,11 +41,9 @@ static json_t *request(struct fsd_query *query, const struct fsd_url *url, const
 		       bool leads)
 {
 	json_auto_t *address = json_sprintf("%s:%u", url->host, url->port);
-	char why[FSD_LOOPBACK_WHY_SIZE];
 	const uint64_t began_ms = rlog_clock_ms();
-	const bool is_local = fsd_addr_is_loopback_here(json_string_value(address), why);
-	/* What answers on loopback is this standby's own web server, which no client meets. */
-	json_t *cause = is_local && !host ? fsd_bytes_json(why) : fsd_site_request(url, host);
+	json_auto_t *local = fsd_url_why_local(url);
+	json_t *cause = local && !host ? json_incref(local) : fsd_site_request(url, host);
 	const uint64_t took_ms = rlog_clock_ms() - began_ms;
 
 	return fsd_query_ask(query,
@@ -53,7 +51,7 @@ static json_t *request(struct fsd_query *query, const struct fsd_url *url, const
 				       "url", "url", fsd_bytes_json(url->shown), "host",
 				       fsd_bytes_json(url->host), "by_name", !host, "cause", cause,
 				       "took_ms", fsd_number_json(took_ms), "is_local",
-				       (int)is_local, "leads", (int)leads, "resolved",
+				       local != NULL, "leads", (int)leads, "resolved",
 				       cause || host ? NULL
 						     : resolved_hash(json_string_value(address))));
 }

@@ -138,6 +138,20 @@ def test_failed_visit_stays_until_that_machine_passes_or_is_removed(three):
     until("it is forgotten", lambda: "tour-failed" not in names_in(leader.status()))
 
 
+@provokes("name-stays")
+def test_name_that_has_not_followed_is_notified_and_fails_only_the_strict_check(three, tmp_path):
+    leader, inbox = three[0], tmp_path / "inbox"
+    for node in three:
+        start_notifier(node, appends_to(inbox), "--delay=1")
+    wait_ready(three)
+    request(leader, command="record_tour", visits={}, is_tour=True, name="stays")
+    assert seen_everywhere(three, "name-stays")["blocks_failover"]
+    assert strict(leader.mnt)[0] == 1 and run([PROGRAM, "status", leader.mnt, "--check=application"]).code == 0
+    assert "name-stays" in names_in(until("it is told", lambda: messages_in(inbox))[0])
+    request(leader, command="record_tour", visits={}, is_tour=True, name="follows")
+    wait_ready(three)
+
+
 @provokes("tour-overdue")
 def test_tour_is_overdue_only_with_a_schedule(three):
     leader, one, two = three

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from conditions import provokes
 from harness import until
+from name_server import name_server
 from small_app import SCRIPT, App, joined, machines_for_setup, refused, stop_all, wait
 
 ADDRESS, SECRET = "10.0.0.100", "swordfish"
@@ -36,7 +37,9 @@ http.server.ThreadingHTTPServer(("127.0.0.1", 81), Balancer).serve_forever()
 
 @pytest.fixture(scope="module")
 def machines(module_directory):
-    with machines_for_setup(module_directory) as machines:
+    with machines_for_setup(module_directory) as machines, name_server(machines) as names:
+        for machine in machines:
+            machine.names = names
         yield machines
 
 
@@ -45,6 +48,7 @@ def first(machines):
     yield App(machines[0]).start_with_data()
     stop_all(machines)
     point_name(machines, None)
+    put_in_hosts(machines, None)
 
 
 def form(first, machines, options="", script=f"busybox httpd -p 8080 -h {{}}\n{SCRIPT}"):
@@ -58,6 +62,10 @@ def form(first, machines, options="", script=f"busybox httpd -p 8080 -h {{}}\n{S
 
 
 def point_name(machines, address):
+    machines[0].names.point(machines, "app.test", address)
+
+
+def put_in_hosts(machines, address):
     for machine in machines:
         kept = [line for line in machine.sh("cat /etc/hosts").splitlines() if "app.test" not in line]
         machine.write("/etc/hosts", "\n".join([*kept, f"{address} app.test" if address else "", ""]))
@@ -158,7 +166,7 @@ def answer_on_loopback(standby):
     standby.machine.sh("""mkdir -p /srv/old/uploads; touch /srv/old/uploads/one
         systemd-run --unit app0 --collect busybox httpd -f -p 127.0.1.1:8080 -h /srv/old""")
     wait("it listens", lambda: not standby.machine.run("busybox wget -qO- 127.0.1.1:8080/uploads/one").code)
-    point_name([standby.machine], "127.0.1.1")
+    put_in_hosts([standby.machine], "127.0.1.1")
     ask_again(standby)
 
 
@@ -166,6 +174,18 @@ def test_answer_from_a_standbys_own_loopback_does_not_count(first, machines):
     answer_on_loopback(form(first, machines, f"--url {URL.format(8080)}"))
     wait("it says why", lambda: "loopback address" in str(first.status()["url"]))
     assert first.status()["url"]["state"] == "not-checked"
+
+
+def test_hosts_entry_raises_no_alarm_on_a_standby_or_in_a_tour(first, machines):
+    point_name(machines, ADDRESS)
+    standby = form(first, machines, f"--address {ADDRESS} --url {URL.format(8080)}")
+    await_own_outcome(standby, state="answers", by_name=True)
+    put_in_hosts(machines, "10.0.0.1")
+    put_in_hosts(machines[1:2], "10.0.0.2")
+    await_own_outcome(standby, state="answers", by_name=False)
+    assert tour(first)["result"] == "passed" and first.status()["tour"]["last"]["name"] == "local"
+    await_url(first, state="answers", by_name=False)
+    assert not message(first, "url-down") and not message(first, "name-stays")
 
 
 @pytest.mark.soak
@@ -203,6 +223,8 @@ def test_tour_notes_whether_the_name_follows(first, machines):
         assert answer["result"] == "passed"
         assert all(bool(visit["name_down_ms"]) == (name == "follows") for visit in answer["visits"]), answer
         assert first.status()["tour"]["last"]["name"] == name
+        assert bool(message(first, "name-stays")) == (name == "stays")
+        assert answer["outage_ms"] > (8000 if name == "stays" else 0), "it has waited so long for the name"
 
 
 def test_tour_passes_through_a_balancer_but_not_through_a_cache(first, machines):

@@ -7,6 +7,7 @@ import time
 
 import pytest
 from harness import until
+from name_server import name_server
 from notifiers import appends_to, messages_in, names_in
 from small_app import SCRIPT, TOURED, UNTRIED, App, machines_for_setup, stop_all, wait
 from sshd import allow_ssh
@@ -62,8 +63,9 @@ def test_application_behind_a_proxy_gets_the_promise_only_with_a_url(apps):
     assert UNTRIED in first.must("--url http://app.test/uploads/one")
     assert "checked: that it answers the URL" in first.machine.sh(f"dqlitefs drill {first.quoted} --all")
     assert "Point it at the floating address" in first.must()
-    first.machine.sh(f"echo 10.0.0.100 app.test >>/etc/hosts; dqlitefs drill {first.quoted} --all")
-    first.machine.sh("grep -v app.test /etc/hosts >/tmp/hosts; cp /tmp/hosts /etc/hosts")
+    with name_server([first.machine]) as names:
+        names.point([first.machine], "app.test", "10.0.0.100")
+        first.machine.sh(f"dqlitefs drill {first.quoted} --all")
     assert PROMISE in first.must()
 
 
