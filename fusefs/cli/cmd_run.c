@@ -155,7 +155,8 @@ static bool take_option(struct parsed *p, int option, char *value)
 		p->health = value + strspn(value, BLANKS);
 		return true;
 	default:
-		p->health_option = name;
+		if (option != FSD_OPT_HEALTH_START_PERIOD)
+			p->health_option = name;
 		return take_health_option(&o->health, option, name, value);
 	}
 }
@@ -238,6 +239,8 @@ static bool options_agree(const struct parsed *p)
 	else if (p->health_option && !p->health)
 		fsd_complain("--%s has no effect by itself: add --health COMMAND",
 			     p->health_option);
+	else if (!o->health.start_period_max_ms && !p->health && !o->workload)
+		fsd_complain("--health-start-period has no effect by itself: add --health COMMAND");
 	else if (o->on_change && (p->health || o->failover_after))
 		fsd_complain("--health and --failover-after need a command that keeps running: "
 			     "remove --on-change");

@@ -131,6 +131,16 @@ static void slow_start_of_containers_goes_on_only_if_no_standby_might_do_better(
 	assert_int_equal(extensions(false, status_with("stopped", NULL, false)), 0);
 }
 
+static void next_machine_gets_the_longer_time_although_a_third_has_not_tried(void **state)
+{
+	json_t *status = status_with("standby", NULL, false);
+
+	json_array_append_new(json_object_get(status, "members"), json_pack("{s:s}", "node", "3"));
+	json_object_set_new(json_object_get(status, "facts"), "3",
+			    json_pack("{s:{s:b}}", "application", "has_timed_out", 1));
+	assert_int_equal(extensions(true, status), 1);
+}
+
 static char directory[] = "/var/tmp/deadlines-XXXXXX";
 
 /* Makes a stand-in for systemctl, which prints $JOBS. */
@@ -156,6 +166,7 @@ int main(void)
 		cmocka_unit_test(slow_start_needs_its_own_timeout_or_progress),
 		cmocka_unit_test(
 			slow_start_of_containers_goes_on_only_if_no_standby_might_do_better),
+		cmocka_unit_test(next_machine_gets_the_longer_time_although_a_third_has_not_tried),
 		cmocka_unit_test(hung_stop_of_an_operator_is_no_stalled_start),
 	};
 

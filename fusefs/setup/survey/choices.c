@@ -208,7 +208,7 @@ static bool fits_together(const struct fsd_job *job)
 				      : of[FSD_PLAN_URL] ? "url"
 							 : "claim");
 	FSD_EACH_KEY(key, FSD_KEY_OF_HEALTH)
-		if (of[key] && !of[FSD_PLAN_HEALTH])
+		if (of[key] && !of[FSD_PLAN_HEALTH] && key != FSD_PLAN_HEALTH_START_PERIOD)
 			return fsd_setup_fail("--%s has no effect by itself: add --health COMMAND",
 					      fsd_plan_name(key));
 	if (job->request->given.of[FSD_PLAN_ELECTION_TIMEOUT] && has_election_mount_option(job))

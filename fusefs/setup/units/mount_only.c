@@ -28,7 +28,8 @@ static bool has_only_a_mount(const struct fsd_job *job)
 
 bool fsd_mount_only_fits(const struct fsd_job *job)
 {
-	static const enum fsd_plan_key unused[] = {FSD_PLAN_HEALTH, FSD_PLAN_ENGINE};
+	static const enum fsd_plan_key unused[] = {FSD_PLAN_HEALTH, FSD_PLAN_HEALTH_START_PERIOD,
+						   FSD_PLAN_ENGINE};
 
 	if (fsd_job_is_single(job))
 		return fsd_setup_fail(

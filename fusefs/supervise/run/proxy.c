@@ -522,18 +522,20 @@ bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board 
 	       (w->kind->is_container || (!fsd_workload_is_timed(w) && !fsd_unit_has_stop_job(w)));
 }
 
-/* Could another machine take the application over, on which its last start has not stalled too? */
+/* Could another machine take the application over and start it sooner? After one stalled start, it is probably slow everywhere. */
 static bool has_successor(const json_t *status)
 {
+	bool has_any = false;
+
 	FSD_EACH(member, fsd_at(status, "members")) {
 		const struct fsd_candidate c = fsd_takeover_candidate(status, member);
 
-		if (!fsd_is_same_node(member, status) && c.report.failover &&
-		    fsd_rank_of(&c) <= FSD_RANK_RESTING &&
-		    !fsd_flag_at(fsd_member_facts(status, member, "application"), "has_timed_out"))
-			return true;
+		if (fsd_flag_at(fsd_member_facts(status, member, "application"), "has_timed_out"))
+			return false;
+		has_any |= !fsd_is_same_node(member, status) && c.report.failover &&
+			   fsd_rank_of(&c) <= FSD_RANK_RESTING;
 	}
-	return false;
+	return has_any;
 }
 
 bool fsd_proxy_extend_start(const struct fsd_workload *w, struct fsd_proxy_board *board,

@@ -68,8 +68,8 @@ void fsd_proxy_observe(struct fsd_proxy_board *board, uint64_t activity);
 bool fsd_proxy_start_has_stalled(struct fsd_workload *w, struct fsd_proxy_board *board,
 				 const struct fsd_run_health *health);
 
-/* Does a start of containers that has stalled get that time again? It does once, if the node's `status` shows no machine on which
- * it might do better. Without a status it does not. */
+/* Does a start of containers that has stalled get that time again? It does once, if the node's `status` shows no other machine that
+ * could take over, or any whose last start has stalled too. Without a status it does not. */
 bool fsd_proxy_extend_start(const struct fsd_workload *w, struct fsd_proxy_board *board,
 			    const json_t *status);
 

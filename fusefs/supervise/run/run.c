@@ -654,7 +654,7 @@ static bool is_overdue(struct run *r)
 	status = fsd_query_ask(&r->node.query, fsd_client_brief_status());
 	r->board->is_overdue = !fsd_proxy_extend_start(r->options->workload, r->board, status);
 	SAY('W',
-	    "the start of %s is slow, and %s: if it needs that long, give --health and a longer --health-start-period",
+	    "the start of %s is slow, and %s: if it needs that long, give a longer --health-start-period",
 	    r->name,
 	    r->board->is_overdue ? "is given up"
 				 : "goes on because no other machine would do better");

@@ -159,6 +159,7 @@ def test_user_who_does_not_own_the_mount_cannot_report(alone):
         (["--on-leader", "--failover-after=0"], "from 1 to"),
         (["--on-leader", "--failover-after=30s"], "number of failures"),
         (["--health-timeout=2"], "add --health"),
+        (["--health-start-period=600"], "add --health"),
         (["--health=true", "--health-interval=0"], "--health-interval"),
         (["--health=true", "--on-change"], "remove --on-change"),
         (["--health= "], "needs a command"),

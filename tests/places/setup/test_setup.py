@@ -86,6 +86,7 @@ def test_dry_run_and_refusals_change_nothing(app):
     for quick in "--election-timeout 500", "--mount-option election-timeout=500":
         planned = app.must(f"{service} --dry-run --health true {options} {quick}")
         assert all(line in planned for line in [*tuned, "election-timeout = 500"]) and "= 2500" not in planned
+    assert "health-start-period = 600" in app.must(f"{service} --dry-run --health-start-period 600")
     assert "up to 32 full copies" in app.must(f"{service} --dry-run --archive /srv/archive --archive-keep 30")
     assert "had files before setup" in app.must(f"{service} --dry-run --archive /srv/used")
     assert "found none in /srv/used" in m.sh(f"dqlitefs setup /srv/used {service} --dry-run")
