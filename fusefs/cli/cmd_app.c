@@ -12,6 +12,7 @@
 #include "client/client.h"
 #include "client/layout.h"
 #include "client/maintenance.h"
+#include "node/instance.h"
 #include "scope.h"
 #include "setup/sync.h"
 
@@ -22,7 +23,7 @@ static int stop(const char *mountpoint)
 	if (fsd_maintenance_begin(mountpoint, FSD_MAINTENANCE_OPERATOR, NULL))
 		return FSD_EXIT_FAILED;
 	printf("maintenance is on, and 'dqlitefs run' starts nothing until: dqlitefs app start %s\n",
-	       fsd_shown(FSD_SHELL_WORD(mountpoint), shown));
+	       fsd_shown(FSD_DIRECTORY_WORD(mountpoint), shown));
 	return 0;
 }
 
@@ -32,7 +33,7 @@ static int refuse_unfinished_restore(const char *mountpoint)
 		     "half restored: "
 		     "let it finish or repeat it, or abandon it with 'dqlitefs app start %s "
 		     "--force'",
-		     FSD_SHELL_WORD(mountpoint));
+		     FSD_DIRECTORY_WORD(mountpoint));
 	return FSD_EXIT_FAILED;
 }
 
@@ -82,7 +83,7 @@ static void end_own_maintenance(const char *mountpoint)
 		fsd_complain("maintenance is off again");
 	else
 		fsd_complain("maintenance stays on until: dqlitefs app start %s",
-			     FSD_SHELL_WORD(mountpoint));
+			     FSD_DIRECTORY_WORD(mountpoint));
 }
 
 /* Ends maintenance, and returns the exit code. Calls `if_refused` after the node has refused that. */

@@ -13,6 +13,7 @@
 #include "client/may_stop.h"
 #include "client/move.h"
 #include "client/units.h"
+#include "node/instance.h"
 #include "scope.h"
 
 struct options {
@@ -210,7 +211,7 @@ static bool print_state(const char *path, const struct node *n)
 	const bool is_drained = fsd_status_is_drained(status);
 	char shown[FSD_SHOWN_SIZE];
 
-	printf("%s: ", fsd_shown(path, shown));
+	printf("%s: ", fsd_shown(FSD_DIRECTORY_NAME(path), shown));
 	if (status)
 		printf("%s; %s is the leader\n", is_drained ? "drained" : "not drained",
 		       json_is_object(leader) ? fsd_client_text(leader, "address", shown)

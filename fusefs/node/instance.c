@@ -36,17 +36,21 @@ char *fsd_units_word(const char *kind, const char *path)
 	return rv < 0 ? NULL : word;
 }
 
-const char *fsd_directory_word(const char *path, char out[FSD_SHELL_WORD_SIZE])
+const char *fsd_directory_name(const char *path, char name[PATH_MAX])
 {
 	json_auto_t *record = NULL;
-	char name[PATH_MAX];
 	const char *all;
 
 	if (fsd_path_within(path, FSD_COMMON_MOUNTS) &&
-	    snprintf(name, sizeof(name), FSD_UNITS_ETC "/setup/%s.json", FSD_UNITS_INSTANCE(path)) <
-		    (int)sizeof(name))
+	    snprintf(name, PATH_MAX, FSD_UNITS_ETC "/setup/%s.json", FSD_UNITS_INSTANCE(path)) <
+		    PATH_MAX)
 		record = json_load_file(name, 0, NULL);
 	all = fsd_says_at(record, "stage", "moved") ? fsd_text_at(record, "directories") : "";
-	snprintf(name, sizeof(name), "%.*s", (int)strcspn(all, "\n"), all);
-	return fsd_shell_word(name[0] ? name : path, out);
+	snprintf(name, PATH_MAX, "%.*s", (int)strcspn(all, "\n"), all);
+	return name[0] ? name : path;
+}
+
+const char *fsd_directory_word(const char *path, char out[FSD_SHELL_WORD_SIZE])
+{
+	return fsd_shell_word(FSD_DIRECTORY_NAME(path), out);
 }

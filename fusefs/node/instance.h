@@ -19,8 +19,12 @@ const char *fsd_units_instance(const char *path, char out[FSD_UNITS_INSTANCE_SIZ
  * out of memory. */
 char *fsd_units_word(const char *kind, const char *path);
 
-/* The mount point as a word for a command in a remedy. A common one gives way to the first of its directories, if setup has
- * finished and its record is readable. Returns `out`. The macro's result lasts until the end of the block. */
+/* The mount point as its operator knows it. A common one gives way to the first of its directories, if setup has finished and its
+ * record is readable. Returns `name` or `path`. The macro's result lasts until the end of the block. */
+#define FSD_DIRECTORY_NAME(path) fsd_directory_name(path, (char[PATH_MAX]){0})
+const char *fsd_directory_name(const char *path, char name[PATH_MAX]);
+
+/* That name as a word for a command in a remedy. Returns `out`. The macro's result lasts until the end of the block. */
 #define FSD_DIRECTORY_WORD(path) fsd_directory_word(path, (char[FSD_SHELL_WORD_SIZE]){0})
 const char *fsd_directory_word(const char *path, char out[FSD_SHELL_WORD_SIZE]);
 

@@ -6,6 +6,7 @@
 #include "client/conditions.h"
 #include "conditions/inquiry.h"
 #include "conditions/labels.h"
+#include "node/instance.h"
 #include "scope.h"
 
 #define CONDITIONS_BYTES 16000 /* Linux limits an environment variable to 128 KiB */
@@ -81,10 +82,11 @@ json_t *fsd_notify_message(enum fsd_notify_reason reason, const char *mountpoint
 	json_auto_t *list = worst_that_fit(conditions);
 	json_t *worst = fsd_conditions_worst(list);
 	const char *verdict = worst ? SHOWN(worst, "severity") : "ok";
-	json_auto_t *subject = json_sprintf("dqlitefs %s: %s%s%s%s",
-					    fsd_shown(mountpoint, (char[FSD_SHOWN_SIZE]){0}),
-					    reasons[reason].prefix, verdict, worst ? ": " : "",
-					    worst ? SHOWN(worst, "message") : "");
+	json_auto_t *subject =
+		json_sprintf("dqlitefs %s: %s%s%s%s",
+			     fsd_shown(FSD_DIRECTORY_NAME(mountpoint), (char[FSD_SHOWN_SIZE]){0}),
+			     reasons[reason].prefix, verdict, worst ? ": " : "",
+			     worst ? SHOWN(worst, "message") : "");
 	char host[HOST_NAME_MAX + 1] = "";
 
 	if (!subject)

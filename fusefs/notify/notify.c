@@ -7,6 +7,7 @@
 #include <sys/param.h>
 #include "client/facts.h"
 #include "client/may_stop.h"
+#include "node/instance.h"
 #include "node/json.h"
 #include "node/parse.h"
 #include "notify/cluster_state.h"
@@ -170,7 +171,7 @@ static bool test_notifier(struct fsd_query *q, const char *mountpoint)
 	if (!fact)
 		fsd_complain("no notifier reports to this node: start one with: dqlitefs setup %s "
 			     "--notify COMMAND",
-			     FSD_SHELL_WORD(mountpoint));
+			     FSD_DIRECTORY_WORD(mountpoint));
 	else if (error)
 		fsd_complain("no message was sent: the command %s; for its output, run: "
 			     "journalctl -n 20 -u 'dqlitefs-notify@*'",

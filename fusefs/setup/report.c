@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "client/client.h"
+#include "client/conditions.h"
 #include "client/health.h"
 #include "client/site.h"
 #include "conditions/inquiry.h"
@@ -181,8 +182,13 @@ static bool is_outdated(const struct fsd_job *job, const json_t *last)
 static void report_readiness(const struct fsd_job *job, const json_t *status)
 {
 	const json_t *last = fsd_at(status, "tour.last");
+	const json_t *unfit = fsd_conditions_find(status, "standby-unfit", NULL);
+	char line[FSD_SHOWN_SIZE];
 
-	if (!fsd_job_is_single(job))
+	if (unfit)
+		fsd_setup_say("Not every standby is ready: %s.",
+			      fsd_condition_line(status, unfit, line));
+	else if (!fsd_job_is_single(job))
 		fsd_setup_say("Any one machine may fail now.");
 	else if (has_run_everywhere(status) && !is_outdated(job, last))
 		fsd_setup_say("The application has run on each standby. %s",

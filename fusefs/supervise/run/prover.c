@@ -12,6 +12,7 @@
 #include "client/units.h"
 #include "conditions/inquiry.h"
 #include "mount/mountinfo.h"
+#include "node/instance.h"
 #include "node/values.h"
 #include "raftlog.h"
 #include "scope.h"
@@ -362,7 +363,7 @@ static const char *describe(struct fsd_prover *p, const char *missing,
 				    fsd_bytes_json(fsd_replaced_package(p->outdated)));
 	if (old) {
 		snprintf(barred, FSD_PUBLIC_ERROR_SIZE, OUTDATED, old,
-			 FSD_SHELL_WORD(p->mountpoint));
+			 FSD_DIRECTORY_WORD(p->mountpoint));
 		json_object_set_new(p->fact, "missing", fsd_bytes_json(barred));
 	}
 	if (w->members)
