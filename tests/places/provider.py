@@ -32,10 +32,11 @@ def guide_blocks(heading):
 
 
 class Provider:
-    """`server` is the number of the machine to which ADDRESS leads. `state` is "works", "fails" or "hangs", or
+    """`server` is the number of the machine to which `address` leads. `state` is "works", "fails" or "hangs", or
     "aborts" if the API accepts each assignment, which then fails."""
 
-    def __init__(self, segment):
+    def __init__(self, segment, address):
+        self.address = address
         self.segment, self.server, self.state = segment, None, "works"
         self.callers = []  # the machine of each call of the API
         self.refused = set()  # the machines whose token has expired
@@ -45,7 +46,7 @@ class Provider:
         self.hanging, self.ended = 0, threading.Event()
 
     def assign(self, number):
-        assert not self.segment.run(f"ip route replace {ADDRESS} via 10.0.0.{number}").code
+        assert not self.segment.run(f"ip route replace {self.address} via 10.0.0.{number}").code
         self.server = number
         self.assigned.append(number)
 
@@ -111,7 +112,7 @@ class Server(ThreadingHTTPServer):
 
 
 @contextmanager
-def rented(machines):
+def rented(machines, address=ADDRESS):
     """Lets the machines reach each other only through the router, also after a boot. Yields a Provider."""
     segment = machines[0].segment
     assert not segment.run(f"set -e; {FORWARD}").code
@@ -119,7 +120,7 @@ def rented(machines):
         machine.sh(f"""sed -i 's,/24,/32,; s,via {ROUTER}$,& dev host0 onlink,' /etc/systemd/system/host0.service
             ip address flush dev host0 scope global; systemctl daemon-reload; systemctl restart host0""")
     with segment.call(Server, (ROUTER, 8000), Handler) as server:
-        server.provider = Provider(segment)
+        server.provider = Provider(segment, address)
         threading.Thread(target=server.serve_forever).start()
         try:
             yield server.provider

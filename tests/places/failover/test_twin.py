@@ -27,6 +27,7 @@ import pytest
 import twin_site
 from failovers import ADDRESS, Site, reboot, wait
 from fossil_site import DIRECTORY
+from provider import ASSIGN, rented
 from sshd import allow_ssh
 from twin_site import CLOSED, CONFIGURATION, FORMS, NEW_LIBRARY, NO_MAIL, QUIT, URL, instances
 from visitors import Visitors
@@ -37,11 +38,13 @@ MOVE = 5  # beyond the application's own stop and start: docs/reference/setup.md
 FIRST_CHECK = 1 + 5  # until a start is known to be healthy: --health-interval and --health-timeout in commands.md
 MAIL_OUTAGE = 25  # enough for three failures of the worker on each machine
 URL_ALARM, URL_ALL_CLEAR = 90, 20  # until `url-down` holds, and until it has ended: docs/monitoring.md
+CLAIM_FRESH, CLAIM_ALARM = 3, 20  # for which a call decides a move, and until `claim-failed`: docs/reference/run.md
 STRICT = f"dqlitefs status {DIRECTORY} --check=strict"
 
 SEEDS = 8  # for each form
 SHORT = """stop_timer end_worker restart reload reboot_standby mistype_until_takeover fail_worker_and_restart""".split()
 LONG = [*SHORT[:-1], *"restart start_timer mistype mistype_reload fail_worker upgrade reboot_leader".split()]
+RENTED = "drain_without_provider reboot_without_provider fail_worker_without_provider reboot_leader".split()
 
 
 def at_once(*calls):
@@ -168,7 +171,8 @@ class Watch:
 class History:
     """A step returns the number of moves that the manual allows for it, if any."""
 
-    def __init__(self, machines, form, seed):
+    def __init__(self, machines, form, seed, provider):
+        self.provider, claim = provider, ["--claim", ASSIGN] if provider else []
         *self.cluster, self.twin = self.machines = machines
         self.form, self.random = FORMS[form], random.Random(f"{form} {seed}")
         self.version, self.findings, self.played, self.had_turn = 0, [], [], set()
@@ -183,7 +187,7 @@ class History:
         package = old_package.of(release) if release else lan.package()
         at_once(*(lambda machine=machine: machine.install(package) for machine in self.cluster))
         self._everywhere(lambda machine: machine.sh(f"echo {ADDRESS} site >>/etc/hosts"))
-        site.run_setup(*self.form.options, "--url", URL, *([] if seed % 2 else ["--health", ""]))
+        site.run_setup(*self.form.options, "--url", URL, *claim, *([] if seed % 2 else ["--health", ""]))
         self.serving = site.serving()
 
     def _everywhere(self, act):
@@ -357,6 +361,37 @@ class History:
     def reboot_standby(self):
         self._reboot(self.random.choice([machine for machine in self.cluster if machine is not self.serving]))
 
+    @contextmanager
+    def _without_provider(self):
+        self.provider.state = "fails"
+        time.sleep(2 * CLAIM_FRESH)
+        yield
+        self.provider.state = "works"
+        self._expect("the claim succeeds", lambda: "claim-failed" not in self.serving.run(STRICT).out)
+
+    def drain_without_provider(self):
+        self._await_spare_node(self.serving)
+        with self._without_provider():
+            if "clients would not follow" not in self.serving.run("dqlitefs drain").err:
+                self._find("the drain was not refused")
+
+    def reboot_without_provider(self):
+        """The application leaves with the shutdown, and returns when the next leader's claim has failed."""
+        self._await_spare_node(self.serving)
+        with self._without_provider():
+            with self.watch.without(self.serving):
+                reboot([self.serving, self.twin])
+            self.clients[0].first_answer_after(time.monotonic())
+        self.excused += CLAIM_ALARM
+        return 2
+
+    def fail_worker_without_provider(self):
+        with self._without_provider():
+            self._everywhere(lambda machine: machine.sh(f"touch {NO_MAIL}"))
+            time.sleep(MAIL_OUTAGE)
+            self._everywhere(lambda machine: machine.sh(f"rm {NO_MAIL}"))
+            self._both(self._command("restart", "worker"), f"dqlitefs app start {DIRECTORY}")
+
     # ---- The checks
 
     def _find(self, text, step=None):
@@ -423,9 +458,10 @@ class History:
         return self.findings
 
 
-def check(directory, form, seed, steps, is_shuffled, first=()):
-    with lan.booted_machines(directory, FORMS[form].system(), 4) as machines:
-        history = History(machines, form, seed)
+def check(directory, form, seed, steps, is_shuffled, first=(), is_rented=False):
+    with lan.booted_machines(directory, FORMS[form].system(), 4) as machines, ExitStack() as stack:
+        provider = stack.enter_context(rented(machines[:-1], ADDRESS)) if is_rented else None
+        history = History(machines, form, seed, provider)
         findings = history.play([*first, *(history.random.sample(steps, len(steps)) if is_shuffled else steps)])
         for machine in machines:
             units = "-u 'dqlitefs*' -u app -u nginx -u worker"
@@ -435,6 +471,11 @@ def check(directory, form, seed, steps, is_shuffled, first=()):
 
 def test_short_day_costs_the_cluster_only_its_moves(directory):
     check(directory, "units", 1, SHORT, is_shuffled=False)
+
+
+@pytest.mark.soak
+def test_provider_that_fails_costs_the_cluster_only_its_moves(directory):
+    check(directory, "units", 1, RENTED, is_shuffled=False, is_rented=True)
 
 
 @pytest.mark.soak
