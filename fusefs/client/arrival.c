@@ -48,7 +48,9 @@ static void look(const json_t *status, const json_t *first, bool elsewhere, stru
 			fsd_number_at(fsd_entry_about(fsd_at(first, "application"), r), "failures");
 		const bool runs = fsd_says_at(r, "state", "running");
 		const json_t *part = fsd_member_down_part(status, r);
-		const json_t *claim = fsd_member_facts(status, r, "claim");
+		/* A machine that has the clients already needs no claim. */
+		const json_t *claim =
+			fsd_flag_at(r, "has_clients") ? NULL : fsd_member_facts(status, r, "claim");
 		/* A drain has not caused an operator's stop, or a failure that preceded it. */
 		const bool is_excused = elsewhere && (!fsd_flag_at(part, "has_failed") ||
 						      fsd_member_down_part(first, r));

@@ -617,6 +617,7 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 
 json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *status)
 {
+	const uint64_t with_clients = fsd_clients_machine(fs);
 	json_t *list = json_array();
 
 	for (unsigned i = 0; i < status->member_count; i++) {
@@ -624,9 +625,13 @@ json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *sta
 		struct source s = peer_of(m->id);
 
 		if (m->id == fs->daemon->identity.node ? own_report(fs, &s.report)
-						       : s.id && m->connected)
-			json_array_append_new(list, fsd_application_report_json(&s.report, m->id,
-										m->address));
+						       : s.id && m->connected) {
+			json_t *entry = fsd_application_report_json(&s.report, m->id, m->address);
+
+			json_object_set_new(entry, "has_clients",
+					    json_boolean(m->id == with_clients));
+			json_array_append_new(list, entry);
+		}
 	}
 	return list;
 }

@@ -29,8 +29,7 @@ static json_t *leaders_claim(const struct rlog_status *status)
 	return json_incref(fsd_at(facts, "claim"));
 }
 
-/* The ID in the setting, or 0. */
-static uint64_t remembered(const struct fsd *fs)
+uint64_t fsd_clients_machine(const struct fsd *fs)
 {
 	char text[FSD_SETTING_SIZE];
 
@@ -46,7 +45,7 @@ void fsd_clients_view(const struct fsd *fs, const struct rlog_status *status, co
 			     fsd_flag_at(url, "has_answered_here");
 	const uint64_t id = fsd_flag_at(claim, "succeeded") || (claim && answers)
 				    ? status->view.leader_id
-				    : remembered(fs);
+				    : fsd_clients_machine(fs);
 
 	view->claim = !claim				? FSD_CLAIM_NONE
 		      : fsd_flag_at(claim, "succeeded") ? FSD_CLAIM_WORKS
@@ -74,7 +73,7 @@ void fsd_clients_remember(struct fsd *fs, const struct fsd_placement_view *view)
 	for (unsigned i = 0; i < view->other_count; i++)
 		if (view->others[i].is_leader)
 			leader = &view->others[i];
-	if (!leader->is_leader || !leader->has_clients || leader->id == remembered(fs) ||
+	if (!leader->is_leader || !leader->has_clients || leader->id == fsd_clients_machine(fs) ||
 	    !wrep_is_ready(fs->wrep) || atomic_exchange(&is_writing, true))
 		return;
 	id = fsd_hex_json(8, leader->id);

@@ -13,6 +13,9 @@
 #include "mount/mount.h"
 #include "placement/leader.h"
 
+/* The member's ID in the setting, or 0. [no lock of walrepl held] */
+uint64_t fsd_clients_machine(const struct fsd *fs);
+
 /* Sets `claim`, `is_url_down` and each `has_clients` in `view`, which has its members already. `url` is fsd_url_outcome(), or NULL. */
 void fsd_clients_view(const struct fsd *fs, const struct rlog_status *status, const json_t *url,
 		      struct fsd_placement_view *view);

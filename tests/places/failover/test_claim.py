@@ -199,6 +199,14 @@ def test_planned_move_is_refused_as_soon_as_the_provider_fails(first, machines, 
     assert provider.server != 1 and is_served(first)
 
 
+def test_standby_is_drained_while_the_provider_fails(first, machines, provider):
+    standby = form_served(first, machines)
+    pid, provider.state = first.pid(), "fails"
+    wait("the failure lasts", lambda: "claim-failed" in conditions(standby))
+    standby.machine.sh(f"dqlitefs drain {first.quoted}")
+    assert first.pid() == pid and is_served(first)
+
+
 def test_drain_fails_and_the_application_returns_if_only_the_next_leader_cannot_claim(first, machines, provider):
     form_served(first, machines)
     provider.refused = {2, 3}
