@@ -252,9 +252,10 @@ void fsd_drill_print_tour(const struct fsd_drill *d, enum fsd_drill_result resul
 							 : "the tour has failed",
 			     d->move.reason);
 	}
-	if (d->outage_ms)
-		fsd_drill_say(d, "in all, %s for about %.1f s",
+	if (d->outage_ms) /* after a failure, the outage can outlast the tour */
+		fsd_drill_say(d, "in all, %s for %s %.1f s",
 			      d->url.port ? "clients got no answer" : "the application was down",
+			      result == FSD_DRILL_PASSED ? "about" : "at least",
 			      (double)d->outage_ms / FSD_SECOND_MS);
 	FSD_EACH(visit, visits)
 		quote_last_lines(d, visit);
