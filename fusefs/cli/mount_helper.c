@@ -568,9 +568,10 @@ static bool parse(int argc, char **argv, struct request *r)
 		if (c == 'o')
 			good = fsd_fstab_add_options(&r->line, optarg, r->sloppy);
 	if (good && !is_label(r->source) && is_foreign(r->source)) {
-		fsd_complain("the source %s names no device or server here: give 'none' or the data "
-			     "directory, and name other nodes with join=HOST",
-			     r->source);
+		fsd_complain(
+			"the source %s names no device or server here: give 'none' or the data "
+			"directory, and name other nodes with join=HOST",
+			r->source);
 		return false;
 	}
 	if (good && !is_label(r->source)) {
