@@ -214,13 +214,20 @@ int wrep_salvage_empty_wal(struct wrep_db *db)
 {
 	LOCK_SCOPE(db->lock);
 	const struct wrep_file *f = db->files[WREP_DB], *wal = db->files[WREP_WAL];
-	const int rc = db->pending || !db->capture || !f
-			       ? -EBUSY
-			       : wrep_wal_copy(db->capture, wal->fd, f->fd);
+	struct wrep_wal_position at;
+	uint32_t page_count;
+	int rc;
 
+	if (db->pending || !db->capture || !f)
+		return -EBUSY;
+	/* The copy cuts the file to the size that the last frame names, and that may be the damage. */
+	if (wrep_wal_content_position(db->capture, &at) || !at.frame_count ||
+	    last_size(wal->fd, &at, &page_count) || page_count != db->state.sum.page_count)
+		return -ENODATA;
+	rc = wrep_wal_copy(db->capture, wal->fd, f->fd);
 	if (rc)
 		return rc;
-	if (fsync(f->fd) < 0 || ftruncate(wal->fd, 0) < 0)
+	if (fsync(f->fd) < 0 || ftruncate(wal->fd, 0) < 0 || fsync(wal->fd) < 0)
 		return -EIO;
 	wrep_capture_forget(db->capture);
 	return 0;

@@ -22,7 +22,8 @@ int wrep_salvage_keep(struct wrep_db *db) REQUIRES(db->lock);
 int wrep_salvage_isolate(struct wrep_db *db);
 
 /* Copies the newest pages of an open -wal into the database file, and empties it. The open capture also knows the frames behind a
- * damaged one. wrep_salvage_isolate() must follow. 0; -EBUSY: a commit is undecided, or the -wal is closed; -errno. */
+ * damaged one. wrep_salvage_isolate() must follow. 0; -EBUSY: a commit is undecided, or the -wal is closed;
+ * -ENODATA: its last frame is damaged; -errno. */
 int wrep_salvage_empty_wal(struct wrep_db *db);
 
 /* Uses the file that lies under the name of a missing one, if there is any. Its pages are still to be checked. 0 or -errno. */

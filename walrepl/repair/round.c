@@ -625,8 +625,11 @@ static int isolate_unless_usable(struct repair *r)
 	pthread_mutex_unlock(&r->db->lock);
 	if (is_broken)
 		r->spot = 0;
-	if (is_alone(r->round) && has_newest)
-		is_emptied = !wrep_salvage_empty_wal(r->db);
+	if (is_alone(r->round) && has_newest) {
+		const int rc = wrep_salvage_empty_wal(r->db);
+
+		return rc ? rc : isolate(r);
+	}
 	if (is_alone(r->round) && !is_emptied)
 		return is_broken ? -ENODATA : 0;
 	return is_open && !is_broken ? 0 : isolate(r);

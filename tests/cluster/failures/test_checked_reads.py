@@ -218,6 +218,20 @@ def test_single_node_outlives_damage_in_a_frame_that_no_page_needs(workspace, db
     assert run([PROGRAM, "verify", node.mnt]).code == 0
 
 
+def test_single_node_keeps_its_files_if_the_last_frame_names_a_wrong_size(workspace, db):
+    cluster = Cluster(workspace, count=1, options=OPTIONS).start()
+    node = cluster.leader()
+    create(cluster, db)
+    with connect(node, db) as writer:
+        writer.execute("UPDATE t SET x = 'second value' WHERE i = 100")
+        files = [node.data / db, node.data / f"{db}-wal"]
+        sizes = [file.stat().st_size for file in files]
+        flip(files[1], sizes[1] - PAGE - 24 + 7, 0x80)  # the low byte of about 200 pages
+        assert run([PROGRAM, "verify", node.mnt]).code != 0
+        until("the repair has given up", lambda: "no other node has a copy" in node.log_text())
+        assert [file.stat().st_size for file in files] == sizes
+
+
 def test_checkpoint_of_the_daemon_copies_no_damaged_frame(cluster, db):
     create(cluster, db)
     node = cluster.followers()[0]
