@@ -21,6 +21,7 @@ int fsd_cmd_transfer(int argc, char **argv)
 	json_auto_t *status = NULL, *member = NULL;
 	json_t *answer, *leader;
 	uint64_t keep_ms = KEEP_MS;
+	bool has_keep = false;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
@@ -29,6 +30,7 @@ int fsd_cmd_transfer(int argc, char **argv)
 			return FSD_EXIT_USAGE;
 		if (c == FSD_OPT_TO)
 			to = optarg;
+		has_keep |= c == FSD_OPT_KEEP;
 	}
 	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!mountpoint)
@@ -38,9 +40,11 @@ int fsd_cmd_transfer(int argc, char **argv)
 	if (to && !(member = fsd_members_ask(mount.source, to, &status)))
 		return FSD_EXIT_FAILED;
 	fsd_address_outlast_login();
+	/* An operator who names both the node and the time may have moved the clients' address by hand. */
 	answer = fsd_client_move(mount.source,
-				 json_pack("{s:s, s:i, s:O*}", "command", "transfer", "keep_ms",
-					   (int)keep_ms, "to", member));
+				 json_pack("{s:s, s:i, s:O*, s:b}", "command", "transfer",
+					   "keep_ms", (int)keep_ms, "to", member, "force",
+					   to && has_keep && keep_ms));
 	if (!answer)
 		return FSD_EXIT_FAILED;
 	if (!status)

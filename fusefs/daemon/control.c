@@ -25,7 +25,7 @@
  *   {"command": "drain", "on": true}       {"leader": {...}}: this node hands leadership over, and asks for it no more
  *                                          Both are planned moves (move.h). With "repeats": true, the answer may be
  *                                          {"stopping": TERM}, which the next request includes. With "force": true,
- *                                          no other node needs a `run`
+ *                                          no claim is tried, and without "to" no other node needs a `run`
  *   {"command": "leave", "on": true}       see leaving.h
  *   {"command": "stop"}                    {}: the daemon ends as after SIGTERM; only for a tiebreaker
  *   {"command": "list", "to": "DIR"}       see fsd_tiebreaker_list()
@@ -411,9 +411,10 @@ static bool is_drained(struct fsd *fs, const struct rlog_member *member)
 
 /* Moves leadership to the next leader of `change`, or to any voter for 0. A follower passes the request on to the leader, but only with such a node: a
  * script may run a bare `transfer` on any node, to make sure that this node does not lead. */
-static int transfer_to(struct fsd *fs, fsd_move_fn *move, const struct fsd_member_change *change,
-		       const char *why, struct rlog_status *status)
+static int transfer_to(struct fsd *fs, const struct fsd_member_change *change, const char *why,
+		       struct rlog_status *status)
 {
+	fsd_move_fn *move = change->ignores_clients ? fsd_move_without_clients : fsd_move;
 	const uint64_t id = change->next_leader, term = change->term;
 	struct rlog_quorum unused;
 
@@ -436,12 +437,12 @@ static int await_transfer(struct fsd *fs, const json_t *request, uint64_t id, co
 {
 	const uint64_t until_ms =
 		rlog_clock_ms() + (repeats(request) ? STOP_WAIT_MS : ONLY_STOP_WAIT_MS);
-	fsd_move_fn *move = fsd_flag_at(request, "force") ? fsd_move_without_clients : fsd_move;
 	struct fsd_member_change change = {.next_leader = id,
+					   .ignores_clients = fsd_flag_at(request, "force"),
 					   .term = fsd_number_at(request, "stopping")};
 	int rv;
 
-	while ((rv = transfer_to(fs, move, &change, why, status)) == -EINPROGRESS &&
+	while ((rv = transfer_to(fs, &change, why, status)) == -EINPROGRESS &&
 	       rlog_clock_ms() < until_ms) {
 		change.term = status->view.term;
 		usleep(FSD_MOVE_LOOK_MS * 1000);

@@ -44,6 +44,9 @@ enum what {
 /* The application is stopping. The result is then -EALREADY, for which earlier releases ask again too. */
 #define IS_STOPPING (1u << 24)
 
+/* The text of ASKS_TRANSFER for a move that tries no claim. Earlier releases try none anyway, and ignore it. */
+#define WITHOUT_CLIENTS "without clients"
+
 static_assert(FSD_NOTE_TEXT == FSD_ZONE_SIZE, "a reply has room for a zone");
 
 /* On the wire, by their places: only append. */
@@ -71,7 +74,7 @@ struct waiting {
 
 struct fsd_questions {
 	struct fsd *fs;
-	fsd_move_fn *move;
+	fsd_move_fn *move, *move_without_clients;
 	pthread_t thread;
 	bool running;
 	_Atomic bool by_cluster_locks;
@@ -318,11 +321,13 @@ bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q)
 static int change_here(struct fsd *fs, const struct fsd_member_change *change,
 		       struct rlog_quorum *left)
 {
+	const struct fsd_questions *q = fs->daemon->questions;
+	fsd_move_fn *move = change->ignores_clients ? q->move_without_clients : q->move;
 	struct rlog *log = wrep_log(fs->wrep);
 
 	if (change->next_leader)
-		return fs->daemon->questions->move(fs, change->next_leader, FSD_CHANGE_MS,
-						   "handed over by a command on another node");
+		return move(fs, change->next_leader, FSD_CHANGE_MS,
+			    "handed over by a command on another node");
 	return change->remove ? wrep_remove_member(fs->wrep, change->remove, FSD_CHANGE_MS, left)
 			      : rlog_want_voters(log, change->voters, FSD_CHANGE_MS);
 }
@@ -332,7 +337,7 @@ static int ask_leader(struct fsd_questions *q, uint64_t leader,
 		      const struct fsd_member_change *change, struct rlog_quorum *left)
 {
 	const uint64_t node = change->remove ? change->remove : change->next_leader;
-	const struct fsd_note question = {
+	struct fsd_note question = {
 		.kind = FSD_NOTE_QUESTION,
 		.b = change->remove ? ASKS_REMOVAL : node ? ASKS_TRANSFER : ASKS_VOTERS,
 		.c = node ? (uint32_t)node : change->voters,
@@ -340,6 +345,8 @@ static int ask_leader(struct fsd_questions *q, uint64_t leader,
 	struct asking a = {.count = 1, .asked = {{.node = leader}}};
 	const struct asked *reply = &a.asked[0];
 
+	if (change->ignores_clients)
+		strcpy(question.text, WITHOUT_CLIENTS);
 	if (ask(q, &a, &question, FSD_CHANGE_MS + REPLY_MS))
 		return -EALREADY;
 	if (!reply->replied || reply->result >= RESULTS)
@@ -465,8 +472,11 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 	} else if (w->question.b == ASKS_REMOVAL && w->question.c) {
 		change_members(q->fs, &(struct fsd_member_change){.remove = w->question.c}, &reply);
 	} else if (w->question.b == ASKS_TRANSFER && w->question.c) {
-		change_members(q->fs, &(struct fsd_member_change){.next_leader = w->question.c},
-			       &reply);
+		const struct fsd_member_change change = {
+			.next_leader = w->question.c,
+			.ignores_clients = !strcmp(w->question.text, WITHOUT_CLIENTS)};
+
+		change_members(q->fs, &change, &reply);
 	} else if (w->question.b == ASKS_VOTERS) {
 		change_members(q->fs, &(struct fsd_member_change){.voters = w->question.c}, &reply);
 	} else if (w->question.b == ASKS_SETUP) {
@@ -503,11 +513,13 @@ static void *questions_main(void *arg)
 	return NULL;
 }
 
-void fsd_questions_start(struct fsd_questions *q, fsd_move_fn *move)
+void fsd_questions_start(struct fsd_questions *q, fsd_move_fn *move,
+			 fsd_move_fn *move_without_clients)
 {
 	int rv;
 
 	q->move = move;
+	q->move_without_clients = move_without_clients;
 	rv = -pthread_create(&q->thread, NULL, questions_main, q);
 	q->running = !rv;
 	if (rv)

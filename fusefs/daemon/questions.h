@@ -19,7 +19,8 @@ struct fsd_questions *fsd_questions_new(struct fsd *fs);
 
 /* Begin to answer; ends with fsd_questions_stop(), which may wait for what was asked last. Then nobody here waits for a
  * reply any more. [main thread] */
-void fsd_questions_start(struct fsd_questions *q, fsd_move_fn *move);
+void fsd_questions_start(struct fsd_questions *q, fsd_move_fn *move,
+			 fsd_move_fn *move_without_clients);
 void fsd_questions_stop(struct fsd_questions *q);
 
 /* Node `from` asks, or replies. [raftlog's thread] */
@@ -74,6 +75,7 @@ bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q);
 struct fsd_member_change {
 	uint64_t remove, next_leader;
 	unsigned voters;
+	bool ignores_clients; /* the move is fsd_move_without_clients() */
 	uint64_t term; /* unless 0, the result is -ESTALE if an election ends this term first */
 };
 

@@ -140,7 +140,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	if (!fs->daemon->identity.is_tiebreaker)
 		fsd_wish_start(fs->daemon->wish);
 	fsd_follow_start(fs->daemon->follow);
-	fsd_questions_start(fs->daemon->questions, fsd_move);
+	fsd_questions_start(fs->daemon->questions, fsd_move, fsd_move_without_clients);
 	fsd_monitor_start(&fs->daemon->monitor, fs->daemon->tls, fs->daemon->state_fd);
 	fsd_deposed_start(fs, fsd_runs_may_have_instance);
 	fsd_machine_names_start();

@@ -110,6 +110,8 @@ json_t *fsd_clients_refusal(const struct fsd *fs, const struct rlog_status *stat
 
 	return json_sprintf(
 		"the --claim command %s on the leader, so clients would not follow a move: check the "
-		"provider and the token; to move without the clients, run there: dqlitefs drain %s --force",
-		failure ? failure : "has failed", json_string_value(directory));
+		"provider and the token; to move without the clients, run there: dqlitefs drain %s --force; "
+		"if you have moved the address by hand, follow it with: dqlitefs transfer %s --to NODE --keep SECONDS",
+		failure ? failure : "has failed", json_string_value(directory),
+		json_string_value(directory));
 }

@@ -232,6 +232,23 @@ def test_application_follows_the_clients_after_a_reboot_while_the_provider_fails
     assert is_served(first) and not first.pid()
 
 
+def test_transfer_with_keep_follows_an_address_that_was_moved_by_hand(first, machines, provider):
+    standby = form_served(first, machines)
+    provider.state = "fails"
+    provider.assign(2)
+    wait("the failure lasts", lambda: "claim-failed" in conditions(standby))
+    assert "--to NODE --keep SECONDS" in standby.machine.run(f"dqlitefs status {first.quoted}").out
+    transfer = f"dqlitefs transfer {first.quoted} --to m2"
+    for options in "", "--keep 0":
+        refused(standby.machine.run(f"{transfer} {options}"), "--to NODE --keep SECONDS")
+    standby.machine.sh(f"{transfer} --keep 600")
+    wait("it is with the clients", lambda: is_served(first))
+    node = standby.status()["node"]
+    wait("its claim fails too", lambda: standby.status()["facts"][node]["claim"].get("failure"))
+    time.sleep(FRESH_SECONDS)
+    assert is_served(first) and not first.pid()
+
+
 def has_url_answered_since_the_move(app):
     status = app.status()
     return status["url"]["state"] == "answers" and status["url"]["term"] == status["term"]
