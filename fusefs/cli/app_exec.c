@@ -19,6 +19,7 @@
 #include "client/bindings.h"
 #include "client/facts.h"
 #include "client/maintenance.h"
+#include "client/members.h"
 #include "client/move.h"
 #include "conditions/inquiry.h"
 #include "durable.h"
@@ -38,6 +39,7 @@
 #define CLAIM_MS 5000 /* it is renewed each second */
 #define LEAD_MS 30000
 #define PROOF_MS 60000
+#define CALL_MS 3000
 #define EXIT_NOT_RUNNABLE 126
 #define EXIT_NOT_FOUND 127
 #define EXIT_SIGNALLED 128
@@ -507,6 +509,34 @@ static bool may_begin(struct exec *e)
 	return true;
 }
 
+/* Would clients follow the application to this machine? The leader tries its --claim command now, because a move in maintenance
+ * tries none. False after an error message. */
+static bool would_clients_follow(struct exec *e)
+{
+	const json_t *leader = fsd_at(e->first, "leader");
+	const char *node = fsd_text_at(leader, "node");
+
+	if (fsd_is_same_node(e->first, leader) || !fsd_member_facts(e->first, leader, "claim"))
+		return true;
+	for (;; usleep(LOOK_US)) {
+		json_t *request = json_pack("{s:s, s:{s:s}, s:s, s:i}", "command", "call", "call",
+					    "name", "claim", "only", node, "wait_ms", CALL_MS);
+		json_auto_t *answer = fsd_query_call(&e->query, request);
+		const json_t *reply = json_object_get(fsd_at(answer, "replies"), node);
+		const char *refusal = fsd_string_at(reply, "refusal");
+
+		if (refusal)
+			fsd_complain(
+				"'app exec' would move the application here, so run it on the leader, %s: %s",
+				FSD_MEMBER_SHOWN(e->first, leader), refusal);
+		else if (json_is_null(reply))
+			fsd_complain(
+				"the leader does not say whether clients would follow a move: try again");
+		if (!fsd_flag_at(reply, "is_pending"))
+			return answer && !refusal && !json_is_null(reply);
+	}
+}
+
 /* Renews the fact "exec", and checks again for another `app exec`. Two that began at once have heard of each other by now. */
 static bool is_still_alone(struct exec *e)
 {
@@ -591,7 +621,7 @@ static int stop_and_work(struct exec *e, char *const *command, bool *resumes)
 	unsigned previous;
 	int code;
 
-	if (!may_begin(e) || !is_still_alone(e))
+	if (!may_begin(e) || !would_clients_follow(e) || !is_still_alone(e))
 		return FSD_EXIT_FAILED;
 	/* A drained leader would hand over as soon as the application has stopped. */
 	if (fsd_flag_at(e->first, "follow_writer.drained"))

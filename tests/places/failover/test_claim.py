@@ -199,6 +199,23 @@ def test_planned_move_is_refused_as_soon_as_the_provider_fails(first, machines, 
     assert provider.server != 1 and is_served(first)
 
 
+def test_app_exec_on_a_standby_is_refused_while_the_provider_fails(first, machines, provider):
+    standby = form_served(first, machines)
+    pid, provider.state = first.pid(), "fails"
+    time.sleep(ASSIGN_SECONDS + FRESH_SECONDS)
+    command = f"dqlitefs app exec {first.quoted} -- true"
+    result = standby.machine.run(command)
+    refused(result, "clients would not follow")
+    assert "run it on the leader" in result.err and "exited with 22" in result.err, result
+    assert first.pid() == pid and is_served(first)
+    first.machine.sh(command)
+    wait("it runs with the clients again", lambda: is_served(first))
+    provider.state = "works"
+    wait("the claim succeeds", lambda: first.status()["facts"][first.status()["node"]]["claim"]["succeeded"])
+    standby.machine.sh(command)
+    wait("the clients have followed", lambda: provider.server == 2 and is_served(first))
+
+
 def test_standby_is_drained_while_the_provider_fails(first, machines, provider):
     standby = form_served(first, machines)
     pid, provider.state = first.pid(), "fails"
