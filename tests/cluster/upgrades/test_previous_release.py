@@ -153,12 +153,12 @@ def test_application_fails_over_beside_a_member_of_the_release(workspace, releas
 
 @pytest.mark.parametrize("level", former.levels("0.7.0", "0.8.0", former.LAST))
 @pytest.mark.parametrize("has_old_daemon", [True, False])
-def test_application_fails_over_to_a_run_of_the_release_and_back(workspace, release, has_old_daemon):
+def test_application_fails_over_to_a_run_of_the_release_and_back(workspace, release, level, has_old_daemon):
     """The `run` of 0.7.0 knows no ranks."""
     cluster = Cluster(workspace, options=["--mode=single"])
     new, old, without = cluster.nodes
     old.program = release if has_old_daemon else PROGRAM
-    cluster.start().have_lead(new)
+    cluster.start(hold=former.level_of(level) if has_old_daemon else None).have_lead(new)
     supervise(new)
     supervise(old, program=release)
     wait_states(new, {old: "standby", without: "stopped"})
