@@ -139,7 +139,7 @@ void fsd_bare_pass_on_owner(struct fsd *fs, const struct fsd_options *options, i
 	/* An owner that the data directory has passed on stays. */
 	if (is_founder && (!has_owner(fs, &(struct stat){0}) || !set_top(fs, &wanted)))
 		return;
-	/* Whoever owns a mount point on one machine gets no rights to an existing cluster's files by that. */
+	/* The owner of a mount point on one machine gets no rights to an existing cluster's files. */
 	for (unsigned waited_ms = 0; !is_founder && waited_ms < OWNER_PATIENCE_MS;
 	     waited_ms += OWNER_PAUSE_MS) {
 		if (has_owner(fs, &wanted))

@@ -1,7 +1,7 @@
 /* Stands for an engine that writes a -wal with other habits than SQLite's.
  *
  * It takes the writes of a SQLite that appends a frame's header and then its page. It collects the appended frames, cuts them
- * anew, and passes the pieces on in another order. The file gets the same bytes, by the time that the commit frame's write
+ * again, and passes the pieces on in another order. The file gets the same bytes, by the time that the commit frame's write
  * returns. One struct serves one connection's -wal.
  */
 #ifndef TESTS_RIG_REORDER_H

@@ -322,7 +322,7 @@ static size_t extras_bytes(const struct wrep_manifest *m, uint32_t version)
 	return len;
 }
 
-/* Of a database's record, without its name. */
+/* The size of a database's record, without its name. */
 static size_t db_bytes(uint32_t version)
 {
 	return DB_BYTES + (version >= MANIFEST_VERSION_TIMES ? sizeof(int64_t) : 0);

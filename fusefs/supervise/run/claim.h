@@ -9,8 +9,8 @@
  *   before a planned move      which the daemon refuses if that call fails
  *   otherwise once an hour     which finds an expired token before a failover needs it
  *
- * The command may hold a token, so no command line or fact has it. The log gets only its output. Of that, a fact
- * gets only a line that begins with "reason: ".
+ * The command may hold a token, so no command line or fact has it. The log gets only its output. A fact
+ * gets only an output line that begins with "reason: ".
  * The outcome is this node's fact "claim":
  *
  *   "succeeded"     the last call for this instance has succeeded
