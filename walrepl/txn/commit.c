@@ -1,4 +1,5 @@
-/* An application's transaction on its way through Raft.
+/* Sends an application's transaction through Raft. encode.c builds its entries, and group.c joins the
+ * commits of several databases.
  *
  * WAL mode: capture.c says which write completed the transaction; its pages are read back from the
  * backing -wal (and from that write), become one COMMIT entry, and the write waits. Rollback mode: the
@@ -42,7 +43,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 #include "advice.h"
 #include "base/io.h"
@@ -61,11 +61,10 @@
 #include "pages/pagesum.h"
 #include "pages/wal_chain.h"
 #include "record/entry.h"
-#include "record/manifest.h"
 #include "sqlite/formats.h"
-#include "state/multi_list.h"
 #include "state/state.h"
 #include "txn/admission.h"
+#include "txn/encode.h"
 #include "txn/encrypted.h"
 #include "txn/inside.h"
 #include "txn/lost.h"
@@ -75,215 +74,6 @@
 #include "txn/streaming.h"
 #include "txn/txn.h"
 #include "txn/waits.h"
-
-/* ---- encoding ----------------------------------------------------------------------------------- */
-
-/* The entries of a transaction. Its page images are read from the -wal or the overlay when an entry is due, straight
- * into that entry. commit.c decides when that is. */
-
-/* The position of the `i`-th unsent page among all pages of the transaction. */
-static uint32_t position(const struct wrep_commit *c, uint32_t i)
-{
-	assert(i < c->sending.unsent_count);
-	return c->sending.unsent ? c->sending.unsent[i] : i;
-}
-
-static uint32_t page_number(const struct wrep_commit *c, uint32_t i)
-{
-	return c->txn ? c->txn->images[position(c, i)].pgno : c->changes[position(c, i)].pgno;
-}
-
-/* Reads the image of the `i`-th page, and of up to `most - 1` that follow it in the overlay. Their number, or -errno. */
-static int read_images(struct wrep_commit *c, uint32_t i, uint32_t most, uint8_t *pages)
-	REQUIRES(c->db->lock)
-{
-	const uint32_t pgno = page_number(c, i);
-	struct wrep_db *db = c->db;
-	uint32_t count = 1;
-	size_t len;
-	ssize_t n;
-
-	if (c->txn) {
-		const struct wrep_wal_image *image = &c->txn->images[position(c, i)];
-
-		n = wrep_capture_image(db->capture, image, pages);
-		if (n < 0 || wrep_page_hash(pgno, pages, c->page_size) == image->hash)
-			return n < 0 ? (int)n : 1;
-		wrep_damagef(db->w, true,
-			     "commit refused: the disk has changed a page in the -wal database=%s",
-			     db->name);
-		return -EIO;
-	}
-	while (count < most && page_number(c, i + count) == pgno + count)
-		count++;
-	len = (size_t)count * c->page_size;
-	n = wrep_overlay_read(db->overlay, db->files[WREP_DB]->fd, pages, len,
-			      (uint64_t)(pgno - 1) * c->page_size);
-	if (n < 0)
-		return (int)n;
-	memset(pages + n, 0, len - (size_t)n);
-	return (int)count;
-}
-
-/* Reads the unsent images [from, from + e->image_count) into the entry. 0 or -errno. */
-static int fill_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from)
-	REQUIRES(c->db->lock)
-{
-	for (uint32_t i = 0, read = 0; i < e->image_count; i++) {
-		uint8_t *page = (uint8_t *)e->images + (size_t)i * c->page_size;
-		const uint32_t pgno = page_number(c, from + i);
-		const int rc = i < read ? 0 : read_images(c, from + i, e->image_count - i, page);
-
-		if (rc < 0)
-			return rc;
-		read += (uint32_t)rc;
-		wrep_entry_set_pgno(e, i, pgno);
-		if (pgno == 1 && c->mode != WREP_COMMIT_PLAIN) {
-			c->sets_wal_mode = true;
-			c->wal_mode = wrep_page1_is_wal(page);
-		}
-	}
-	return 0;
-}
-
-/* Encodes `e`, with the unsent images from number `from` on, into a new buffer. 0 or -errno. */
-static int encode_piece(struct wrep_commit *c, struct wrep_entry *e, uint32_t from,
-			struct rlog_buf **out) REQUIRES(c->db->lock)
-{
-	struct rlog_buf *buf = wrep_entry_alloc(e);
-	int rc = buf ? fill_piece(c, e, from) : -ENOMEM;
-
-	if (rc < 0)
-		rlog_buf_unref(buf);
-	else
-		*out = buf;
-	return rc;
-}
-
-static uint32_t images_per_entry(const struct wrep_commit *c)
-{
-	return c->page_size ? wrep_entry_images_max(c->page_size) : 1;
-}
-
-/* Sets `c->sending.parts` from what is still to be sent. */
-static void commit_count_parts(struct wrep_commit *c)
-{
-	const uint32_t per_entry = images_per_entry(c);
-	uint32_t group_max = 0;
-
-	if (c->member.count && c->page_size)
-		group_max = wrep_entry_group_images_max(c->page_size, c->member.count);
-	/* A COMMIT that drops pages has no room for images, and a group's entry little for each member: what
-	 * is too much for that goes ahead, all of it. */
-	c->sending.parts = c->sending.guessed;
-	if (c->sending.dropped_count || (c->member.count && c->sending.unsent_count > group_max))
-		c->sending.parts += (c->sending.unsent_count + per_entry - 1) / per_entry;
-	else if (c->sending.unsent_count && !c->member.count)
-		c->sending.parts += (c->sending.unsent_count - 1) / per_entry;
-}
-
-/* How many images the parts before `part` hold, not counting parts that were streamed ahead. */
-static uint32_t images_before(const struct wrep_commit *c, uint32_t part)
-{
-	uint64_t count = (uint64_t)(part - c->sending.guessed) * images_per_entry(c);
-
-	assert(part >= c->sending.guessed);
-	return count < c->sending.unsent_count ? (uint32_t)count : c->sending.unsent_count;
-}
-
-/* Encodes the next PAGES entry into a request for the caller to submit. 0 or -errno. */
-static int commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
-	REQUIRES(c->db->lock)
-{
-	uint32_t from = images_before(c, c->sending.out->next_part);
-	uint32_t count = images_before(c, c->sending.out->next_part + 1) - from;
-	struct wrep_entry e = {
-		.type = WREP_ENTRY_PAGES,
-		.db_id = c->db->id,
-		.origin = c->db->w->origin,
-		.sequence = c->sending.out->sequence,
-		.page_size = c->page_size,
-		.part = c->sending.out->next_part,
-		.image_count = count,
-		.plain = c->mode == WREP_COMMIT_PLAIN,
-	};
-	struct rlog_buf *buf;
-	int rc = encode_piece(c, &e, from, &buf);
-
-	assert(count > 0);
-	if (rc < 0)
-		return rc;
-	wrep_admission_sending(c, c->sending.unsent_count - from);
-	*out = wrep_outgoing_part(c->db, c->sending.out, buf);
-	if (!*out)
-		return -ENOMEM;
-	(*out)->format = wrep_entry_level(&e);
-	return 0;
-}
-
-/* Fills in the fields of the COMMIT entry of `c`, but not its images. For a member of a group,
- * commit_fill() adds those: it fails if the commit was given up, and rules that out afterwards. */
-static void commit_describe(const struct wrep_commit *c, struct wrep_entry *e) REQUIRES(c->db->lock)
-{
-	const unsigned level = rlog_format_needed(c->db->w->log);
-	struct timespec now;
-
-	memset(e, 0, WREP_ENTRY_NAMELESS_BYTES);
-	e->type = WREP_ENTRY_COMMIT;
-	e->db_id = c->db->id;
-	e->origin = c->db->w->origin;
-	e->sequence = c->sending.out->sequence;
-	e->page_size = c->page_size;
-	e->part = c->sending.parts;
-	e->image_count = c->sending.dropped_count
-				 ? 0
-				 : c->sending.unsent_count - images_before(c, c->sending.parts);
-	e->commit_mode = c->mode;
-	e->base_version = c->base_version;
-	e->checksum = c->checksum;
-	e->page_count = c->page_count;
-	e->total_pages = c->change_count;
-	e->dropped_count = c->sending.dropped_count;
-	e->plain = c->mode == WREP_COMMIT_PLAIN;
-	e->tail = c->tail;
-	e->joins = c->joins;
-	e->checks_directories =
-		!e->plain && !wrep_db_holds_database(c->db) && level >= RLOG_FORMAT_NAMES;
-	e->is_timed = !e->plain && level >= RLOG_FORMAT_TIMES;
-	clock_gettime(CLOCK_REALTIME, &now);
-	e->mtime_ns = e->is_timed ? now.tv_sec * (int64_t)RLOG_NS_PER_S + now.tv_nsec : c->mtime_ns;
-}
-
-static int commit_fill(struct wrep_commit *c, struct wrep_entry *e) REQUIRES(c->db->lock)
-{
-	int rc = c->sending.out->failed ? c->sending.out->failed
-					: fill_piece(c, e, images_before(c, c->sending.parts));
-
-	assert(c->member.count && !c->sending.sent);
-	assert(c->db->pending == c);
-	for (uint32_t i = 0; i < c->sending.dropped_count && !rc; i++)
-		wrep_entry_set_dropped(e, i, c->sending.dropped[i]);
-	c->sending.sent = !rc;
-	return rc;
-}
-
-static int commit_encode(struct wrep_commit *c, struct rlog_request **out) REQUIRES(c->db->lock)
-{
-	struct wrep_entry e;
-	int rc;
-
-	assert(c->sending.out->next_part == c->sending.parts && !c->sending.out->in_flight);
-	assert(!c->member.count);
-	commit_describe(c, &e);
-	rc = encode_piece(c, &e, images_before(c, c->sending.parts), &c->request.buf);
-	if (rc < 0)
-		return rc;
-	for (uint32_t i = 0; i < c->sending.dropped_count; i++)
-		wrep_entry_set_dropped(&e, i, c->sending.dropped[i]);
-	c->request.format = wrep_entry_level(&e);
-	*out = &c->request;
-	return 0;
-}
 
 /* ---- telling the outcome ------------------------------------------------------------------------ */
 
@@ -410,10 +200,7 @@ static int reserve(struct wrep_commit *c) REQUIRES(c->db->lock)
 	return rc;
 }
 
-/* Checks that a copy-on-write disk has room for the pages that a large commit overwrites. No call reserves that room, and once
- * committed it could only wait. Call it last, when its parts have taken theirs. Adds its bytes to `*total`, which has
- * those of the earlier members of its group. 0, or -ENOSPC with a log line. */
-static int admit_overwrite(const struct wrep_commit *c, uint64_t *total) REQUIRES(c->db->lock)
+int wrep_commit_admit_overwrite(const struct wrep_commit *c, uint64_t *total)
 {
 	const struct wrep_file *f = c->db->files[WREP_DB];
 	struct wrep_demand demand = {.name = c->db->name, .leaves = WREP_LEAVES_LITTLE};
@@ -484,9 +271,7 @@ static void tell_refused(struct wrep_commit *c, int result)
 	wrep_commit_end(c, result);
 }
 
-/* Frees a commit that is decided, and did not change this node's files. `refused`: it can never
- * take effect, so its parts need not be kept. No lock held. */
-static void commit_dismiss(struct wrep_commit *c, bool refused)
+void wrep_commit_dismiss(struct wrep_commit *c, bool refused)
 {
 	struct wrep_db *db = c->db;
 	struct wrep_outgoing *out = c->sending.out;
@@ -521,10 +306,7 @@ static bool may_send_again(struct wrep_db *db, struct wrep_commit *c) REQUIRES(d
 	       wrep_now_ms() - c->sending.lost_ms < timeout_ms;
 }
 
-/* Prepares to send the whole commit again, because its parts did not all reach the log in one term,
- * so that it can never take effect. False: this node does not delegate, or it is too late for the
- * transaction. wrep_txn_unlock() is to follow. */
-static bool commit_rewind(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
+bool wrep_commit_rewind(struct wrep_db *db, struct wrep_commit *c)
 {
 	struct wrep_outgoing *out =
 		may_send_again(db, c) ? wrep_outgoing_new(db->w, &source) : NULL;
@@ -546,7 +328,7 @@ static bool commit_rewind(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db
 	c->sending.unsent_count = c->change_count;
 	c->sending.sent = c->member.started = c->member.arrived = false;
 	c->sending.repetitions++;
-	commit_count_parts(c);
+	wrep_commit_count_parts(c);
 	return true;
 }
 
@@ -556,7 +338,7 @@ bool wrep_commit_send_again(struct wrep_commit *c)
 	bool again;
 
 	pthread_mutex_lock(&db->lock);
-	again = c->sending.parts && commit_rewind(db, c);
+	again = c->sending.parts && wrep_commit_rewind(db, c);
 	wrep_txn_unlock(db);
 	return again;
 }
@@ -586,7 +368,7 @@ static struct rlog_request *next(struct wrep_db *db)
 	bool part;
 	int rc;
 
-	if (c->sending.out->is_lost && !c->member.count && !commit_rewind(db, c))
+	if (c->sending.out->is_lost && !c->member.count && !wrep_commit_rewind(db, c))
 		c->sending.out->is_lost = false;
 	if (c->sending.sent || c->sending.out->failed)
 		return NULL;
@@ -597,9 +379,9 @@ static struct rlog_request *next(struct wrep_db *db)
 		return NULL; /* its turn comes; its COMMIT goes into the entry of all members */
 	if (c->sending.out->in_flight >= (part ? window(db->w, c->sending.out) : 1))
 		return NULL;
-	rc = part ? 0 : admit_overwrite(c, &(uint64_t){0});
+	rc = part ? 0 : wrep_commit_admit_overwrite(c, &(uint64_t){0});
 	if (rc >= 0)
-		rc = part ? commit_encode_part(c, &req) : commit_encode(c, &req);
+		rc = part ? wrep_commit_encode_part(c, &req) : wrep_commit_encode(c, &req);
 	if (rc < 0) {
 		wrep_outgoing_fail(db, c->sending.out, rc);
 		return NULL;
@@ -783,7 +565,7 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	c->base_version = db->state.version;
 	c->checksum = wrep_pagesum_preview(&db->state.sum, c->page_size, c->page_count, c->changes,
 					   c->change_count);
-	commit_count_parts(c);
+	wrep_commit_count_parts(c);
 	assert(c->sending.unsent_count <= c->change_count);
 	assert(c->sending.guessed == c->sending.out->next_part);
 	if (c->sending.parts && others_are_busy(db))
@@ -996,276 +778,4 @@ int wrep_refuse_large(struct wrep_db *db)
 		  "with a larger --max-transaction",
 		  (unsigned long long)(db->w->config.max_transaction_bytes >> 20), db->name);
 	return -ENOSPC;
-}
-
-/* ---- several databases -------------------------------------------------------------------------- */
-
-/* A transaction over several databases on its way through Raft.
- *
- * In the good case its super-journal is being removed (txn/super_journal.c). Each database that has something to commit
- * gets a struct wrep_commit, which makes its transaction the undecided one there, as for one database. What
- * does not fit one entry together goes ahead in PAGES, one database after the other; when all are delivered
- * a GROUP entry follows, with the COMMIT of each. It takes effect if each of these COMMITs would: decided in
- * one go under the locks of all (deliver.c), from nothing but the log, so alike on every node. Where it
- * does, the overlays go into the files in one work of the applier's; where it does not, all is as before.
- * A transaction that turns out to be one over a single database commits by a plain COMMIT.
- */
-
-static void tell_group(struct wrep_multi_commit *g, int result)
-{
-	g->op->done(g->op, result);
-	free(g);
-}
-
-static void dismiss(struct wrep_multi_commit *g, bool refused, int result)
-{
-	for (uint32_t i = 0; i < g->count; i++)
-		commit_dismiss(g->members[i], refused);
-	tell_group(g, result);
-}
-
-void wrep_multi_commit_end(struct wrep_multi_commit *g, int result)
-{
-	dismiss(g, false, result); /* the entry has consumed any parts */
-}
-
-void wrep_multi_commit_done(struct wrep_multi_commit *g)
-{
-	tell_group(g, 0);
-}
-
-/* Answers and frees a group of one member, when that member's commit is decided. */
-static void alone_done(struct wrep_op *op, int result)
-{
-	tell_group((struct wrep_multi_commit *)((char *)op -
-						offsetof(struct wrep_multi_commit, alone)),
-		   result);
-}
-
-/* Called by raftlog if the GROUP entry is refused, or its outcome is unknown: fails all members. */
-static void group_refused(struct rlog_request *req, enum rlog_outcome outcome)
-{
-	struct wrep_multi_commit *g = (struct wrep_multi_commit *)req;
-
-	wrep_watcher_failed(g->w, req, outcome);
-	if (outcome == RLOG_UNKNOWN)
-		wrep_logf(g->w, 'W',
-			  "commit outcome unknown: no majority answered in time, or this node is "
-			  "catching up; the application got EIO databases=%u first=%s",
-			  g->count, g->members[0]->db->name);
-	else if (wrep_commit_error(req, outcome) == -EIO)
-		wrep_commit_report_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
-	for (uint32_t i = 0; i < g->count && outcome == RLOG_UNKNOWN; i++)
-		wrep_commit_doubt(g->members[i]->db);
-	dismiss(g, outcome == RLOG_REFUSED, wrep_commit_error(req, outcome));
-}
-
-/* Encodes the GROUP entry into `g->request`, once all parts are delivered. 0 or -errno. */
-static int encode(struct wrep_multi_commit *g)
-{
-	struct wrep_entry *members = calloc(g->count, sizeof *members);
-	uint64_t overwritten_bytes = 0;
-	int rc = members ? 0 : -ENOMEM;
-
-	for (uint32_t i = 0; i < g->count && !rc; i++) {
-		struct wrep_commit *c = g->members[i];
-
-		pthread_mutex_lock(&c->db->lock);
-		commit_describe(c, &members[i]);
-		rc = admit_overwrite(c, &overwritten_bytes);
-		pthread_mutex_unlock(&c->db->lock);
-	}
-	if (!rc) {
-		g->request.buf = wrep_entry_alloc_group(members, g->count);
-		rc = g->request.buf ? 0 : -ENOMEM;
-	}
-	for (uint32_t i = 0; i < g->count && !rc; i++) {
-		struct wrep_db *db = g->members[i]->db;
-
-		pthread_mutex_lock(&db->lock);
-		rc = commit_fill(g->members[i], &members[i]);
-		pthread_mutex_unlock(&db->lock);
-	}
-	free(members);
-	if (rc) {
-		rlog_buf_unref(g->request.buf);
-		g->request.buf = NULL;
-	}
-	return rc;
-}
-
-static int failure(struct wrep_commit *c)
-{
-	int rc;
-
-	pthread_mutex_lock(&c->db->lock);
-	rc = c->sending.out->failed;
-	pthread_mutex_unlock(&c->db->lock);
-	return rc;
-}
-
-static bool has_lost_parts(const struct wrep_multi_commit *g)
-{
-	bool lost = false;
-
-	for (uint32_t i = 0; i < g->count && !lost; i++) {
-		pthread_mutex_lock(&g->members[i]->db->lock);
-		lost = g->members[i]->sending.out->is_lost;
-		pthread_mutex_unlock(&g->members[i]->db->lock);
-	}
-	return lost;
-}
-
-/* Prepares to resend every member, because all parts must be of one term. False: one cannot, so the group has to end. */
-static bool rewind_all(struct wrep_multi_commit *g)
-{
-	bool again = true;
-
-	for (uint32_t i = 0; i < g->count && again; i++) {
-		struct wrep_db *db = g->members[i]->db;
-
-		pthread_mutex_lock(&db->lock);
-		again = commit_rewind(db, g->members[i]);
-		wrep_txn_unlock(db);
-	}
-	g->current = 0;
-	return again;
-}
-
-static void parts_done(struct wrep_commit *c);
-
-/* Submits the next member's parts, or the GROUP entry after the last. A failure ends the group. */
-static void go_on(struct wrep_multi_commit *g)
-{
-	int rc = g->current ? failure(g->members[g->current - 1]) : 0;
-
-	assert(g->count > 1);
-	if (has_lost_parts(g))
-		rc = rewind_all(g) ? 0 : -EIO;
-	while (!rc && g->current < g->count) {
-		struct wrep_commit *c = g->members[g->current++];
-
-		if (c->sending.parts) {
-			pthread_mutex_lock(&c->db->lock);
-			c->member.started = true;
-			wrep_txn_unlock(c->db); /* parts_done() follows */
-			return;
-		}
-	}
-	if (!rc)
-		rc = encode(g);
-	if (rc == -EIO)
-		wrep_commit_report_refused(g->members[0]->db, WREP_REFUSED_NO_LEADER);
-	if (rc) {
-		dismiss(g, true, rc);
-		return;
-	}
-	g->request.done = group_refused;
-	wrep_watcher_submit(g->w, &g->request);
-}
-
-static void parts_done(struct wrep_commit *c)
-{
-	assert(c->member.group->members[c->member.group->current - 1] == c);
-	go_on(c->member.group);
-}
-
-bool wrep_multi_commit_send_again(struct wrep_multi_commit *g)
-{
-	bool has_parts = false;
-
-	for (uint32_t i = 0; i < g->count; i++)
-		has_parts = has_parts || g->members[i]->sending.parts;
-	if (!has_parts || !rewind_all(g))
-		return false;
-	go_on(g);
-	return true;
-}
-
-/* Starts the commit of `db` as member `at`. WREP_PENDING, 0 (nothing to commit) or -errno. */
-static int add_member(struct wrep_multi_commit *g, struct wrep_db *db, uint32_t at)
-{
-	struct wrep_commit *c = calloc(1, sizeof *c);
-	int rc;
-
-	if (!c)
-		return -ENOMEM;
-	c->member.group = g;
-	c->member.count = g->count;
-	c->member.parts_done = parts_done;
-	c->trigger = WREP_TRIGGER_TRUNCATE; /* to nothing: super_journal.c says why */
-	pthread_mutex_lock(&db->lock);
-	if (db->overlay) {
-		rc = wrep_commit_overlay(db, c);
-	} else {
-		free(c);
-		rc = -EIO; /* it has been lost since it was found */
-	}
-	if (rc == WREP_PENDING) {
-		g->members[at] = c;
-		g->request.urgent |= c->request.urgent;
-	}
-	wrep_txn_unlock(db); /* of the member nothing is submitted yet */
-	return rc;
-}
-
-int wrep_multi_commit_start(struct wrep *w, struct wrep_db **dbs, size_t count, struct wrep_op *op)
-{
-	struct wrep_multi_commit *g = calloc(1, sizeof *g + count * sizeof g->members[0]);
-	uint32_t members = 0;
-	int rc = g ? 0 : -ENOMEM;
-
-	if (g) {
-		g->w = w;
-		g->op = op;
-		g->count = (uint32_t)count; /* an upper bound, which sizes each member's share */
-	}
-	for (size_t i = 0; i < count && rc >= 0; i++) {
-		assert(!i || dbs[i - 1]->id <= dbs[i]->id);
-		rc = add_member(g, dbs[i], members);
-		members += rc == WREP_PENDING;
-	}
-	if (rc < 0 || !members) {
-		for (uint32_t i = 0; i < members; i++)
-			commit_dismiss(g->members[i], true);
-		free(g);
-		return rc < 0 ? rc : 0;
-	}
-	g->count = members;
-	if (members == 1) {
-		struct wrep_commit *c = g->members[0];
-
-		g->alone.done = alone_done;
-		pthread_mutex_lock(&c->db->lock);
-		c->member.group = NULL;
-		c->member.count = 0;
-		c->op = &g->alone;
-		wrep_txn_unlock(c->db);
-	} else {
-		go_on(g);
-	}
-	return WREP_PENDING;
-}
-
-/* ---- what took effect ---------------------------------------------------------------------------- */
-
-int wrep_multi_commits_note(struct wrep *w, struct wrep_manifest *m)
-{
-	int rc;
-
-	pthread_mutex_lock(&w->delivery.lock);
-	/* The entry at which a node has failed counts as delivered, but its verdict may be missing. */
-	if (wrep_stopping(w) && !wrep_delivers(w))
-		rc = -EBUSY;
-	else
-		rc = wrep_multi_list_note(&w->state->multi, atomic_load(&w->delivery.last), m);
-	pthread_mutex_unlock(&w->delivery.lock);
-	return rc;
-}
-
-void wrep_multi_commits_forget(struct wrep *w, uint64_t index)
-{
-	pthread_mutex_lock(&w->delivery.lock);
-	wrep_multi_list_forget(&w->state->multi, index);
-	pthread_mutex_unlock(&w->delivery.lock);
 }

@@ -147,7 +147,21 @@ void wrep_commit_report_refused(struct wrep_db *db, enum wrep_commit_refusal ref
  * may refuse a transaction of exactly the limit. */
 int wrep_refuse_large(struct wrep_db *db);
 
-/* ---- several databases -------------------------------------------------------------------------- */
+/* ---- what group.c needs of each member ---------------------------------------------------------- */
+
+/* Checks that a copy-on-write disk has room for the pages that a large commit overwrites. No call reserves that room, and once
+ * committed it could only wait. Call it last, when its parts have taken theirs. Adds its bytes to `*total`, which has
+ * those of the earlier members of its group. 0, or -ENOSPC with a log line. */
+int wrep_commit_admit_overwrite(const struct wrep_commit *c, uint64_t *total) REQUIRES(c->db->lock);
+/* Frees a commit that is decided, and did not change this node's files. `refused`: it can never
+ * take effect, so its parts need not be kept. No lock held. */
+void wrep_commit_dismiss(struct wrep_commit *c, bool refused);
+/* Prepares to send the whole commit again, because its parts did not all reach the log in one term,
+ * so that it can never take effect. False: this node does not delegate, or it is too late for the
+ * transaction. wrep_txn_unlock() is to follow. */
+bool wrep_commit_rewind(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock);
+
+/* ---- several databases: group.c ----------------------------------------------------------------- */
 
 struct wrep_multi_commit {
 	struct rlog_request request; /* first */
