@@ -72,6 +72,7 @@ walrepl_sources = files(
   'db/announce.c',
   'db/attach.c',
   'db/backlog.c',
+  'db/check.c',
   'db/difference.c',
   'db/dir_times.c',
   'db/directory.c',

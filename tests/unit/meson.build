@@ -89,6 +89,7 @@ unit_tests = {
   'test_walrepl_backlog': [walrepl_inside, threads],
   'test_walrepl_capture': [walrepl_inside],
   'test_walrepl_capture_hostile': [walrepl_inside],
+  'test_walrepl_check': [walrepl_inside],
   'test_walrepl_cipher': [walrepl_inside],
   'test_walrepl_confirmations': [walrepl_inside],
   'test_walrepl_watches': [walrepl_inside],

@@ -227,6 +227,7 @@ void wrep_db_detach(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	assert(!wrep_db_is_fenced(db));
 	db->conn = NULL;
+	wrep_db_check(db);
 	pthread_mutex_unlock(&db->lock);
 	if (++closed_conns % TRIM_CONNS == 0)
 		malloc_trim(0);

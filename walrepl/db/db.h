@@ -334,6 +334,10 @@ struct wrep_db {
 	char first_name[];
 };
 
+/* Asserts which states of the file exclude or imply each other (db/check.c). Call it after a change of state, but not for
+ * each commit. It holds whenever the lock is released. */
+void wrep_db_check(const struct wrep_db *db) REQUIRES(db->lock);
+
 /* For changing db->extra. Aborts without memory, as wrep_work_make() does. */
 struct wrep_extra *wrep_db_extra(struct wrep_db *db) REQUIRES(db->lock);
 

@@ -226,6 +226,7 @@ int wrep_difference_begin(struct wrep_db *db)
 	*d = (struct wrep_difference){.db = db, .base = base, .fd = -1};
 	discard(d);
 	wrep_db_extra(db)->difference = d;
+	wrep_db_check(db);
 	return 0;
 }
 

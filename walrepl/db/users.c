@@ -65,6 +65,7 @@ void wrep_users_lose(struct wrep_db *db)
 	db->users.connections = db->users.byte_writers = 0;
 	wrep_users_note_reader(db, NULL, 0);
 	db->users.by_sqlite = db->users.wrote_header = db->users.has_uploader = false;
+	wrep_db_check(db);
 }
 
 void wrep_users_note_header(struct wrep_db *db)

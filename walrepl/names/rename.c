@@ -487,6 +487,7 @@ static void let_go(struct wrep_db *db)
 
 	pthread_mutex_lock(&db->lock);
 	db->names.removal_applied = true;
+	wrep_db_check(db);
 	f = wrep_db_file(db, WREP_DB);
 	wrep_plain_let_go(db);
 	wrep_txn_removed(db);

@@ -856,6 +856,7 @@ static void retire(struct wrep_db *db, const char *cause)
 			  cause, db->name);
 	wrep_db_end(db, WREP_RETIRED);
 	wrep_difference_end(db);
+	wrep_db_check(db);
 	file[0] = db->files[WREP_DB] ? wrep_file_ref(db->files[WREP_DB]) : NULL;
 	file[1] = db->files[WREP_WAL] ? wrep_file_ref(db->files[WREP_WAL]) : NULL;
 	wrep_previous_revoke(db, file[0], db->files[WREP_SHM]);

@@ -679,6 +679,7 @@ static int return_to_service(struct repair *r)
 	LOCK_SCOPE(db->lock);
 	db->local.damaged = db->local.lost = db->local.is_suspect = false;
 	db->local.obstacle = WREP_REPAIR_NONE;
+	wrep_db_check(db);
 	return 0;
 }
 

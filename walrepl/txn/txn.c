@@ -238,7 +238,6 @@ void wrep_txn_check(const struct wrep_db *db)
 	assert(t->state != WREP_TXN_UNDONE || (!db->overlay && t->kind == WREP_TXN_UNJOURNALED));
 	assert(t->state != WREP_TXN_ABORTING || wrep_txn_lacks_journal(db));
 	assert(wrep_txn_is_plain(db) || !owner || !LIST_NEXT(owner, writers));
-	assert(db->local.version <= db->state.version || wrep_db_is_kept(db));
 }
 
 int wrep_txns_new(struct wrep *w)

@@ -73,8 +73,10 @@ static void check(void *mutex)
 {
 	const struct watched *watched = find((uintptr_t)mutex - offsetof(struct wrep_db, lock));
 
-	if (watched)
-		wrep_txn_check(watched->db);
+	if (!watched)
+		return;
+	wrep_db_check(watched->db);
+	wrep_txn_check(watched->db);
 }
 
 void invariants_begin(void)
