@@ -5,11 +5,11 @@
  * backing -wal (and from that write), become one COMMIT entry, and the write waits. Rollback mode: the
  * pages are in the overlay, and what waits is the removal, truncation or zeroing of the journal.
  *
- * A transaction that does not fit one entry is preceded by PAGES entries. They are read and submitted
- * a few at a time: each that is delivered back to this node makes room for the next one. When all
+ * A transaction that does not fit one entry is preceded by PAGES entries, its *parts*. They are read and
+ * submitted a few at a time: each that is delivered back to this node makes room for the next one. When all
  * have been delivered, the COMMIT follows by itself.
  *
- *   PAGES 0 ..    delivered | in flight, at most WINDOW_PARTS | not read yet        COMMIT
+ *   PAGES 0 ..    delivered | in flight, at most window()     | not read yet        COMMIT
  *                           next_part - in_flight             next_part
  *
  * Of a very large one most parts have left before, while it was being written (txn/streaming.c): then the window
@@ -580,7 +580,7 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	return 0;
 }
 
-/* ---- the two modes ------------------------------------------------------------------------------- */
+/* ---- where a commit begins: in the -wal, or in the overlay --------------------------------------- */
 
 int wrep_commit_wal(struct wrep_db *db, const struct wrep_wal_txn *txn, struct wrep_op *op)
 {

@@ -49,7 +49,7 @@ struct wrep_commit_member {
 /* How far the submission of a commit's entries has come. db->lock guards it. */
 struct wrep_commit_sending {
 	struct wrep_outgoing *out;
-	uint32_t guessed;      /* parts that left before the transaction was complete */
+	uint32_t guessed;      /* parts streamed before the transaction was complete */
 	uint32_t *unsent;      /* which of the images are not in them; NULL: all */
 	uint32_t unsent_count; /* how many these are */
 	uint32_t *dropped;     /* pages that are in them and not of the transaction */

@@ -1,12 +1,12 @@
-/* A transaction over several databases on its way through Raft.
+/* Commits a transaction over several databases as one *group*, of which each database is a *member*.
  *
  * In the good case its super-journal is being removed (txn/super_journal.c). Each database that has something to commit
  * gets a struct wrep_commit, which makes its transaction the undecided one there, as for one database. What
  * does not fit one entry together goes ahead in PAGES, one database after the other; when all are delivered
  * a GROUP entry follows, with the COMMIT of each. It takes effect if each of these COMMITs would: decided in
  * one go under the locks of all (deliver.c), from nothing but the log, so alike on every node. Where it
- * does, the overlays go into the files in one work of the applier's; where it does not, all is as before.
- * A transaction that turns out to be one over a single database commits by a plain COMMIT.
+ * does, the overlays go into the files in one job of the applier; where it does not, all is as before.
+ * A transaction that turns out to be one over a single database commits by a COMMIT alone.
  */
 #include <assert.h>
 #include <errno.h>
