@@ -114,6 +114,7 @@ unit_tests = {
   'test_walrepl_name_tree': [walrepl_inside],
   'test_walrepl_work': [walrepl_inside, threads],
   'test_walrepl_names': [walrepl_inside],
+  'test_walrepl_extents': [walrepl_inside],
   'test_walrepl_overlay': [walrepl_inside],
   'test_walrepl_pagesum': [walrepl_inside],
   'test_walrepl_superseded': [walrepl_inside],

@@ -30,6 +30,7 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/journal.h"
 #include "db/namesakes.h"
 #include "db/permission.h"
 #include "db/shm.h"
@@ -226,6 +227,7 @@ static bool end_journal(struct wrep_db *db) REQUIRES(db->lock)
 
 	if (fd < 0 && unlinkat(dir_fd, name, 0) < 0)
 		return false;
+	wrep_journal_forget(db->files[WREP_JOURNAL]);
 	if (fd < 0 || db->extra->journal.is_open)
 		wrep_db_forget_file(db, WREP_JOURNAL);
 	return true;

@@ -64,8 +64,11 @@ struct wrep_file {
 	bool passing;		 /* it stands in for a database's: db/files.h */
 	void (*freed)(struct wrep_file *f); /* NULL: nobody is to be told */
 	struct wrep_linger *linger;	    /* db->lock: owned, or NULL; see db/files.h */
-	/* WREP_LOCAL, which has no db: local/local.h */
-	struct wrep *w;
+	union {
+		struct wrep_extents
+			*extents; /* WREP_JOURNAL, db->lock: owned, or NULL; db/journal.h */
+		struct wrep *w;	  /* WREP_LOCAL, which has no db: local/local.h */
+	};
 	struct wrep_local *local;	    /* owned by `freed` */
 	_Atomic(struct wrep_file *) became; /* the replicated file that it is now; a reference */
 	char own_name[];

@@ -17,6 +17,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/held.h"
+#include "db/journal.h"
 #include "db/namesakes.h"
 #include "db/sides.h"
 #include "db/table.h"
@@ -72,6 +73,7 @@ void wrep_file_unref(struct wrep_file *f)
 		end_lingering(f);
 	if (f->fd >= 0)
 		close(f->fd);
+	wrep_journal_forget(f);
 	wrep_db_unref(f->db);
 	if (f->freed)
 		f->freed(f);

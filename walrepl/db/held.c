@@ -115,6 +115,15 @@ bool wrep_held_allows(const struct wrep_db *db, uint32_t pgno, const uint8_t *pa
 		!memcmp(page, page + 1, db->state.sum.page_size - 1));
 }
 
+bool wrep_held_has_cut_page(const struct wrep_db *db, uint32_t pgno)
+{
+	const struct wrep_superseded *s = &db->extra->superseded;
+
+	return pgno > db->state.sum.page_count && has_history(db) &&
+	       !wrep_held_lacks_file_version(db) && wrep_superseded_has_cut(s, pgno) &&
+	       !wrep_superseded_lacks(s, pgno);
+}
+
 bool wrep_held_is_copied(const struct wrep_db *db, uint32_t pgno)
 {
 	const uint64_t *copied = wrep_numbers_find(&db->extra->copied_pages, pgno);

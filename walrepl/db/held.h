@@ -36,6 +36,8 @@ bool wrep_held_was_committed(const struct wrep_db *db, uint32_t pgno, uint64_t h
 /* May the database file hold `page`, whose hash is `hash`? Any content passes for a page that was never written. */
 bool wrep_held_allows(const struct wrep_db *db, uint32_t pgno, const uint8_t *page, uint64_t hash)
 	REQUIRES(db->lock);
+/* Has a newer commit cut off this page of the file? Then it is one that was committed, or zeros after a checkpoint. */
+bool wrep_held_has_cut_page(const struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock);
 /* Has a checkpoint written the newest content of the page? */
 bool wrep_held_is_copied(const struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock);
 

@@ -2,11 +2,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <sys/param.h>
 #include "base/attr.h"
 #include "base/phase.h"
 #include "closes.h"
 #include "db/directory.h"
 #include "db/files.h"
+#include "db/journal.h"
 #include "db/links.h"
 #include "db/sides.h"
 #include "db/table.h"
@@ -124,6 +126,8 @@ int wrep_db_file_stat(struct wrep_file *f, struct stat *st)
 			st->st_mtim = wrep_attr_time(db->state.mtime_ns, false);
 		if (f->kind == WREP_DB)
 			wrep_growth_limit(db, st);
+		if (f->kind == WREP_JOURNAL) /* or a rollback would end early, without an error */
+			st->st_size = MAX(st->st_size, (off_t)wrep_journal_written_end(f));
 	} else if (!rc) {
 		/* SQLite has closed its -wal before it, or we, removed the name. */
 		stale = f->kind == WREP_WAL || (f->kind == WREP_DB && f->lost) ||

@@ -2,8 +2,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
-#include <unistd.h>
 #include "base/report.h"
+#include "db/journal.h"
 #include "db/links.h"
 #include "db/users.h"
 #include "file/ops.h"
@@ -139,7 +139,7 @@ static int journal_write(const struct wrep_write *w)
 	if (rc == 0)
 		rc = wrep_super_admit_write(db, w->len, w->off, w->op);
 	if (rc == 0)
-		rc = rlog_write_all(f->fd, w->bytes, w->len, w->off);
+		rc = wrep_journal_write(f, w->bytes, w->len, w->off);
 	if (rc == 0)
 		rc = wrep_super_check_written(db, w->bytes, w->len, w->off);
 	wrep_txn_unlock(db);
@@ -160,8 +160,8 @@ static int journal_truncate(const struct wrep_write *w)
 		rc = end_journal(db, &how, w->op);
 	else
 		rc = wrep_journal_admit_cut(db, w->off);
-	if (!rc && ftruncate(f->fd, (off_t)w->off) < 0)
-		rc = -errno;
+	if (!rc)
+		rc = wrep_journal_cut(f, w->off);
 	wrep_txn_unlock(db);
 	return rc;
 }

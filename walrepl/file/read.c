@@ -4,10 +4,13 @@
 #include <sys/stat.h>
 #include "db/db.h"
 #include "db/files.h"
+#include "db/journal.h"
 #include "file/file.h"
 #include "pages/overlay.h"
 #include "repair/page_check.h"
 #include "repair/wal_check.h"
+#include "txn/abort.h"
+#include "txn/sender.h"
 #include "whole.h"
 
 /* Where a read of a regular file that begins now has to end. The applier writes whole pages, a long run from its end, and then
@@ -21,6 +24,24 @@ static uint64_t readable_end(const struct wrep_file *f) REQUIRES(f->db->lock)
 	if (f->db->local.is_padded && f->db->files[WREP_DB] == f)
 		wrep_growth_limit(f->db, &st);
 	return (uint64_t)st.st_size;
+}
+
+/* Checks what a read of a -journal or a -wal has of uncommitted writes. Their writer would build on it: a rollback commits
+ * whatever the journal gives it, and a page in the -wal may be changed again. Returns as wrep_extents_check(). */
+static int check_uncommitted(struct wrep_file *f, const struct wrep_piece *piece, size_t len)
+{
+	struct wrep_db *db = f->db;
+	int rc = 0;
+
+	pthread_mutex_lock(&db->lock);
+	if (f->kind == WREP_JOURNAL)
+		rc = wrep_journal_check_read(f, piece, len);
+	else if (db->files[WREP_WAL] == f && db->capture)
+		rc = wrep_capture_check_read(db->capture, piece, len);
+	if (rc == -EBADMSG)
+		wrep_txn_abort_damaged(db);
+	wrep_txn_unlock(db);
+	return rc;
 }
 
 ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
@@ -69,6 +90,12 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 		wrep_found_repair(db, &found);
 		if (found.damaged || found.lacks_memory)
 			return found.damaged ? -EBADMSG : -ENOMEM;
+	}
+	if (n >= 0 && f->kind != WREP_DB) {
+		const int rc = check_uncommitted(f, &(struct wrep_piece){buf, (size_t)n, off}, len);
+
+		if (rc)
+			return rc;
 	}
 	if (n < 0)
 		return n == -EIO && f->kind == WREP_DB ? -EBADMSG : n;

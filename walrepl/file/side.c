@@ -6,6 +6,7 @@
 #include "base/attr.h"
 #include "base/report.h"
 #include "db/files.h"
+#include "db/journal.h"
 #include "db/previous.h"
 #include "db/sides.h"
 #include "db/users.h"
@@ -58,7 +59,10 @@ static int empty(struct wrep_file *f, const struct wrep_side_checks *checks) REQ
 	if (!st.st_size)
 		return 0;
 	rc = checks->admit_emptying(f);
-	return !rc && ftruncate(f->fd, 0) < 0 ? -errno : rc;
+	if (rc)
+		return rc;
+	wrep_journal_forget(f);
+	return ftruncate(f->fd, 0) < 0 ? -errno : 0;
 }
 
 static int open_checked(struct wrep_file *f, int flags, struct wrep_op *op,

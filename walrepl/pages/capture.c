@@ -67,6 +67,7 @@ void wrep_capture_close(struct wrep_capture *c)
 		return;
 	wrep_wal_chain_close(&c->chain);
 	wrep_wal_writes_close(&c->writes);
+	wrep_extents_clear(&c->uncommitted);
 	free(c->held);
 	free(c->txn.images);
 	free(c->content.slots);
@@ -77,6 +78,7 @@ void wrep_capture_forget(struct wrep_capture *c)
 {
 	assert(!c->undecided);
 	c->chain.loaded = false;
+	wrep_extents_clear(&c->uncommitted);
 }
 
 int wrep_capture_write_failed(struct wrep_capture *c, uint64_t off)
@@ -87,6 +89,7 @@ int wrep_capture_write_failed(struct wrep_capture *c, uint64_t off)
 	int rc;
 
 	assert(!c->undecided);
+	wrep_extents_clear(&c->uncommitted);
 	wrep_wal_writes_fail(&c->writes, off);
 	wrep_wal_chain_reset(&c->chain);
 	rc = wrep_wal_chain_load(&c->chain);
@@ -298,6 +301,7 @@ static int spoil(struct wrep_capture *c, const struct wrep_wal_write *w, uint64_
 		c->size_before = end;
 	c->spoiled = (struct wrep_spoiled){gap, end, (uint8_t)(bytes[0] + 1)};
 	memset(bytes, c->spoiled.byte, end - gap);
+	wrep_extents_forget(&c->uncommitted, c->chain.fd, gap, end);
 	return rlog_write_all(c->chain.fd, bytes, end - gap, gap);
 }
 
@@ -417,11 +421,25 @@ int wrep_capture_write(struct wrep_capture *c, const void *buf, size_t len, uint
 	memcpy(c->before, c->chain.header_bytes, sizeof(c->before));
 	c->before_committed = c->chain.committed;
 	rc = judge(c, &w, txn);
+	if (rc == 0) {
+		wrep_extents_forget(&c->uncommitted, c->chain.fd, off, off + len);
+		wrep_extents_add(&c->uncommitted, buf, len, off);
+	}
 	if (rc < 0)
 		wrep_wal_writes_fail(&c->writes, off);
 	if (rc < 0 && rc != -EPERM)
 		wrep_wal_chain_reset(&c->chain);
 	return rc;
+}
+
+int wrep_capture_check_read(struct wrep_capture *c, const struct wrep_piece *piece, size_t len)
+{
+	return wrep_extents_check(&c->uncommitted, c->chain.fd, piece, len);
+}
+
+bool wrep_capture_is_damaged(const struct wrep_capture *c)
+{
+	return c->uncommitted.has_found_damage;
 }
 
 bool wrep_capture_lacks_header(struct wrep_capture *c, uint64_t off)
@@ -540,6 +558,7 @@ int wrep_capture_committed(struct wrep_capture *c)
 	int rc;
 
 	assert(c->undecided);
+	wrep_extents_clear(&c->uncommitted);
 	rc = rlog_write_all(c->chain.fd, c->held, c->held_len, c->held_off);
 	if (rc == -ENOSPC || rc == -EDQUOT)
 		return -ENOSPC;
@@ -599,6 +618,7 @@ int wrep_capture_truncate(struct wrep_capture *c, uint64_t size)
 	old_size = c->chain.size;
 	c->chain.size = size;
 	wrep_wal_writes_cut(&c->writes, size);
+	wrep_extents_forget(&c->uncommitted, c->chain.fd, size, UINT64_MAX);
 	if (size < WREP_WAL_HEADER_BYTES) {
 		wrep_wal_chain_drop_frames(&c->chain);
 		return 0;

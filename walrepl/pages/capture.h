@@ -10,6 +10,7 @@
 #define WALREPL_PAGES_CAPTURE_H
 
 #include <stdbool.h>
+#include "pages/extents.h"
 #include "pages/pagesum.h"
 #include "sqlite/formats.h"
 #include "walrepl.h"
@@ -41,6 +42,10 @@ void wrep_capture_close(struct wrep_capture *c);
  * recovery). It resumes at the committed end if the last committed frame is still there, else at the start.
  * Every valid chain through a commit frame counts as committed. Not while a transaction is undecided. */
 void wrep_capture_forget(struct wrep_capture *c);
+/* Checks a read against the writes since the last commit, as wrep_extents_check() does. */
+int wrep_capture_check_read(struct wrep_capture *c, const struct wrep_piece *piece, size_t len);
+/* Has such a check found damage? */
+bool wrep_capture_is_damaged(const struct wrep_capture *c);
 
 /* Judges an application's write of `len` bytes at `off` to the -wal; the backing file does not hold them yet.
  * A write that holds several commit frames makes one transaction, which leads to the last of them; what it holds

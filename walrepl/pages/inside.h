@@ -3,6 +3,7 @@
 #define WALREPL_PAGES_INSIDE_H
 
 #include "pages/capture.h"
+#include "pages/extents.h"
 #include "pages/wal_chain.h"
 #include "pages/wal_writes.h"
 
@@ -18,7 +19,8 @@ struct wrep_capture {
 	} content;
 
 	struct wrep_wal_writes writes;
-	struct wrep_spoiled spoiled; /* by the last write */
+	struct wrep_extents uncommitted; /* the writes that have passed since the last commit */
+	struct wrep_spoiled spoiled;	 /* by the last write */
 
 	/* The header, and the number of committed frames, before the last write. */
 	bool before_valid;

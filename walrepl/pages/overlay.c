@@ -15,8 +15,8 @@
  * The temporary file begins in memory: to make one on the disk, and to remove it, costs a file system more than a small
  * transaction, or a small file, and may wait for its journal.
  *
- * The pages of a long sequential write are hashed as they arrive. Otherwise the commit would read all of them again, in one
- * request that keeps its thread from other requests.
+ * On the disk, each write is hashed as it arrives, and each read is checked (extents.h). That also spares the commit from reading
+ * all pages again, in one request that keeps its thread from other requests.
  */
 #include "base/io.h"
 #include "pages/overlay.h"
@@ -28,18 +28,16 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
-#include "base/array.h"
 #include "base/holes.h"
-#include "pages/pagesum.h"
+#include "pages/extents.h"
 #include "spare_inodes.h"
 
 #define UNIT_BYTES 512u
 #define WORD_BITS 64u
 #define COPY_BYTES (256u << 10)
 #define MEMORY_BYTES (64u << 10) /* more is on the disk */
-#define HASHED_BYTES 4096u	 /* the page size of regular files, and SQLite's default */
+#define HASHED_BYTES WREP_EXTENT_BYTES /* the page size of regular files, and SQLite's default */
 #define PAGE_UNITS (HASHED_BYTES / UNIT_BYTES)
-#define RUN_PAGES_MIN 16u	 /* a shorter run gives way to a new one */
 
 struct wrep_overlay {
 	int fd;		    /* the temporary file */
@@ -58,11 +56,7 @@ struct wrep_overlay {
 	bool has_failed_read;
 	wrep_overlay_check *check; /* or NULL */
 	void *check_ctx;
-	/* The hashes of one run of pages, which begins at the offset `first * HASHED_BYTES`. 0: not known. */
-	struct {
-		uint64_t first, *hashes;
-		size_t count, capacity;
-	} run;
+	struct wrep_extents extents; /* of the temporary file, once that is on the disk */
 };
 
 /* ---- the bitmap -------------------------------------------------------------------------------- */
@@ -163,6 +157,27 @@ static int read_all(int fd, void *buf, size_t len, uint64_t off)
 	return 0;
 }
 
+static int read_written(struct wrep_overlay *o, uint8_t *p, size_t len, uint64_t off)
+{
+	const int rc = read_all(o->fd, p, len, off);
+
+	return rc ? rc
+		  : wrep_extents_check(&o->extents, o->fd, &(struct wrep_piece){p, len, off}, len);
+}
+
+static int write_temporary(struct wrep_overlay *o, const void *buf, size_t len, uint64_t off)
+{
+	return o->dir_fd < 0 ? wrep_extents_write(&o->extents, o->fd, buf, len, off)
+			     : rlog_write_all(o->fd, buf, len, off);
+}
+
+/* As ftruncate(2). */
+static int cut_temporary(struct wrep_overlay *o, uint64_t size)
+{
+	wrep_extents_forget(&o->extents, o->fd, size, UINT64_MAX);
+	return ftruncate(o->fd, (off_t)size);
+}
+
 static int read_base(const struct wrep_overlay *o, int base_fd, uint8_t *p, size_t len,
 		     uint64_t off)
 {
@@ -172,8 +187,7 @@ static int read_base(const struct wrep_overlay *o, int base_fd, uint8_t *p, size
 }
 
 /* Read [off, off + len) as the writer sees it; it may reach behind the end: zeros there. */
-static int read_range(const struct wrep_overlay *o, int base_fd, uint8_t *p, size_t len,
-		      uint64_t off)
+static int read_range(struct wrep_overlay *o, int base_fd, uint8_t *p, size_t len, uint64_t off)
 {
 	uint64_t end = off + len;
 
@@ -191,7 +205,7 @@ static int read_range(const struct wrep_overlay *o, int base_fd, uint8_t *p, siz
 			stop = o->visible;
 		part = (size_t)(stop - off);
 		if (written)
-			rc = read_all(o->fd, p, part, off);
+			rc = read_written(o, p, part, off);
 		else if (off < o->visible)
 			rc = read_base(o, base_fd, p, part, off);
 		else
@@ -206,59 +220,27 @@ static int read_range(const struct wrep_overlay *o, int base_fd, uint8_t *p, siz
 
 /* ---- hashes ------------------------------------------------------------------------------------ */
 
-/* The bytes [off, end) are about to change. */
-static void forget_hashes(struct wrep_overlay *o, uint64_t off, uint64_t end)
+/* Makes one extent of the page at `start`, if it is all written. */
+static void join_extents(struct wrep_overlay *o, uint64_t start)
 {
-	uint64_t page = off / HASHED_BYTES > o->run.first ? off / HASHED_BYTES : o->run.first;
-
-	for (; page < o->run.first + o->run.count && page * HASHED_BYTES < end; page++)
-		o->run.hashes[page - o->run.first] = 0;
-}
-
-/* Where the hash of this page (from 0) is kept; NULL: nowhere. */
-static uint64_t *hash_slot(struct wrep_overlay *o, uint64_t page)
-{
-	if (page < o->run.first || page > o->run.first + o->run.count) {
-		if (o->run.count >= RUN_PAGES_MIN)
-			return NULL;
-		o->run.first = page;
-		o->run.count = 0;
-	}
-	if (page == o->run.first + o->run.count) {
-		if (wrep_array_reserve(&o->run.hashes, &o->run.capacity, o->run.count + 1,
-				       sizeof(*o->run.hashes)))
-			return NULL;
-		o->run.hashes[o->run.count++] = 0;
-	}
-	return &o->run.hashes[page - o->run.first];
-}
-
-/* Hashes the pages whose last byte this write has brought. */
-static void note_hashes(struct wrep_overlay *o, const uint8_t *buf, uint64_t off, uint64_t end)
-{
+	const uint64_t end_unit = (start + HASHED_BYTES) / UNIT_BYTES;
 	uint8_t whole[HASHED_BYTES];
 
-	for (uint64_t page = off / HASHED_BYTES; page < end / HASHED_BYTES && page < UINT32_MAX;
-	     page++) {
-		const uint64_t start = page * HASHED_BYTES;
-		const uint64_t end_unit = (start + HASHED_BYTES) / UNIT_BYTES;
-		uint64_t *slot = hash_slot(o, page);
-
-		if (slot && start >= off)
-			*slot = wrep_page_hash((uint32_t)page + 1, buf + (start - off), HASHED_BYTES);
-		else if (slot && next_unit(o, start / UNIT_BYTES, end_unit, false) == end_unit &&
-			 read_all(o->fd, whole, sizeof(whole), start) == 0)
-			*slot = wrep_page_hash((uint32_t)page + 1, whole, HASHED_BYTES);
-	}
+	if (next_unit(o, start / UNIT_BYTES, end_unit, false) < end_unit ||
+	    read_written(o, whole, sizeof(whole), start))
+		return;
+	wrep_extents_forget(&o->extents, o->fd, start, start + sizeof(whole));
+	wrep_extents_add(&o->extents, whole, sizeof(whole), start);
 }
 
 uint64_t wrep_overlay_known_hash(const struct wrep_overlay *o, uint32_t page_size, uint32_t pgno)
 {
-	const uint64_t page = pgno - 1;
+	return page_size == HASHED_BYTES ? wrep_extents_page_hash(&o->extents, pgno) : 0;
+}
 
-	if (page_size != HASHED_BYTES || page < o->run.first || page >= o->run.first + o->run.count)
-		return 0;
-	return o->run.hashes[page - o->run.first];
+bool wrep_overlay_is_damaged(const struct wrep_overlay *o)
+{
+	return o->extents.has_found_damage;
 }
 
 /* ---- public -------------------------------------------------------------------------------------- */
@@ -290,7 +272,7 @@ void wrep_overlay_close(struct wrep_overlay *o)
 		wrep_overlay_claim(o, o->claims, 0);
 	close(o->fd);
 	free(o->written);
-	free(o->run.hashes);
+	wrep_extents_clear(&o->extents);
 	free(o);
 }
 
@@ -366,7 +348,7 @@ uint64_t wrep_overlay_claimed_bytes(const struct wrep_overlay *o)
 static int move_to_disk(struct wrep_overlay *o, size_t len, uint64_t off)
 {
 	const uint64_t end = o->word_count * WORD_BITS;
-	uint8_t bytes[UNIT_BYTES];
+	uint8_t bytes[HASHED_BYTES];
 	int fd, rc = 0;
 
 	if (o->dir_fd < 0 || wrep_overlay_bytes_with(o, len, off) <= MEMORY_BYTES)
@@ -374,13 +356,16 @@ static int move_to_disk(struct wrep_overlay *o, size_t len, uint64_t off)
 	fd = rlog_open_own(o->dir_fd, ".", O_TMPFILE | O_RDWR | O_CLOEXEC);
 	if (fd < 0)
 		return -errno;
-	for (uint64_t unit = next_unit(o, 0, end, true); unit < end && !rc;
-	     unit = next_unit(o, unit + 1, end, true)) {
-		rc = read_all(o->fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
+	for (uint64_t unit = next_unit(o, 0, end, true), stop; unit < end && !rc;
+	     unit = next_unit(o, stop, end, true)) {
+		stop = next_unit(o, unit, (unit / PAGE_UNITS + 1) * PAGE_UNITS, false);
+		rc = read_all(o->fd, bytes, (stop - unit) * UNIT_BYTES, unit * UNIT_BYTES);
 		if (!rc)
-			rc = rlog_write_all(fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
+			rc = wrep_extents_write(&o->extents, fd, bytes, (stop - unit) * UNIT_BYTES,
+						unit * UNIT_BYTES);
 	}
 	if (rc) {
+		wrep_extents_clear(&o->extents);
 		close(fd);
 		return rc;
 	}
@@ -399,7 +384,7 @@ static int fill_unit(struct wrep_overlay *o, int base_fd, uint64_t unit)
 	if (unit_written(o, unit))
 		return 0;
 	rc = read_range(o, base_fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
-	return rc != 0 ? rc : rlog_write_all(o->fd, bytes, sizeof(bytes), unit * UNIT_BYTES);
+	return rc != 0 ? rc : write_temporary(o, bytes, sizeof(bytes), unit * UNIT_BYTES);
 }
 
 /* Does a read give these bytes anyway? */
@@ -428,7 +413,6 @@ int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, siz
 	if (end < off || end > INT64_MAX - UNIT_BYTES)
 		return -EFBIG;
 	last = (end - 1) / UNIT_BYTES;
-	forget_hashes(o, off, end);
 	rc = reserve_units(o, last + 1);
 	if (rc == 0)
 		rc = move_to_disk(o, len, off);
@@ -437,10 +421,10 @@ int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, siz
 	if (rc == 0 && end % UNIT_BYTES != 0 && (last != first || off % UNIT_BYTES == 0))
 		rc = fill_unit(o, base_fd, last);
 	if (rc == 0)
-		rc = rlog_write_all(o->fd, buf, len, off);
+		rc = write_temporary(o, buf, len, off);
 	if (rc != 0) {
 		/* The bytes that came through behind the end must not show when the file grows. */
-		if (end > o->size && ftruncate(o->fd, (off_t)o->size) != 0)
+		if (end > o->size && cut_temporary(o, o->size) != 0)
 			return -errno;
 		/* On a full disk a rollback, which writes what is in the database file, gets through. */
 		if ((rc == -ENOSPC || rc == -EDQUOT) && shows(o, base_fd, buf, len, off))
@@ -448,8 +432,8 @@ int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, siz
 		return rc;
 	}
 	mark_units(o, first, last + 1);
-	if (o->dir_fd < 0)
-		note_hashes(o, buf, off, end);
+	if (o->dir_fd < 0 && off % HASHED_BYTES && end / HASHED_BYTES > off / HASHED_BYTES)
+		join_extents(o, off - off % HASHED_BYTES);
 	o->dirty = true;
 	if (end > o->size)
 		o->size = end;
@@ -465,10 +449,9 @@ int wrep_overlay_truncate(struct wrep_overlay *o, uint64_t size)
 	if (o->is_shared)
 		return -EIO;
 	if (size < o->size) {
-		forget_hashes(o, size, UINT64_MAX);
 		/* Cutting the temporary file keeps its bytes behind `size` zeros; no read may bring
 		 * them back when the file grows again. */
-		if (ftruncate(o->fd, (off_t)size) != 0)
+		if (cut_temporary(o, size) != 0)
 			return -errno;
 		clear_units_from(o, (size + UNIT_BYTES - 1) / UNIT_BYTES);
 		if (o->visible > size)
@@ -586,7 +569,7 @@ int wrep_overlay_commit(struct wrep_overlay *o, int base_fd)
 	if (rc != 0)
 		return rc;
 	clear_units_from(o, 0);
-	o->run.count = 0;
+	wrep_extents_clear(&o->extents);
 	o->base_size = o->visible = o->size;
 	o->dirty = false;
 	return 0;
@@ -617,6 +600,7 @@ int wrep_overlay_move(struct wrep_overlay *o, int base_fd)
 	/* All units are written but those that have moved, and the database file has these. */
 	o->base_size = o->visible = o->size;
 	o->check = NULL;
+	wrep_extents_clear(&o->extents);
 	rc = wrep_move_slice(o->fd, base_fd, 0, &left);
 	clear_units_from(o, (left + UNIT_BYTES - 1) / UNIT_BYTES);
 	return rc || !left ? rc : -EINPROGRESS;

@@ -4,7 +4,7 @@
  * SQLite in a rollback-journal mode writes its pages into the database before it commits by removing
  * the journal. Until Raft agrees they live here: in an unnamed temporary file, in memory or beside the database,
  * with a bitmap of what was written, in units of 512 bytes (the smallest page). Memory: 1 bit per
- * 512 bytes, and 8 bytes per 4 KiB that are written in sequence. The caller serialises all calls.
+ * 512 bytes, and the hashes of what is on the disk (extents.h). The caller serialises all calls.
  */
 #ifndef WALREPL_PAGES_OVERLAY_H
 #define WALREPL_PAGES_OVERLAY_H
@@ -50,6 +50,8 @@ int wrep_overlay_truncate(struct wrep_overlay *o, uint64_t size); /* shorter or 
 ssize_t wrep_overlay_read(struct wrep_overlay *o, int base_fd, void *buf, size_t len, uint64_t off);
 /* Has such a read ever failed? */
 bool wrep_overlay_has_failed_read(const struct wrep_overlay *o);
+/* Has one failed, with -EBADMSG, because the disk has lost bytes of the temporary file? */
+bool wrep_overlay_is_damaged(const struct wrep_overlay *o);
 
 /* The lowest page >= `pgno` below the current size with a written unit, or with bytes that a shrink
  * cut off and a growth brought back as zeros; 0 when there is none. */

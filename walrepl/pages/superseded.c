@@ -6,61 +6,7 @@
 #include <string.h>
 #include "base/array.h"
 
-#define SLOTS_MIN 16
-
-/* The slot of `key`, or the free one where it belongs. */
-static struct wrep_number *slot_of(const struct wrep_numbers *t, uint64_t key)
-{
-	size_t at = (size_t)(key * UINT64_C(0x9e3779b97f4a7c15) >> 32) & (t->capacity - 1);
-
-	while (t->slots[at].key && t->slots[at].key != key)
-		at = (at + 1) & (t->capacity - 1);
-	return &t->slots[at];
-}
-
-const uint64_t *wrep_numbers_find(const struct wrep_numbers *t, uint64_t key)
-{
-	const struct wrep_number *slot = t->count ? slot_of(t, key) : NULL;
-
-	return slot && slot->key ? &slot->value : NULL;
-}
-
-static int rebuild(struct wrep_numbers *t, uint64_t least)
-{
-	struct wrep_numbers next = {.capacity = SLOTS_MIN};
-
-	for (size_t i = 0; i < t->capacity; i++)
-		next.count += t->slots[i].key && t->slots[i].value >= least;
-	while (next.capacity < 2 * next.count)
-		next.capacity *= 2;
-	next.slots = calloc(next.capacity, sizeof *next.slots);
-	if (!next.slots)
-		return -ENOMEM;
-	for (size_t i = 0; i < t->capacity; i++)
-		if (t->slots[i].key && t->slots[i].value >= least)
-			*slot_of(&next, t->slots[i].key) = t->slots[i];
-	free(t->slots);
-	*t = next;
-	return 0;
-}
-
-int wrep_numbers_set(struct wrep_numbers *t, uint64_t key, uint64_t value, uint64_t least)
-{
-	struct wrep_number *slot;
-
-	if (t->count >= t->capacity / 4 * 3 && rebuild(t, least))
-		return -ENOMEM;
-	slot = slot_of(t, key);
-	t->count += !slot->key;
-	*slot = (struct wrep_number){key, value};
-	return 0;
-}
-
-void wrep_numbers_clear(struct wrep_numbers *t)
-{
-	free(t->slots);
-	memset(t, 0, sizeof *t);
-}
+#define CUT_PAGES_MAX (1u << 18) /* noted for one commit, because the Raft log waits meanwhile */
 
 void wrep_superseded_clear(struct wrep_superseded *s)
 {
@@ -80,6 +26,18 @@ static int add_size(struct wrep_superseded *s, uint64_t version, uint32_t page_c
 	return 0;
 }
 
+/* The key that says that a commit has cut the page off. */
+static uint64_t cut_key(uint32_t pgno)
+{
+	return (uint64_t)pgno << 32;
+}
+
+static int add_content(struct wrep_superseded *s, const struct wrep_pagesum *sum, uint32_t pgno)
+{
+	return wrep_numbers_set(&s->contents, sum->hash[pgno - 1] ? sum->hash[pgno - 1] : pgno,
+				s->last - 1, s->first);
+}
+
 void wrep_superseded_add(struct wrep_superseded *s, const struct wrep_pagesum *sum,
 			 const struct wrep_superseding *commit)
 {
@@ -93,13 +51,14 @@ void wrep_superseded_add(struct wrep_superseded *s, const struct wrep_pagesum *s
 	s->last = version + 1;
 	if (commit->page_count > sum->page_count)
 		rc = add_size(s, version, sum->page_count);
-	for (uint32_t i = 0; i < commit->change_count && !rc; i++) {
-		const uint32_t pgno = commit->changes[i].pgno;
-
-		if (pgno <= sum->page_count)
-			rc = wrep_numbers_set(&s->contents,
-					      sum->hash[pgno - 1] ? sum->hash[pgno - 1] : pgno,
-					      version, s->first);
+	for (uint32_t i = 0; i < commit->change_count && !rc; i++)
+		if (commit->changes[i].pgno <= sum->page_count)
+			rc = add_content(s, sum, commit->changes[i].pgno);
+	for (uint32_t pgno = commit->page_count + 1;
+	     pgno <= sum->page_count && pgno - commit->page_count <= CUT_PAGES_MAX && !rc; pgno++) {
+		rc = add_content(s, sum, pgno);
+		if (!rc)
+			rc = wrep_numbers_set(&s->contents, cut_key(pgno), version, s->first);
 	}
 	if (rc)
 		wrep_superseded_clear(s);
@@ -127,6 +86,11 @@ bool wrep_superseded_has(const struct wrep_superseded *s, uint64_t hash)
 	const uint64_t *version = wrep_numbers_find(&s->contents, hash);
 
 	return version && *version >= s->first;
+}
+
+bool wrep_superseded_has_cut(const struct wrep_superseded *s, uint32_t pgno)
+{
+	return wrep_superseded_has(s, cut_key(pgno));
 }
 
 bool wrep_superseded_lacks(const struct wrep_superseded *s, uint32_t pgno)

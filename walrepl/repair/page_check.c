@@ -12,7 +12,6 @@
  */
 #include "repair/page_check.h"
 
-#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
@@ -81,8 +80,12 @@ static bool has_frame(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock)
 static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)
 {
 	const uint32_t size = db->state.sum.page_size;
+	const uint64_t hash = wrep_page_hash(pgno, page, size);
 
-	if (wrep_held_allows(db, pgno, page, wrep_page_hash(pgno, page, size)))
+	if (wrep_held_has_cut_page(db, pgno))
+		return wrep_held_was_committed(db, pgno, hash) ||
+		       (!page[0] && !memcmp(page, page + 1, size - 1));
+	if (wrep_held_allows(db, pgno, page, hash))
 		return true;
 	/* A full disk may have stopped the overlay halfway into the file. Readers get those bytes from the overlay. */
 	if (db->overlay && !wrep_db_is_current(db) &&
@@ -158,25 +161,6 @@ static enum verdict read_page(struct wrep_db *db, uint32_t pgno, uint8_t *page) 
 	return verdict;
 }
 
-void wrep_page_uncache(int fd, uint64_t off, uint32_t size)
-{
-	/* The kernel drops only what lies wholly in the range, and caches in units of up to this size. */
-	const uint64_t unit = 2U << 20, first = off / unit * unit;
-
-	posix_fadvise(fd, (off_t)first, (off_t)((off + size - first + unit - 1) / unit * unit),
-		      POSIX_FADV_DONTNEED);
-}
-
-void wrep_piece_correct(const struct wrep_piece *piece, const struct wrep_piece *sound)
-{
-	const uint64_t from = MAX(piece->off, sound->off);
-	const uint64_t to = MIN(piece->off + piece->len, sound->off + sound->len);
-
-	if (from < to)
-		memcpy(piece->bytes + (from - piece->off), sound->bytes + (from - sound->off),
-		       to - from);
-}
-
 /* The page size, if the pages of `f` can be judged now. Otherwise 0, and `found` says so. */
 static uint32_t judged_size(const struct wrep_file *f, struct wrep_found *found)
 	REQUIRES(f->db->lock)
@@ -218,7 +202,6 @@ struct wrep_found wrep_pages_look(struct wrep_file *f, uint8_t *buf, size_t got,
 
 	pthread_mutex_lock(&db->lock);
 	size = judged_size(f, &found);
-	/* What lies behind the last page is nobody's. */
 	end = MIN(off + len, (uint64_t)db->state.sum.page_count * size);
 	pthread_mutex_unlock(&db->lock);
 	if (off >= end)
@@ -324,12 +307,35 @@ void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found)
 		wrep_page_damaged(db, found->damaged);
 }
 
+/* Checks the pages that a newer commit has cut off, for a reader of an older version. They are about to go, so they need no repair. */
+static bool cut_pages_are_sound(struct wrep_file *f, const struct wrep_piece *piece)
+{
+	struct wrep_db *db = f->db;
+	struct wrep_found found = {0};
+	LOCK_SCOPE(db->lock);
+	const uint64_t size = judged_size(f, &found);
+
+	if (!size)
+		return true;
+	for (uint64_t at = MAX(piece->off / size, db->state.sum.page_count) * size;
+	     at < piece->off + piece->len && !found.damaged; at += size)
+		if (wrep_held_has_cut_page(db, (uint32_t)(at / size + 1)))
+			look_again(db, (uint32_t)(at / size + 1), piece, &found);
+	if (found.damaged)
+		wrep_damagef(db->w, true,
+			     "a page of a former version is damaged database=%s page=%u", db->name,
+			     found.damaged);
+	return !found.damaged && !found.lacks_memory;
+}
+
 bool wrep_pages_are_sound(struct wrep_file *f, uint8_t *buf, size_t got, size_t len, uint64_t off)
 {
 	const struct wrep_found found = wrep_pages_look(f, buf, got, len, off);
 
 	wrep_found_repair(f->db, &found);
 	if (found.damaged || found.lacks_memory)
+		return false;
+	if (!cut_pages_are_sound(f, &(struct wrep_piece){buf, got, off}))
 		return false;
 	if (!found.in_motion)
 		return true;

@@ -3,19 +3,9 @@
 #define WALREPL_REPAIR_PAGE_CHECK_H
 
 #include "db/db.h"
+#include "pages/extents.h"
 
-#define WREP_READS 3	       /* of a page or frame, before it counts as damaged */
 #define WREP_IN_WAL UINT32_MAX /* in place of a page number: the damage is in the -wal */
-
-/* Bytes that were read from a file. */
-struct wrep_piece {
-	uint8_t *bytes;
-	size_t len;
-	uint64_t off;
-};
-
-/* Copies what `sound` has of `piece` over it. */
-void wrep_piece_correct(const struct wrep_piece *piece, const struct wrep_piece *sound);
 
 struct wrep_found {
 	uint32_t damaged; /* the first page that is; 0: none */
@@ -43,8 +33,6 @@ bool wrep_page_is_damaged(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock);
 /* Has another thread call wrep_page_damaged(). */
 void wrep_damage_note(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock);
 void wrep_page_damaged(struct wrep_db *db, uint32_t pgno); /* say so, and repair; no lock held */
-/* Makes the next read of a page, at `off` in the file `fd`, come from the disk, unless the page is dirty. */
-void wrep_page_uncache(int fd, uint64_t off, uint32_t size);
 /* Is this node the only voter, so that no other can repair its files? */
 bool wrep_has_only_copy(struct wrep *w);
 

@@ -1,7 +1,7 @@
 /* Is a -wal what was committed, and may it go?
  *
  * The capture has the header and the page hash of each committed frame. It may have read them from the disk, and then ends at a
- * damaged frame. So their number is kept apart (db/held.h). Frames that are not committed yet are not judged.
+ * damaged frame. So their number is kept apart (db/held.h). The capture itself checks uncommitted frames.
  */
 #ifndef WALREPL_REPAIR_WAL_CHECK_H
 #define WALREPL_REPAIR_WAL_CHECK_H

@@ -17,6 +17,7 @@
 #include "clock.h"
 #include "db/attach.h"
 #include "db/files.h"
+#include "db/journal.h"
 #include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -421,6 +422,46 @@ int wrep_txn_abort_journaled(struct wrep_db *db, struct wrep_op *op)
 	wrep_work_is_about(work, db->id);
 	wrep_txn_push_later(db, work);
 	return WREP_PENDING;
+}
+
+/* The suffix of the side file in which a read has found uncommitted writes damaged, or NULL. */
+static const char *damaged_side(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (db->files[WREP_JOURNAL] && wrep_journal_is_damaged(db->files[WREP_JOURNAL]))
+		return "-journal";
+	return db->capture && wrep_capture_is_damaged(db->capture) ? "-wal" : NULL;
+}
+
+static void run_damaged(struct wrep *w, struct wrep_work *work)
+{
+	struct wrep_db *db = work->db;
+	const char *side;
+
+	pthread_mutex_lock(&db->lock);
+	side = damaged_side(db);
+	pthread_mutex_unlock(&db->lock);
+	if (side && wrep_db_revoke(db))
+		wrep_damagef(w, true,
+			     "the disk has damaged uncommitted writes in the %s; they are rolled "
+			     "back, and applications must reopen the database database=%s",
+			     side, db->name);
+	wrep_waits_look(w);
+}
+
+void wrep_txn_abort_damaged(struct wrep_db *db)
+{
+	static const struct wrep_work_ops ops = {
+		.name = "abort after damage",
+		.run = run_damaged,
+		.overtakes = overtakes,
+	};
+	struct wrep_work *work;
+
+	if (!damaged_side(db))
+		return;
+	work = wrep_db_work_make(sizeof *work, &ops, db);
+	wrep_work_is_about(work, db->id);
+	wrep_txn_push_later(db, work);
 }
 
 void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle)

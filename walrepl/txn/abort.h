@@ -24,6 +24,9 @@ void wrep_txn_abort_plain(struct wrep_db *db);
 /* Aborts a transaction whose journal SQLite will not play back: the applier revokes all handles,
  * and then `op` gets -EIO. Returns WREP_PENDING. wrep_txn_unlock() is to follow. */
 int wrep_txn_abort_journaled(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
+/* If a read has found the -journal or an uncommitted frame damaged, has the applier revoke all handles. The database is sound,
+ * so it needs no repair. wrep_txn_unlock() is to follow. */
+void wrep_txn_abort_damaged(struct wrep_db *db) REQUIRES(db->lock);
 
 /* Discards the transaction, whose writers may be alive and have seen no error. Each request by which they would commit
  * fails from now on: fsync and close of the handle, the end of the -journal, the removal of the super-journal. A writer

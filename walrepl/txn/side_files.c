@@ -6,6 +6,7 @@
 #include <unistd.h>
 #include "db/db.h"
 #include "db/files.h"
+#include "db/journal.h"
 #include "record/entry.h"
 #include "sqlite/formats.h"
 #include "txn/commit.h"
@@ -25,12 +26,10 @@ int wrep_commit_pull_trigger(struct wrep_db *db, const struct wrep_commit *c)
 		wrep_db_forget_file(db, WREP_JOURNAL);
 		return 0;
 	case WREP_TRIGGER_TRUNCATE:
-		return ftruncate(journal->fd, (off_t)c->journal.size) < 0 ? -errno : 0;
+		return wrep_journal_cut(journal, c->journal.size);
 	case WREP_TRIGGER_WRITE:
-		if (pwrite(journal->fd, c->journal.bytes, c->journal.len, (off_t)c->journal.off) !=
-		    (ssize_t)c->journal.len)
-			return errno ? -errno : -EIO;
-		return 0;
+		return wrep_journal_write(journal, c->journal.bytes, c->journal.len,
+					  c->journal.off);
 	case WREP_TRIGGER_NONE:
 	case WREP_TRIGGER_SYNC:
 	case WREP_TRIGGER_CLOSE:
@@ -42,7 +41,7 @@ int wrep_commit_pull_trigger(struct wrep_db *db, const struct wrep_commit *c)
 int wrep_journal_check_hot(struct wrep_db *db)
 {
 	struct wrep_file *journal = wrep_db_file(db, WREP_JOURNAL);
-	const int hot = journal && journal->fd >= 0 ? wrep_journal_read_hot(journal->fd) : 0;
+	const int hot = journal && journal->fd >= 0 ? wrep_journal_read_checked_hot(journal) : 0;
 
 	wrep_file_unref(journal);
 	return hot;

@@ -52,6 +52,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/journal.h"
 #include "db/table.h"
 #include "local/local.h"
 #include "pages/overlay.h"
@@ -368,7 +369,7 @@ int wrep_super_admit_write(struct wrep_db *db, size_t len, uint64_t off, struct 
 	if (named <= 0)
 		return named;
 	op->forget_file = true;
-	return ftruncate(fd, 0) < 0 ? -errno : 0;
+	return wrep_journal_cut(db->files[WREP_JOURNAL], 0);
 }
 
 int wrep_super_admit_end(struct wrep_db *db, struct wrep_op *op)
@@ -422,7 +423,8 @@ int wrep_super_check_written(struct wrep_db *db, const uint8_t *bytes, size_t le
 		  "synchronous=OFF, SQLite would not report a failed commit; set "
 		  "synchronous=NORMAL for the attached database=%s",
 		  db->name);
-	return ftruncate(fd, (off_t)off) < 0 ? -errno : -EIO;
+	rc = wrep_journal_cut(db->files[WREP_JOURNAL], off);
+	return rc ? rc : -EIO;
 }
 
 int wrep_super_sync(struct wrep_db *db, struct wrep_op *op)

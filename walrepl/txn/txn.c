@@ -156,6 +156,9 @@ void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
 		wrep_lost_part(db);
 	if (wrep_txn_is_plain(db) && db->pending)
 		wrep_unsynced_remove(db);
+	if (db->overlay && wrep_overlay_is_damaged(db->overlay))
+		wrep_damagef(db->w, true, "the disk has damaged uncommitted writes name=%s",
+			     db->name);
 	wrep_streaming_forget(db);
 	wrep_overlay_close(db->overlay);
 	db->overlay = NULL;

@@ -126,6 +126,25 @@ def test_page_is_checked_on_a_node_that_lags(cluster, db):
     check_heals(cluster, seen, db, "second value")
 
 
+@pytest.mark.parametrize("mode", ["DELETE", "WAL"])
+def test_page_that_a_newer_commit_cuts_off_is_checked(cluster, db, mode):
+    create(cluster, db, mode)
+    node = cluster.followers()[0]
+    seen = Fetches(node)
+    with connect(node, db) as reader:
+        reader.execute("BEGIN")
+        reader.execute("SELECT * FROM other")
+        sql(cluster.leader(), db, "DELETE FROM t WHERE i > 10; VACUUM;", busy_ms=20000)
+        cluster.wait_caught_up()
+        assert reader.value(ROW) == "first value"
+        assert "damaged" not in seen.text()
+        damage(node, db, "first value")
+        check_right_or_error(reader, "first value")
+        assert "a page of a former version is damaged" in seen.text()
+    cluster.wait_shown(db)
+    assert sql(node, db, "SELECT count(*) FROM t;", busy_ms=20000) == "10"
+
+
 @pytest.mark.parametrize("where", ["leader", "follower"])
 @pytest.mark.parametrize("place", ["-wal", "before a checkpoint", "after a checkpoint", "lost checkpoint"])
 def test_page_with_a_frame_in_the_wal_is_checked(cluster, db, where, place):
