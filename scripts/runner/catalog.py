@@ -69,6 +69,7 @@ SECONDS = {
     "test_power_loss_follower": 20,
     "test_previous_release": 30,
     "test_quorum": 90,
+    "test_races": 40,
     "test_reads_that_end": 30,
     "test_recover": 45,
     "test_replaced_databases": 10,

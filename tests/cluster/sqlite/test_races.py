@@ -1,9 +1,10 @@
-"""Each kind of FUSE request is held while one event happens. Then the cache must equal the file, and no commit may be missing.
+"""Each kind of FUSE request is held while one event happens. The cache must then equal the file, and lack no commit.
 
 tests/places/hosts/test_kernels.py runs this file under Debian's kernels.
 """
 
 import os
+import re
 import subprocess
 from contextlib import suppress
 from dataclasses import dataclass
@@ -18,6 +19,7 @@ stages, stage_with = races.stages, races.stage_with
 
 PAGE, FRAME, ROWS = 4096, 4120, 12
 COUNT_UP = "UPDATE t SET n = n + 1"
+MAP = "PRAGMA mmap_size=16000000"
 SPARE_PAGE = PAGE  # the offset of a page that no commit changes
 ROW_PAGE = 5 * PAGE  # and of one that each does
 WAL_END = 32 + ROWS * FRAME  # after one commit
@@ -26,8 +28,8 @@ HAS_DIRECT_MAPPINGS = tuple(map(int, os.uname().release.split(".")[:2])) >= (6, 
 
 @dataclass(frozen=True)
 class Request:
-    journal_mode: str
-    action: str  # a statement, "read" or "close"
+    journal_mode: str  # "" for a regular file
+    action: str  # "read", "close", a statement, or for a regular file "write" or "truncate"
     opcode: int
     suffix: str = ""  # of the file's name
     byte: int = -1
@@ -49,57 +51,100 @@ REQUESTS = {
     "fsync": Request("delete", COUNT_UP, FSYNC),
     "wal_fsync": Request("wal", COUNT_UP, FSYNC, "-wal", checkpoint=""),
     "close": Request("wal", "close", FLUSH, "-wal", checkpoint=""),
+    "file_read_reply": Request("", "read", READ, "", ROW_PAGE, ANSWERED),
+    "file_write": Request("", "write", WRITE, "", ROW_PAGE),
+    "file_truncation": Request("", "truncate", SETATTR),
+    "file_fsync": Request("", "write", FSYNC),
+    "file_close": Request("", "close", FLUSH),
 }
 
 
 class Race:
-    """A database whose rows each fill a page, and count the commits. "reader" has it mapped, and "victim" makes the request."""
+    """The actor "victim" makes the request, and "remote" works on another node."""
 
-    def __init__(self, stage, db, request):
-        self.stage, self.db, self.request = stage, db, request
-        self.path, self.remote_path = stage.node.path(db), stage.other.path(db)
-        self.file = stage.node.path(db + request.suffix)
-        self.files = [self.path] + [stage.node.path(db + "-wal")] * (request.journal_mode == "wal")
-        self.counts = {1}  # those that the rows may show
+    def __init__(self, stage, name, request):
+        self.stage, self.name, self.request = stage, name, request
+        self.path, self.remote_path = stage.node.path(name), stage.other.path(name)
+        self.file = stage.node.path(name + request.suffix)
+        self.files = [self.path] + [stage.node.path(name + "-wal")] * (request.journal_mode == "wal")
+        self.allowed_error = None  # what the event may make the victim's call fail with, as a regular expression
+        self.prepare()
+
+    def run(self, event):
+        stage, request, victim = self.stage, self.request, self.stage.actor("victim")
+        steps = event(self)
+        next(steps)
+        if request.action == "read":
+            victim(call("fd", self.file))
+            self.unmap()
+            stage.actor("watcher")(call("evict", self.file))
+            expression = f"len(os.pread({call('fd', self.file)}, 1, {request.byte}))"
+        else:
+            expression = self.begin()
+        with stage.held(victim, expression, request.opcode, self.file, request.where, request.byte):
+            next(steps)
+            for number, path in enumerate(self.files):
+                stage.attempt(f"refiller {number}", call("refill", path))
+        is_acknowledged = "victim" in stage.actors and self.succeeds(victim)
+        next(steps, None)
+        stage.finish()
+        self.end(is_acknowledged)
+
+    def succeeds(self, victim):
+        try:
+            victim.result()
+        except Failed as error:
+            if not self.allowed_error or not re.search(self.allowed_error, str(error)):
+                raise
+            return False
+        return True
+
+    def unmap(self):
+        """Takes the files out of all mappings but the watcher's."""
+
+
+class DatabaseRace(Race):
+    """Each row fills a page, and counts the commits. The actor "reader" has a connection with mmap_size."""
+
+    def prepare(self):
         rows = ",".join(["(0, zeroblob(3000))"] * ROWS)
         tables = "CREATE TABLE spare(x)", "CREATE TABLE t(n, padding)", f"INSERT INTO t VALUES {rows}"
-        self.sql("victim", f"PRAGMA journal_mode={request.journal_mode}", "BEGIN IMMEDIATE", *tables, "COMMIT")
-        self.sql("reader", "PRAGMA mmap_size=16000000", "SELECT sum(n) FROM t")
+        self.sql("victim", f"PRAGMA journal_mode={self.request.journal_mode}", "BEGIN IMMEDIATE", *tables, "COMMIT")
+        self.sql("reader", MAP, "SELECT sum(n) FROM t")
         self.sql("victim", "PRAGMA wal_checkpoint(TRUNCATE)", "UPDATE t SET n = 1")
-        if request.checkpoint:
-            self.sql("victim", f"PRAGMA wal_checkpoint({request.checkpoint})")
-        stage.cluster.wait_shown(db)
+        if self.request.checkpoint:
+            self.sql("victim", f"PRAGMA wal_checkpoint({self.request.checkpoint})")
+        self.counts = {1}  # those that the rows may show
         self.check()
 
     def sql(self, role, *statements):
         return self.stage.actor(role)(call("sql", self.remote_path if role == "remote" else self.path, *statements))
 
+    def unmap(self):
+        self.sql("reader", "PRAGMA mmap_size=0", "SELECT 1 FROM spare")
+
+    def begin(self):
+        return "close()" if self.request.action == "close" else call("sql", self.path, self.request.action)
+
     def count_up(self, is_certain=True):
         self.counts = {count + 1 for count in self.counts} | (set() if is_certain else self.counts)
 
-    def run(self, event):
-        """An event is a generator, which goes on after the release."""
-        stage, request, victim = self.stage, self.request, self.stage.actor("victim")
-        expression = "close()" if request.action == "close" else call("sql", self.path, request.action)
-        if request.action == "read":
-            stage.actor("reader")(call("sql", self.path, "PRAGMA mmap_size=0", "SELECT 1 FROM spare"))
-            stage.actor("watcher")(call("evict", self.file))
-            expression = f"len(os.pread({call('fd', self.file)}, 1, {request.byte}))"
-        steps = event(self)
-        next(steps)
-        with stage.held(victim, expression, request.opcode, self.file, request.where, request.byte):
-            next(steps)
-            for number, path in enumerate(self.files):
-                stage.attempt(f"refiller {number}", call("refill", path))
-        if "victim" in stage.actors:
-            victim.result()
-        if request.action == COUNT_UP:
-            self.count_up(is_certain="victim" in stage.actors)
-        next(steps, None)
-        stage.finish()
-        self.sql("reader", "PRAGMA mmap_size=16000000")
+    def remote_commit(self):
+        """(Its expression, whether it must wait for a lock of the victim). Even a close holds the PENDING lock."""
+        self.count_up()
+        return call("sql", self.remote_path, "BEGIN IMMEDIATE", COUNT_UP, "COMMIT"), self.request.action != "read"
+
+    def shows_remote_commit(self):
+        here, there = (node.database(self.name) for node in (self.stage.node, self.stage.other))
+        return here["version"] >= there["version"] and not here["behind"]
+
+    def end(self, is_acknowledged):
+        if self.request.action == COUNT_UP:
+            self.count_up(is_certain=is_acknowledged)
+        self.sql("reader", MAP)
         self.check()
-        self.sql("reader", COUNT_UP)  # it would build on an outdated page
+        self.stage.cluster.have_lead(self.stage.node)
+        self.sql("reader", "BEGIN IMMEDIATE", COUNT_UP, "COMMIT")  # it would build on an outdated page
         self.count_up()
         self.check()
         self.check_rows("remote")
@@ -112,32 +157,75 @@ class Race:
 
     def check(self):
         self.sql("reader", "SELECT 1 FROM spare")  # rolls a journal back
-        self.stage.cluster.wait_shown(self.db)
+        self.stage.cluster.wait_shown(self.name)
         self.stage.check_cache(*self.files)
         self.check_rows("reader")
 
 
-# ---- events: each prepares, yields, happens beside the held request, yields, and ends
+class FileRace(Race):
+    """A regular file. Both nodes change the same page, but other bytes of it."""
+
+    def prepare(self):
+        self.before, self.owner = bytearray(b"a" * (ROW_PAGE + 2 * PAGE + 10)), 100
+        self.fd = call("fd", self.path, os.O_RDWR | os.O_CREAT)
+        self.stage.actor("victim")(f"os.pwrite({self.fd}, b'a' * {len(self.before)}, 0), os.fsync({self.fd})")
+        self.after = self.before.copy()  # with the victim's change
+        self.check()
+
+    def begin(self):
+        if self.request.action == "truncate":
+            del self.after[ROW_PAGE + 200 :]
+            return f"os.ftruncate({self.fd}, {len(self.after)}), os.fsync({self.fd})"
+        self.after[ROW_PAGE - PAGE : ROW_PAGE + 50] = b"v" * (PAGE + 50)
+        last = "close()" if self.request.action == "close" else f"os.fsync({self.fd})"
+        return f"os.pwrite({self.fd}, b'v' * {PAGE + 50}, {ROW_PAGE - PAGE}), {last}"
+
+    def remote_commit(self):
+        for content in (self.before, self.after):
+            content[ROW_PAGE + 100 : ROW_PAGE + 101] = b"r"
+        fd = call("fd", self.remote_path, os.O_RDWR)
+        return f"os.pwrite({fd}, b'r', {ROW_PAGE + 100}), os.fsync({fd})", False
+
+    def shows_remote_commit(self):
+        backing = (self.stage.node.data / self.name).read_bytes()
+        return backing[ROW_PAGE + 100 :].startswith(b"r") and not self.stage.is_dropping()
+
+    def end(self, is_acknowledged):
+        self.check()
+        contents = {self.stage.actor("remote")(call("direct", path)) for path in (self.path, self.remote_path)}
+        if contents not in [{bytes(self.after)}, {bytes(self.after if is_acknowledged else self.before)}]:
+            raise Incoherent("a node lacks what was synced")
+
+    def check(self):
+        """A node has applied the file's commits when it shows a later change of its owner."""
+        self.stage.cluster.have_lead(self.stage.node)
+        self.owner += 1
+        self.stage.actor("remote")(call("os.chown", self.path, self.owner, 0))
+        for node in self.stage.cluster.nodes:
+            self.stage.actor("remote")(call("await_owner", node.path(self.name), self.owner))
+        self.stage.check_cache(self.path)
+
+
+def race_of(stage, name, held):
+    return (DatabaseRace if REQUESTS[held].journal_mode else FileRace)(stage, name, REQUESTS[held])
+
+
+# ---- events: each prepares, yields, happens beside the held request, yields, and ends after the release
 
 
 def remote_commit(race):
     stage, node = race.stage, race.stage.node
-    version = node.database(race.db)["version"]
     yield
     remote = stage.actor("remote")
-    remote.begin(call("sql", race.remote_path, "BEGIN IMMEDIATE", COUNT_UP, "COMMIT"))
-    if race.request.action != "read":  # a close holds the PENDING lock
-        until("the other node waits for the writer", lambda: node.database(race.db)["delegation"]["waiting"], pause=QUICKLY)
+    expression, is_locked_out = race.remote_commit()
+    remote.begin(expression)
+    if is_locked_out:
+        until("the other node waits", lambda: node.database(race.name)["delegation"]["waiting"], pause=QUICKLY)
         assert not remote.has_ended()
     else:
-        stage.happens("the commit is shown", lambda: has_shown(node.database(race.db), version))
+        stage.happens("the other node commits", remote.has_ended)
+        stage.happens("the node shows the commit", race.shows_remote_commit)
     yield
-    remote.result()
-    race.count_up()
-
-
-def has_shown(entry, version):
-    return entry["version"] > version and not entry["behind"]
 
 
 def new_attributes(race):
@@ -157,13 +245,15 @@ def handover(race):
     transfer = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     stage.workspace.children.append(transfer)
     stage.happens("the other node leads", lambda: stage.other.status()["role"] == "leader")
+    if "--mode=single" in stage.node.options and race.request.action != "read":
+        race.allowed_error = "SQLITE_IOERR|Read-only file system|Input/output error"
     yield
     output = transfer.communicate(timeout=60)[0]
     assert transfer.returncode == 0, output
 
 
 def repair(race):
-    stage, backing = race.stage, race.stage.node.data / race.db
+    stage, backing = race.stage, race.stage.node.data / race.name
     yield
     sound = backing.read_bytes()[SPARE_PAGE : SPARE_PAGE + PAGE]
     flip(backing, SPARE_PAGE + 100)
@@ -172,19 +262,26 @@ def repair(race):
         assert prober(call("direct", race.path, SPARE_PAGE, PAGE)) == sound
 
     def is_repaired():
-        return backing.read_bytes()[SPARE_PAGE : SPARE_PAGE + PAGE] == sound
+        return re.search(rf"a damaged file is repaired \w+={re.escape(race.name)} ", stage.node.log_text())
 
-    stage.happens("the page is repaired", is_repaired)
+    if not stage.happens("the page is repaired", is_repaired) and race.request.action == "read":
+        race.allowed_error = "Bad message"  # the file is out of service until its pages are dropped
     yield
-    until("the page is repaired", is_repaired)
+    until("the page is repaired", is_repaired, pause=QUICKLY)
+    assert backing.read_bytes()[SPARE_PAGE : SPARE_PAGE + PAGE] == sound
 
 
 def drop_of_pages(race):
-    stage = race.stage
+    """Before Linux 6.6, only the daemon can drop the page of a request. It does so in a repair."""
+    stage, watcher = race.stage, race.stage.actor("watcher")
+    race.unmap()
     yield
     for number, path in enumerate(race.files):
-        stage.actor(f"dropper {number}")(call("fd", race.path))  # only who has the database open may write its -wal
-        stage.attempt(f"dropper {number}", call("drop" if HAS_DIRECT_MAPPINGS else "evict", path))
+        watcher(call("evict", path))
+        if HAS_DIRECT_MAPPINGS:
+            stage.actor(f"dropper {number}")(call("fd", race.path))  # only who has the database open may write its -wal
+            stage.attempt(f"dropper {number}", call("drop", path))
+    assert not watcher(call("is_cached", race.path, SPARE_PAGE))
     yield
 
 
@@ -197,28 +294,50 @@ def kill(race):
 
 EVENTS = [remote_commit, new_attributes, handover, repair, drop_of_pages, kill]
 
+# Faults of workers/fuse_gate.c, each with races that must catch it under every kernel. Release 0.8.0 had the first two.
+PLANTS = [
+    ("attributes-drop-pages", "checkpoint_write", new_attributes),
+    ("refill-unnoticed", "page_write", repair),
+    *[("refill-unnoticed", "last_write", drop_of_pages)] * HAS_DIRECT_MAPPINGS,
+    ("pages-stay", "read_reply", remote_commit),
+    ("pages-stay", "file_read_reply", remote_commit),
+]
+
 
 @pytest.mark.parametrize("event", EVENTS)
 @pytest.mark.parametrize("held", REQUESTS)
-def test_event_beside_a_held_request_leaves_cache_and_rows_right(stage_with, db, held, event):
-    Race(stage_with(), db, REQUESTS[held]).run(event)
+def test_event_beside_a_held_request_leaves_cache_and_data_right(stage_with, db, held, event):
+    race_of(stage_with(), db, held).run(event)
 
 
-@pytest.mark.parametrize(
-    "plant, held, event",
-    [
-        ("attributes-drop-pages", "checkpoint_write", new_attributes),
-        ("attributes-drop-pages", "page_write", new_attributes),
-        ("refill-unnoticed", "last_write", drop_of_pages),
-        ("refill-unnoticed", "page_write", drop_of_pages),
-        ("refill-unnoticed", "page_write", repair),
-        ("refill-unnoticed", "checkpoint_write", repair),
-        ("pages-stay", "read_reply", remote_commit),
-    ],
-)
+@pytest.mark.parametrize("plant, held, event", PLANTS)
 def test_planted_fault_is_caught(stage_with, db, plant, held, event):
     stage = stage_with()
-    race = Race(stage, db, REQUESTS[held])
+    race = race_of(stage, db, held)
     stage.gate(f"plant {plant}")
     with pytest.raises(Incoherent):
         race.run(event)
+
+
+@pytest.mark.soak(unless=["last_write-drop_of_pages", "page_write-repair", "close-kill", "file_write-remote_commit"])
+@pytest.mark.parametrize("event", EVENTS)
+@pytest.mark.parametrize("held", REQUESTS)
+def test_races_in_mode_all(stage_with, db, held, event):
+    race_of(stage_with("--mode=all"), db, held).run(event)
+
+
+@pytest.mark.soak(unless=["page_write-handover", "last_write-handover", "file_write-handover"])
+@pytest.mark.parametrize("event", [handover, repair, drop_of_pages, kill])
+@pytest.mark.parametrize("held", REQUESTS)
+def test_races_on_the_leader_in_mode_single(stage_with, db, held, event):
+    race_of(stage_with("--mode=single"), db, held).run(event)
+
+
+@pytest.mark.soak(unless=["read_reply-remote_commit", "wal_read_reply-remote_commit"])
+@pytest.mark.parametrize("event", [remote_commit, new_attributes, repair])
+@pytest.mark.parametrize("held", [held for held, request in REQUESTS.items() if request.action == "read"])
+def test_races_on_a_follower_in_mode_single(stage_with, db, held, event):
+    stage = stage_with("--mode=single")
+    race = race_of(stage, db, held)
+    stage.cluster.have_lead(stage.other)
+    race.run(event)

@@ -1,11 +1,11 @@
-"""Forces races between the kernel and a daemon: hold one FUSE request, cause an event, release the request, and compare.
+"""Forces races between the kernel and a daemon: hold one FUSE request, cause an event, release it, and compare.
 
     with stage.held(actor, expression, WRITE, path):    # the request waits (workers/fuse_gate.c)
         ...                                             # the event; stage.happens() tells whether it waits too
     actor.result()
     stage.check_cache(path)
 
-No step relies on a delay. An event has either ended, or a thread sleeps on a lock that only the held request can release.
+No step relies on a delay. An event has either ended, or a thread sleeps on a lock of the held request.
 """
 
 import ast
@@ -25,7 +25,7 @@ from preloads import preloaded
 
 GETATTR, SETATTR, READ, WRITE, RELEASE, FSYNC, FLUSH = 3, 4, 15, 16, 18, 20, 25  # opcodes of <linux/fuse.h>
 QUEUED, ARRIVED, ANSWERED = 1, 2, 3  # where a request waits: see workers/fuse_gate.c
-KERNEL_LOCK = re.compile(rb"lock_page|page_bit|folio_wait_bit|folio_lock|rwsem_down|wait_on_page")
+KERNEL_LOCK = rb"lock_page|page_bit|folio_wait_bit|folio_lock|rwsem_down|wait_on_page"
 QUICKLY = 0.002  # seconds between two looks
 
 
@@ -34,14 +34,15 @@ class Failed(Exception):
 
 
 class Incoherent(AssertionError):
-    """The cache differs from the file, or the rows from those acknowledged. Only this counts as catching a planted fault."""
+    """The cache differs from the file, or the data from what was acknowledged. Only this catches a planted fault."""
 
 
 class Actor:
     """A process that evaluates expressions with the functions of workers/actor.py."""
 
     def __init__(self, workspace):
-        self.process = subprocess.Popen([PYTHON, "-BS", WORKERS / "actor.py"], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        command = [PYTHON, "-BS", WORKERS / "actor.py"]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.pid, self.expression = self.process.pid, None
         workspace.children.append(self.process)
 
@@ -79,7 +80,7 @@ def sleepers(pid, pattern=KERNEL_LOCK):
     """The threads of a process that sleep in such a function of the kernel, each with its count of sleeps."""
     found = set()
     for tid in os.listdir(f"/proc/{pid}/task"):
-        if pattern.search(read_proc(tid, "stack")):
+        if re.search(pattern, read_proc(tid, "stack"), re.S):
             if status := re.search(rb"State:\s[DS].*\nvoluntary_ctxt_switches:\s(\d+)", read_proc(tid, "status"), re.S):
                 found.add((tid, status[1]))
     return found
@@ -113,8 +114,8 @@ class Stage:
 
     @contextmanager
     def held(self, actor, expression, opcode, path, where=ARRIVED, byte=-1):
-        """The actor begins the expression. Its first such request for the file waits until the block ends. A READ or WRITE
-        must cover `byte`. With QUEUED, its first request must be a WRITE, and all other requests wait too."""
+        """The actor begins the expression. Its first such request for the file waits until the block ends. A READ or
+        WRITE must cover `byte`. With QUEUED, its first request must be a WRITE, and all other requests wait too."""
         inode = self.actor("watcher")(call("os.stat", path) + ".st_ino")
         self.gate(f"hold {where} {opcode} {inode} {actor.pid} {byte}")
         try:
@@ -124,7 +125,7 @@ class Stage:
                 if actor.has_ended():
                     raise Hang(f"{expression} has made no such request, and gives {actor.result()!r}")
                 if where == QUEUED:
-                    return sleepers(actor.pid, re.compile(rb"request_wait_answer.*fuse_perform_write", re.S))
+                    return sleepers(actor.pid, rb"request_wait_answer.*fuse_perform_write")
                 return self.gate()[0]
 
             until("the request is held", is_held, pause=QUICKLY)
@@ -140,7 +141,7 @@ class Stage:
         return bool(before) and not self.gate()[1] and bool(before & set().union(*map(sleepers, pids)))
 
     def happens(self, what, has_happened, *actors):
-        """Waits until `has_happened()`, and returns True; or until the daemon or one of the actors waits(), and returns False."""
+        """Waits until `has_happened()`: True. Or until the daemon or one of the actors waits(): False."""
         return until(what, lambda: (True,) if has_happened() else self.waits(*actors) and (False,), pause=QUICKLY)[0]
 
     def attempt(self, role, expression):
@@ -161,10 +162,14 @@ class Stage:
         process.kill()
         return process
 
+    def is_dropping(self):
+        """Is the thread of fusefs/core/cache.c at work? It bears the applier's name at first."""
+        names = [read_proc(tid, "comm") for tid in os.listdir(f"/proc/{self.node.process.pid}/task")]
+        return b"fsd-drop\n" in names or names.count(b"applier\n") > 1
+
     def check_cache(self, *paths):
-        """Compares a mapping and read(2) with O_DIRECT. Nobody may write meanwhile. The mapping is that of "watcher"."""
-        threads = Path(f"/proc/{self.node.process.pid}/task")
-        until("the daemon has ended its drops", lambda: b"fsd-drop\n" not in [read_proc(t, "comm") for t in os.listdir(threads)])
+        """Compares the watcher's mapping and read(2) with O_DIRECT. Nobody may write meanwhile."""
+        until("the daemon has ended its drops", lambda: not self.is_dropping(), pause=QUICKLY)
         if found := [line for path in paths for line in self.actor("watcher")(call("differences", path))]:
             raise Incoherent("; ".join(found))
 
@@ -184,7 +189,7 @@ def stages(tmp_path_factory):
 
 @pytest.fixture
 def stage_with(request, stages):
-    """Gives a stage with these options of the mount, whose `node` leads. One on which a test has failed is not used again."""
+    """Gives a stage with these mount options, whose `node` leads. After a failed test it is replaced."""
     library, running = stages
     failures = request.session.testsfailed
 

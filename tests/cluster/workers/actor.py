@@ -1,5 +1,5 @@
-"""A program that somebody else drives (support/races.py). Each line is a Python expression, and each reply is the repr of
-(True, its value) or (False, its error). The functions here are for those expressions."""
+"""A program that somebody else drives (support/races.py). Each line is a Python expression, and each reply is the
+repr of (True, its value) or (False, its error). The functions here are for those expressions."""
 
 import ctypes
 import mmap
@@ -63,7 +63,8 @@ def direct(path, offset=0, size=MAPPED_BYTES):
 
 def is_cached(path, offset):
     present = ctypes.c_ubyte()
-    assert not libc.mincore(ctypes.byref(mapping(path), offset // PAGE * PAGE), ctypes.c_size_t(1), ctypes.byref(present))
+    page = ctypes.byref(mapping(path), offset // PAGE * PAGE)
+    assert not libc.mincore(page, ctypes.c_size_t(1), ctypes.byref(present))
     return bool(present.value & 1)
 
 
@@ -74,13 +75,11 @@ def evict(path):
 
 
 def drop(path):
-    """Since Linux 6.6, mapping a descriptor that bypasses the cache drops all pages. The mapping stays: its end would wait for
-    a write."""
-    evict(path)
-    size = len(mappings)
+    """Since Linux 6.6, mapping a descriptor that bypasses the cache drops all pages. The mapping stays, because
+    its end would wait for a write."""
     address = libc.mmap(None, MAPPED_BYTES, mmap.PROT_READ, mmap.MAP_PRIVATE, fd(path, os.O_RDWR | os.O_DIRECT), 0)
     assert address != ctypes.c_void_p(-1).value, os.strerror(ctypes.get_errno())
-    mappings[size] = (ctypes.c_char * MAPPED_BYTES).from_address(address)
+    mappings[address] = (ctypes.c_char * MAPPED_BYTES).from_address(address)
 
 
 def refill(path):
