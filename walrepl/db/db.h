@@ -212,6 +212,7 @@ struct wrep_db_sender {
 	bool loss_bars_rename; /* writes were lost, and their handle has not reported it */
 	bool unreported_loss : 1; /* and their handles are gone: the next fsync or close fails */
 	bool may_return : 1;	  /* a commit of a regular file has failed, perhaps only for now */
+	bool lacked_journal : 1;  /* SQLite has committed without a journal */
 };
 
 /* The write fence. Only the applier changes it, by wrep_db_set_fence(): OPEN <-> CLOSED <-> BARRED -> OPEN. */

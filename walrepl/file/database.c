@@ -360,11 +360,17 @@ static int database_truncate(struct wrep_db *db, const struct wrep_write *w) REQ
 static int database_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_op *op)
 	REQUIRES(db->lock)
 {
+	int rc;
+
 	if (db->opens == 1 && !wrep_file_is_unlinked(f))
 		wrep_delegation_closing(db->w, db->id);
 	if (wrep_handle_may_write(op->handle) && wrep_txn_reports_loss(db, f, op, false))
 		return -EIO;
-	return !wrep_file_is_unlinked(f) || op->handle->writes ? wrep_unjournaled_flush(db, op) : 0;
+	rc = !wrep_file_is_unlinked(f) || op->handle->writes ? wrep_unjournaled_flush(db, op) : 0;
+	if (!rc)
+		return wrep_txn_abort_unsent(db, op->handle, op);
+	wrep_txn_abort_unsent(db, op->handle, NULL);
+	return rc;
 }
 
 /* Answers an fsync by the writer's process through another handle, beside a transaction without a journal. That fsync need not

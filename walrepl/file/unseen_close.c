@@ -186,6 +186,8 @@ void wrep_unseen_release(struct wrep_db *db, struct wrep_handle *handle)
 	else if (handle->writes && wrep_has_role(handle, WREP_ROLE_SQLITE) &&
 		 db->txn.kind == WREP_TXN_PLAIN && db->txn.state == WREP_TXN_WRITING)
 		wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
+	if (handle->closes_unseen)
+		wrep_txn_abort_unsent(db, handle, NULL);
 	wrep_fate_forget(db, handle);
 }
 

@@ -357,9 +357,10 @@ static const struct wrep_work_ops abort_ops = {
 	.release = release,
 };
 
-static struct abort_work *queue(struct wrep_db *db, int result) REQUIRES(db->lock)
+static struct abort_work *queue(struct wrep_db *db, const struct wrep_work_ops *ops, int result)
+	REQUIRES(db->lock)
 {
-	struct abort_work *a = wrep_db_work_make(sizeof *a, &abort_ops, db);
+	struct abort_work *a = wrep_db_work_make(sizeof *a, ops, db);
 
 	a->result = result;
 	db->sender.aborts++;
@@ -375,7 +376,7 @@ int wrep_txn_abort(struct wrep_db *db, enum wrep_abort how, struct wrep_op *op, 
 	wrep_txn_enter(db, WREP_TXN_ABORTING);
 	db->txn.revokes |= how == WREP_ABORT_REVOKING;
 	if (op || !is_queued)
-		queue(db, result)->work.op = op;
+		queue(db, &abort_ops, result)->work.op = op;
 	return op ? WREP_PENDING : result;
 }
 
@@ -384,7 +385,7 @@ void wrep_txn_abort_refused(struct wrep_commit *c, int result)
 	struct wrep_db *db = c->db;
 
 	pthread_mutex_lock(&db->lock);
-	queue(db, result)->commit = c;
+	queue(db, &abort_ops, result)->commit = c;
 	wrep_txn_unlock(db);
 }
 
@@ -401,6 +402,40 @@ void wrep_txn_abort_plain(struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 	if (is_plain)
 		discard(&(struct abort_work){.work.db = db});
+}
+
+static void run_unsent(struct wrep *w, struct wrep_work *work)
+{
+	wrep_db_invalidate(work->db, WREP_DB, 0, 0);
+	tell((struct abort_work *)work, 0);
+	wrep_waits_look(w);
+}
+
+static void cancel_unsent(struct wrep *w, struct wrep_work *work)
+{
+	tell((struct abort_work *)work, 0);
+}
+
+/* The kernel caches a write before it sends the request. If the writer is killed in between, the page stays in other programs'
+ * mappings, and without a journal nobody rolls it back. A program that is gone may as well have exited, which is too common to
+ * cost the cache. So it counts only where SQLite is known to write without a journal. */
+int wrep_txn_abort_unsent(struct wrep_db *db, const struct wrep_handle *handle, struct wrep_op *op)
+{
+	static const struct wrep_work_ops ops = {.name = "unsent write",
+						 .run = run_unsent,
+						 .cancel = cancel_unsent,
+						 .overtakes = overtakes};
+	const struct wrep_config *config = &db->w->config;
+	const pid_t tid = op ? op->tid : handle->opener;
+
+	if (db->opens < 2 || db->local.wal_mode || db->txn.kind == WREP_TXN_JOURNALED || !tid ||
+	    !wrep_opens_as(handle->flags, WREP_ANY_UPDATER) || !wrep_db_holds_database(db))
+		return 0;
+	if (!config->host.is_killed(config->host_ctx, tid) &&
+	    !(db->sender.lacked_journal && config->host.has_ended(config->host_ctx, tid)))
+		return 0;
+	queue(db, &ops, 0)->work.op = op;
+	return op ? WREP_PENDING : 0;
 }
 
 static void run_journaled(struct wrep *w, struct wrep_work *work)

@@ -28,6 +28,12 @@ int wrep_txn_abort_journaled(struct wrep_db *db, struct wrep_op *op) REQUIRES(db
  * so it needs no repair. wrep_txn_unlock() is to follow. */
 void wrep_txn_abort_damaged(struct wrep_db *db) REQUIRES(db->lock);
 
+/* For the close of `handle` by `op`, or for its release if `op` is NULL: if its program was killed, has the applier drop the
+ * kernel's pages, which may hold a write that never reached the daemon. Returns WREP_PENDING if `op` waits for that, else 0.
+ * wrep_txn_unlock() is to follow. */
+int wrep_txn_abort_unsent(struct wrep_db *db, const struct wrep_handle *handle, struct wrep_op *op)
+	REQUIRES(db->lock);
+
 /* Discards the transaction, whose writers may be alive and have seen no error. Each request by which they would commit
  * fails from now on: fsync and close of the handle, the end of the -journal, the removal of the super-journal. A writer
  * of a regular file can never write or sync through its handle again: that would leave a gap before later writes. */

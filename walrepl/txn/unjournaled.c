@@ -136,6 +136,7 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	else if (db->writing && !strays) /* with them it is not the file that got the times */
 		c->copy.times = db->writing->times;
 	db->sender.syncs = trigger == WREP_TRIGGER_SYNC;
+	db->sender.lacked_journal |= t->kind == WREP_TXN_UNJOURNALED;
 	if (wrep_txn_owner(db))
 		wrep_txn_owner(db)->syncs = db->sender.syncs;
 	/* Should it be refused: only an SQLite in its fsync still holds the lock, and has been alone with the pages. */

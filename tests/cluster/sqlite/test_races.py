@@ -13,7 +13,7 @@ import pytest
 
 import races
 from harness import PROGRAM, flip, until
-from races import ANSWERED, FLUSH, FSYNC, QUICKLY, READ, SETATTR, WRITE, Failed, Incoherent, call
+from races import ANSWERED, FLUSH, FSYNC, QUEUED, QUICKLY, READ, SETATTR, WRITE, Failed, Incoherent, call, sleepers
 
 stages, stage_with = races.stages, races.stage_with
 
@@ -317,6 +317,27 @@ def test_planted_fault_is_caught(stage_with, db, plant, held, event):
     stage.gate(f"plant {plant}")
     with pytest.raises(Incoherent):
         race.run(event)
+
+
+@pytest.mark.parametrize("journal_mode", ["memory", "off"])
+@pytest.mark.parametrize("case", ["any", "collected", "all"])
+def test_unsent_write_of_a_killed_writer_without_a_journal_leaves_the_mappings(stage_with, db, case, journal_mode):
+    """Some kernels unmap the page of a failed write themselves, so this also looks whether the daemon drops the pages.
+    Once the parent has collected the writer's status, only an earlier commit without a journal makes it suspect."""
+    stage, is_collected = stage_with("--mode=all") if case == "all" else stage_with(), case == "collected"
+    race = DatabaseRace(stage, db, Request(journal_mode if is_collected else "delete", COUNT_UP, WRITE))
+    race.sql("victim", f"PRAGMA journal_mode={journal_mode}", "PRAGMA cache_size=1", "BEGIN EXCLUSIVE")
+    with stage.held(stage.actor("victim"), race.begin(), WRITE, race.path, QUEUED):
+        drops = stage.gate()[2]
+        process = stage.kill("victim")
+        flags = os.WEXITED | os.WNOHANG | (0 if is_collected else os.WNOWAIT)
+        until(
+            "the writer has ended, or closes",
+            lambda: os.waitid(os.P_PID, process.pid, flags) or sleepers(process.pid, rb"fuse_flush"),
+        )
+    until("the daemon drops the pages", lambda: stage.gate()[2] > drops, pause=QUICKLY)
+    race.check_rows("reader")
+    race.check()
 
 
 @pytest.mark.soak(unless=["last_write-drop_of_pages", "page_write-repair", "close-kill", "file_write-remote_commit"])
