@@ -8,7 +8,7 @@ import lzma
 import platform
 import re
 import shutil
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import debian
@@ -28,6 +28,10 @@ class Kernel:
     @property
     def architecture(self):
         return self.flavour.split("-")[0]
+
+    def with_shares(self):
+        """The same kernel, able to mount directories of the host."""
+        return replace(self, more_modules=("9pnet_virtio", "9p"))
 
     def directory(self):
         """Holds `vmlinuz` and `modules/`, whose files are to be loaded in the order of their names."""

@@ -1,6 +1,7 @@
 """The main job under Debian's own kernels, in virtual machines."""
 
 import dataclasses
+import re
 import socket
 from contextlib import ExitStack
 from pathlib import Path
@@ -12,8 +13,9 @@ import pytest
 import release_files
 import scenario
 from debian import output
-from harness import PROGRAM
+from harness import PROGRAM, TOP, until
 from machine import Machine
+from preloads import preloaded
 
 
 def check_main_job(machine, kernel):
@@ -26,13 +28,62 @@ def check_main_job(machine, kernel):
     assert scenario.succeeded(machine.sh("cat /proc/sys/kernel/tainted")) == "0", "the kernel has logged a warning"
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize(
+each_kernel = pytest.mark.parametrize(
     "kernel", [kernels.DEBIAN_11, kernels.DEBIAN_12, kernels.DEBIAN_13], ids=lambda kernel: kernel.suite
 )
+
+
+@pytest.mark.soak
+@each_kernel
 def test_cluster_under_debians_kernel_loses_nothing(directory, kernel):
     with Machine(directory, kernel, PROGRAM) as machine:
         check_main_job(machine, kernel)
+
+
+class MachineWithTests(Machine):
+    """Can run cluster tests, because it reads the host's /usr and this source tree."""
+
+    shares = {"usr": "/usr", "top": TOP}
+    qemu_words = [
+        word
+        for tag, path in shares.items()
+        for word in ("-virtfs", f"local,path={path},mount_tag={tag},security_model=none,multidevs=remap,readonly=on")
+    ]
+
+    def __init__(self, directory, kernel):
+        super().__init__(directory, kernel.with_shares(), PROGRAM)
+
+    def pytest(self, *words):
+        """Returns the last line of a run in which all tests have passed."""
+        for tag, path in self.shares.items():
+            options = "trans=virtio,version=9p2000.L,msize=512000,cache=loose,ro"
+            scenario.succeeded(self.sh(f"mkdir -p {path} && mount -t 9p -o {options} {tag} {path}"))
+        scenario.succeeded(self.sh("mount -t fusectl fusectl /sys/fs/fuse/connections && ln -s /proc/self/fd /dev/fd"))
+        settings = ["PATH=/usr/bin:/usr/sbin:/bin", "DQLITEFS=/bin/dqlitefs", "DQLITEFS_TMP=/tmp"]
+        settings += ["PYTEST_DISABLE_PLUGIN_AUTOLOAD=1"]
+        command = ["/usr/bin/python3", "-m", "pytest", "-v", "-p", "no:cacheprovider", "--tb=short", *map(str, words)]
+        self.start(1, ["env", *settings, "sh", "-c", '"$@"; echo "pytest has ended with $?"', "sh", *command])
+        seen = ""
+        while "pytest has ended" not in seen:
+            try:
+                until("the next test ends", lambda: self.log(1) != seen, scenario.PATIENCE, pause=0.3)
+            finally:
+                print(news := self.log(1).removeprefix(seen), end="")
+                seen += news
+        assert "pytest has ended with 0" in seen
+        return re.findall(r"^=+ (.*) =+$", seen, re.M)[-1]
+
+
+@pytest.mark.soak
+@each_kernel
+def test_forced_races_pass_and_catch_planted_faults_under_debians_kernel(directory, tmp_path_factory, kernel):
+    preloaded(tmp_path_factory, "fuse_gate")  # the guest only finds it
+    with MachineWithTests(directory, kernel) as machine:
+        assert scenario.succeeded(machine.sh("uname -r")).startswith(kernel.series)
+        summary = machine.pytest(*sorted(TOP.glob("tests/cluster/*/test_races*.py")))
+        assert re.fullmatch(r"\d+ passed(, \d+ deselected)? in .*", summary)
+        assert re.search(r"test_planted_fault_is_caught\S* PASSED", machine.log(1))
+        assert scenario.succeeded(machine.sh("cat /proc/sys/kernel/tainted")) == "0", "the kernel has logged a warning"
 
 
 @pytest.mark.soak
