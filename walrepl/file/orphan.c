@@ -24,20 +24,24 @@
 #include "txn/waits.h"
 
 /* May SQLite be opening the orphaned side file `f`? One whose database was replaced is no user of the new one, but would commit
- * into a played file. */
+ * into a played file. An undecided file becomes a database only when SQLite creates its side file. */
 static bool sqlite_opens_orphan(struct wrep_file *f, const char *name, int flags, pid_t tid)
 {
 	const bool may_commit = wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER);
+	struct wrep_file *undecided;
 	struct wrep_db *db;
-	bool is_user = false;
+	bool is_user;
 
 	if (may_commit == wrep_orphan_is_played(f))
 		return may_commit;
 	wrep_name_resolve(f->w, name, &db);
+	undecided = may_commit && !db ? wrep_undecided_beside(f->w, name, flags, tid) : NULL;
+	is_user = undecided;
 	if (db) {
 		LOCK_SCOPE(db->lock);
 		is_user = wrep_users_include(db, tid, false);
 	}
+	wrep_file_unref(undecided);
 	wrep_db_unref(db);
 	return is_user;
 }

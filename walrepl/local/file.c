@@ -332,7 +332,8 @@ void wrep_local_write_failed(struct wrep_file *f)
 	struct wrep_local *one = f->local;
 	LOCK_SCOPE(l->lock);
 
-	if (one->tag != WREP_LOCAL_ORPHAN)
+	/* A file that nothing was written to since its database left it is no broken copy. */
+	if (one->tag != WREP_LOCAL_ORPHAN || one->orphan.state == WREP_ORPHAN_LEFT)
 		return;
 	wrep_local_will_change(l, one, UINT64_MAX);
 	wrep_local_set_state(l, one, WREP_ORPHAN_BROKEN);

@@ -5,6 +5,7 @@ import sqlite3
 import subprocess
 import textwrap
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -202,6 +203,33 @@ def test_other_files_are_refused_and_not_read(workspace, unnamed):
     # nothing is in it: it may still become one
     sql(leader, unnamed, "CREATE TABLE t(a)")
     assert sql(leader, unnamed, "PRAGMA integrity_check") == "ok"
+
+
+@pytest.mark.parametrize("mode", ["TRUNCATE", "PERSIST"])
+def test_new_database_takes_the_journal_that_a_renamed_one_has_left(workspace, mode):
+    node = Node(workspace, "n1", options=["--files=local"]).start().wait_settled()
+    create = f"PRAGMA journal_mode={mode}; CREATE TABLE t AS SELECT %d AS a"
+    sql(node, "store", create % 1)
+    with node.path("store").open("rb"):
+        node.path("store").rename(node.path("old"))
+        assert node.path("store-journal").exists()
+        sql(node, "store", create % 2)
+    assert [sql(node, name, "SELECT a FROM t") for name in ("old", "store")] == ["1", "2"]
+
+
+def test_refused_write_to_a_left_journal_does_not_bar_the_next_copy(workspace):
+    node = Node(workspace, "n1", options=["--files=local"]).start().wait_settled()
+    sql(node, "store", "PRAGMA journal_mode=PERSIST; CREATE TABLE t AS SELECT 1 AS a")
+    header = bytes.fromhex("d9d505f920a163d7 00000000 00000000 00000002 00000200 00001000").ljust(512, b"\0")
+    with node.path("store").open("rb"):
+        node.path("store").rename(node.path("old"))
+        journal = os.open(node.path("store-journal"), os.O_RDWR | os.O_NOFOLLOW)  # as SQLite
+        with pytest.raises(OSError, match="Input/output error"):
+            os.write(journal, header)
+        with suppress(OSError):
+            os.close(journal)
+    ok("cp", node.path("old"), node.path("store"))
+    assert sql(node, "store", "SELECT a FROM t") == "1"
 
 
 def test_ordinary_files_stay_on_their_node(workspace):
