@@ -31,6 +31,7 @@ struct wrep_acknowledged {
 	uint32_t first, end;	     /* the frames that they have touched */
 	uint32_t commit;	     /* the frames up to the newest commit header */
 	uint32_t suspect;	     /* the writer may take so many frames for committed; or 0 */
+	uint32_t gap;		     /* `suspect`, while its last frame is unwritten; or 0 */
 	pid_t tid;		     /* wrote last */
 	uint64_t spoiled_off;	     /* the last byte that the capture has changed, or 0 */
 	uint8_t spoiled_byte;

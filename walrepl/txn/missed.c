@@ -123,7 +123,7 @@ void wrep_missed_note_frames(struct wrep_db *db, const struct wrep_wal_write *w,
 	if (range.first == range.end)
 		return;
 	if (!a->suspect && range.first > MAX(a->end, at.frame_count))
-		a->suspect = range.first;
+		a->suspect = a->gap = range.first;
 	for (uint32_t frame = range.first; frame < range.end; frame++) {
 		const uint64_t off = wrep_wal_frame_offset(at.page_size, frame) + SIZE_AT;
 		uint8_t size[SALT_AT - SIZE_AT] = {0};
@@ -132,10 +132,13 @@ void wrep_missed_note_frames(struct wrep_db *db, const struct wrep_wal_write *w,
 		if (rlog_get_be32(size)) {
 			a->commit = frame + 1;
 			a->suspect = a->suspect ? MIN(a->suspect, a->commit) : a->commit;
-		} else if (a->suspect == frame + 1 && w->off <= off &&
-			   off + sizeof(size) <= wrep_wal_write_end(w)) {
+		} else if (a->suspect == frame + 1 &&
+			   (a->gap == a->suspect ||
+			    (w->off <= off && off + sizeof(size) <= wrep_wal_write_end(w)))) {
 			a->suspect = a->commit > a->suspect ? a->commit : 0;
 		}
+		if (a->gap == frame + 1)
+			a->gap = 0;
 	}
 	a->first = a->end ? MIN(a->first, range.first) : range.first;
 	a->end = MAX(a->end, range.end);
@@ -256,7 +259,9 @@ int wrep_missed_check_frames(struct wrep_db *db, const struct wrep_wal_write *w,
 	if (!suspect || range.end <= suspect)
 		return 0;
 	believed = published_beyond(db, &at);
-	if (!believed && range.first <= suspect && continues_commit(db, w, suspect))
+	/* A write into the gap can leave the commit mark of an earlier frame beside a new checksum. */
+	if (!believed && (suspect == a->gap ? range.first == suspect : range.first <= suspect) &&
+	    continues_commit(db, w, suspect))
 		believed = suspect;
 	if (!believed)
 		return 0;

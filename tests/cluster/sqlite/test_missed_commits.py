@@ -1,7 +1,11 @@
 """The daemon misses a WAL commit whose writer leaves bytes out. It notices, and acknowledges no second one."""
 
 import json
+import os
 import shutil
+import sqlite3
+import struct
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -61,6 +65,39 @@ def test_writer_that_is_killed_after_it_is_noticed(node, db, tmp_path_factory):
     writer.kill9()
     check_alarm(node, db, writer)
     assert sql(node, db, ROWS, busy_ms=20000) == "1"
+
+
+def frame_after(previous, page):
+    """A frame of page 2 that commits nothing, and continues the frame header `previous`."""
+    start = struct.pack(">II", 2, 0)
+    first, second = struct.unpack(">II", previous[16:24])
+    for a, b in struct.iter_unpack("=II", start + page):
+        first = (first + a + second) % 2**32
+        second = (second + b + first) % 2**32
+    return start + previous[8:16] + struct.pack(">II", first, second) + page
+
+
+@pytest.mark.parametrize("is_merged", [False, True], ids=["apart", "merged"])
+def test_commit_mark_of_an_earlier_wal_is_no_proof(node, db, is_merged):
+    """A writer fills two frames in pieces, and has yet to reach the first one's commit mark."""
+    with closing(sqlite3.connect(node.path(db), isolation_level=None)) as writer:
+        writer.executescript(
+            "PRAGMA journal_mode=WAL; CREATE TABLE t(n); PRAGMA wal_checkpoint(RESTART);"
+            "INSERT INTO t VALUES(1); BEGIN IMMEDIATE"
+        )
+        with open(node.path(f"{db}-wal"), "r+b", buffering=0) as wal:
+            second_at, third_at = 32 + 4120, 32 + 2 * 4120
+            assert os.pread(wal.fileno(), 4, second_at + 4) != bytes(4)
+            second = frame_after(os.pread(wal.fileno(), 24, 32), b"x" * 4096)
+            third = frame_after(second, b"y" * 4096)
+            os.pwrite(wal.fileno(), third[24:], third_at + 24)
+            if is_merged:
+                os.pwrite(wal.fileno(), second[8:] + third[:24], second_at + 8)
+            else:
+                os.pwrite(wal.fileno(), second[8:], second_at + 8)
+                os.pwrite(wal.fileno(), third[:24], third_at)
+    assert node.status()["missed_commits"] == []
+    assert sql(node, db, f"INSERT INTO t VALUES(2); {ROWS}", busy_ms=20000) == "1,2"
 
 
 @provokes("commit-missed")
