@@ -3,6 +3,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <sched.h>
+#include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include "../rig/replica_rig.h"
 #include "base/work.h"
@@ -85,6 +87,37 @@ static void writer_who_outlasts_a_pause_is_told_of_at_his_commit(void **state)
 	assert_int_equal(latecomers, 1);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&o), 0);
+	close_database(f);
+}
+
+static void pause_covers_a_database_whose_backing_file_is_removed(void **state)
+{
+	struct wrep_file *f;
+
+	lead();
+	f = make_database("a.db");
+	assert_int_equal(unlinkat(dir_fd, "a.db", 0), 0);
+	assert_int_equal(wrep_pause_writers(w, LONG_MS), 0);
+	assert_int_equal(begin_to_write("a.db"), -EAGAIN);
+	wrep_resume_writers(w);
+	wait_until_writable("a.db");
+	close_database(f);
+}
+
+static void pause_fails_while_a_database_cannot_be_locked(void **state)
+{
+	struct wrep_file *f;
+
+	lead();
+	f = make_database("a.db");
+	assert_int_equal(renameat(dir_fd, "a.db", dir_fd, "aside"), 0);
+	assert_int_equal(mkdirat(dir_fd, "a.db", 0700), 0);
+	assert_int_equal(wrep_pause_writers(w, SOON_MS), -EBUSY);
+	assert_int_equal(unlinkat(dir_fd, "a.db", AT_REMOVEDIR), 0);
+	assert_int_equal(renameat(dir_fd, "aside", dir_fd, "a.db"), 0);
+	assert_int_equal(wrep_pause_writers(w, LONG_MS), 0);
+	assert_int_equal(begin_to_write("a.db"), -EAGAIN);
+	wrep_resume_writers(w);
 	close_database(f);
 }
 
@@ -235,6 +268,8 @@ int main(void)
 		TEST_SINGLE(writer_ends_his_transaction_and_nobody_begins_one),
 		TEST_SINGLE(writer_who_outlasts_a_pause_is_told_of_at_his_commit),
 		TEST_SINGLE(database_that_comes_into_a_pause_cannot_be_written),
+		TEST_SINGLE(pause_covers_a_database_whose_backing_file_is_removed),
+		TEST_SINGLE(pause_fails_while_a_database_cannot_be_locked),
 		TEST_SINGLE(who_does_not_lead_has_no_writers_to_pause),
 		TEST_AT_LEVEL(who_does_not_lead_has_no_writers_to_pause, 5),
 		cmocka_unit_test_setup_teardown(

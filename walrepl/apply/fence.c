@@ -22,6 +22,7 @@
 #include <unistd.h>
 #include "apply/applier.h"
 #include "apply/inside.h"
+#include "apply/salvage.h"
 #include "base/io.h"
 #include "base/priority.h"
 #include "base/report.h"
@@ -671,6 +672,13 @@ static bool may_be_abandoned(struct wrep_db *db)
 	return may && wrep_delegating(db->w);
 }
 
+static bool is_damaged(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->local.damaged || db->local.lost;
+}
+
 /* Closes the fence unless a writer may go on. True: it is still open, so try again later. */
 static bool try_to_close(struct wrep_db *db)
 {
@@ -680,15 +688,19 @@ static bool try_to_close(struct wrep_db *db)
 	const int rc = waits ? -EBUSY : wrep_fence_close(db);
 
 	note_outlasting(db, rc == -EBUSY);
-	if (wrep_out_of_descriptors(w, rc, db->name)) {
-		/* Raft refuses an outdated commit even without the fence. */
-		w->applier->fences_not_before_ms = wrep_now_ms() + WREP_FULL_RETRY_MS;
+	if (!rc || rc == -EBUSY)
+		return rc;
+	if (rc == -ENOENT && wrep_salvage_watch(db))
 		return true;
-	}
-	if (rc < 0 && rc != -EBUSY)
+	if (!wrep_out_of_descriptors(w, rc, db->name)) {
 		wrep_logf(w, 'E', "cannot close the write fence database=%s error=%s", db->name,
 			  strerror(-rc));
-	return rc == -EBUSY;
+		/* Raft refuses an outdated commit even without the fence, but a pause needs it. Nobody reads a damaged file. */
+		if (!w->applier->fences_await_until_ns || is_damaged(db))
+			return false;
+	}
+	w->applier->fences_not_before_ms = wrep_now_ms() + WREP_FULL_RETRY_MS;
+	return true;
 }
 
 bool wrep_fence_settle(struct wrep_db *db)

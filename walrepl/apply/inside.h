@@ -27,8 +27,7 @@ struct wrep_applier {
 	/* Databases that nobody has open and that keep their connection, oldest first. */
 	STAILQ_HEAD(, wrep_idle_conn) idle_conns;
 	unsigned idle_conn_count;
-	uint64_t
-		fences_not_before_ms; /* descriptors were short, so no fence is closed until then */
+	uint64_t fences_not_before_ms;	/* closing a fence has failed, so none is until then */
 	uint64_t fences_await_until_ns; /* closing a fence waits for the writer until then; or 0 */
 	bool fences_unsettled;		/* a fence could not be closed yet */
 	uint64_t starves_since_ms, relieved_ms; /* see relieve() in applier.c */
