@@ -486,16 +486,6 @@ int rlog_server_add(struct rlog_server *s, uint64_t id, const char *address, uin
 	return rv;
 }
 
-void rlog_server_listens(struct rlog_server *s, uint64_t id, const char *address)
-{
-	struct peer *p = rlog_server_failed(s) ? NULL : rlog_server_peer(s, id, address);
-
-	if (p == NULL || strcmp(p->listens, address) == 0)
-		return;
-	strcpy(p->listens, address);
-	s->members.review_ms = s->now;
-}
-
 /* Changes a member's listed address to the one that it reports. If this returns 0, `server` is invalid. */
 static int follow_address(struct rlog_server *s, const struct raft_server *server)
 {

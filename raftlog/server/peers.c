@@ -153,6 +153,26 @@ static void read_wish(struct rlog_server *s)
 	rlog_buf_unref(members);
 }
 
+/* Forgets the address that the peer has reported, once it is listed. It would otherwise undo a later change of the list. */
+static void forget_listed_address(const struct rlog_server *s, struct peer *p)
+{
+	const struct raft_server *server = rlog_configuration_find(&s->raft.configuration, p->id);
+
+	if (server != NULL && strcmp(server->address, p->listens) == 0)
+		p->listens[0] = 0;
+}
+
+void rlog_server_listens(struct rlog_server *s, uint64_t id, const char *address)
+{
+	struct peer *p = rlog_server_failed(s) ? NULL : rlog_server_peer(s, id, address);
+
+	if (p == NULL || strcmp(p->listens, address) == 0)
+		return;
+	strcpy(p->listens, address);
+	forget_listed_address(s, p);
+	s->members.review_ms = s->now;
+}
+
 void rlog_server_members_changed(struct rlog_server *s)
 {
 	const struct raft *r = &s->raft;
@@ -175,7 +195,7 @@ void rlog_server_members_changed(struct rlog_server *s)
 			s->peers[i] = s->peers[--s->peer_count];
 			continue;
 		}
-		i++;
+		forget_listed_address(s, &s->peers[i++]);
 	}
 	s->members.review_ms = s->now;
 	s->io.members(s->io.ctx);

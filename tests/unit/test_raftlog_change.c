@@ -326,6 +326,26 @@ static void address_of_one_that_is_gone_keeps_no_change_back(void **state)
 			    "node3:1");
 }
 
+/* A leader may have missed the greeting that came from the new address. */
+static void earlier_greeting_does_not_undo_a_change_of_address(void **state)
+{
+	struct rig *r = *state;
+	uint64_t index, term;
+
+	rlog_server_listens(r->server, OTHER, "node2:2");
+	pass(r, 200);
+	rlog_server_listens(r->server, THIRD, "node3:1");
+	for (uint64_t id = OTHER; id <= THIRD; id++) {
+		const char *address = id == OTHER ? "node2:3" : "node3:3";
+
+		assert_int_equal(rlog_server_add(r->server, id, address, &index, &term), 0);
+		pass(r, 200);
+		assert_string_equal(
+			rlog_configuration_find(&r->server->raft.configuration, id)->address,
+			address);
+	}
+}
+
 static void newcomer_does_not_replace_who_answers(void **state)
 {
 	struct rig *r = *state;
@@ -363,6 +383,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(member_is_removed_by_an_entry, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(earlier_greeting_does_not_undo_a_change_of_address,
+						set_up, tear_down),
 		cmocka_unit_test_setup_teardown(removal_without_a_majority_left_is_refused, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(
