@@ -497,6 +497,18 @@ static bool is_beside_resizing(const struct step *s)
 	return false;
 }
 
+/* The kernel keeps the size of a file until a write through its cache returns, although stat(2) shows the new one. */
+static bool ends_before_write(const struct step *s, const struct posix_version *v)
+{
+	const struct posix_call *writer = &s->history->calls[v->call];
+	const unsigned size = s->call->content.size;
+
+	return v->age && writer->verb == CALL_WRITE && size < v->content.size &&
+	       size == version_at(s, v->previous)->content.size &&
+	       (s->history->calls[writer->file].flags & O_ACCMODE) == O_RDWR &&
+	       writer->node == s->call->node && overlaps(s, writer);
+}
+
 static bool matches_versions(struct step *s, bool only_size)
 {
 	const struct posix_content *seen = &s->call->content;
@@ -505,12 +517,13 @@ static bool matches_versions(struct step *s, bool only_size)
 	const bool is_behind = s->progress->first_age > s->progress->oldest_age;
 	const unsigned newest_size = v->content.size;
 	unsigned explained = 0, settled = 0, wrong; /* a bit for each byte */
-	bool has_size = false;
+	bool has_size = false, may_end_early = false;
 
 	for (;; v = version_at(s, v->previous)) {
 		if (v->is_unspecified)
 			return true;
 		has_size |= v->content.size == seen->size;
+		may_end_early |= ends_before_write(s, v);
 		/* A node that has missed a change takes the end of its own write for the size. */
 		has_size |= is_behind && v->node == s->call->node && v->offset == seen->size &&
 			    v->offset;
@@ -525,9 +538,10 @@ static bool matches_versions(struct step *s, bool only_size)
 		if (v->age <= s->progress->oldest_age)
 			break;
 	}
-	if (!has_size && !only_size && seen->size < newest_size &&
-	    (is_beside_write(s, false) || is_beside_resizing(s)) &&
-	    inode_at(s, s->progress->at[0])->changed_on & ~(1U << s->call->node))
+	if (!has_size && !only_size &&
+	    (may_end_early ||
+	     (seen->size < newest_size && (is_beside_write(s, false) || is_beside_resizing(s)) &&
+	      inode_at(s, s->progress->at[0])->changed_on & ~(1U << s->call->node))))
 		has_size = excuse(s, DIFFERENCE(WAITING_WRITE));
 	if (only_size || !has_size)
 		return has_size;
@@ -564,24 +578,12 @@ static bool follows_store(const struct step *s, unsigned inode)
 	return got(s, EIO) && (inode_at(s, inode)->stored_on >> s->call->node & 1);
 }
 
-/* The kernel keeps the size of an empty file until a write through its cache returns, although stat(2) shows the new one. */
-static bool is_beside_first_write(const struct step *s)
-{
-	const struct posix_version *v = version_at(s, inode_at(s, s->progress->at[0])->newest);
-	const struct posix_call *writer = &s->history->calls[v->call];
-
-	return v->age == 1 && writer->verb == CALL_WRITE &&
-	       (s->history->calls[writer->file].flags & O_ACCMODE) == O_RDWR &&
-	       writer->node == s->call->node && overlaps(s, writer);
-}
-
 static bool end_reading(struct step *s)
 {
 	struct posix_inode *n = inode_at(s, s->progress->at[0]);
 	struct posix_version *newest = version_at(s, n->newest);
 
-	if (!s->call->content.size && !is_readable(s, false) &&
-	    (is_beside_emptying(s) || is_beside_first_write(s)) &&
+	if (!s->call->content.size && !is_readable(s, false) && is_beside_emptying(s) &&
 	    excuse(s, DIFFERENCE(WAITING_WRITE)))
 		return returns(s, 0);
 	/* The kernel shows the bytes of a write until the daemon has refused it. */

@@ -1046,6 +1046,22 @@ static void read_may_be_empty_beside_the_first_cached_write_of_its_node(void **s
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
 }
 
+static void read_may_end_at_the_previous_size_beside_any_cached_write(void **state)
+{
+	unsigned writer, slow;
+
+	make("a", CALL_WRITE, 'x');
+	writer = opened(0, "a", O_RDWR);
+	slow = ON(0, CALL_WRITE, .file = writer, .tag = 'y', .number = 1);
+	ON(0, CALL_STAT, .path = "a", .mode = S_IFREG | 0600, .content.size = 2);
+	ON(0, CALL_CAT, .path = "a", TEXT("x"));
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+	history.calls[slow].ended = 1000;
+	assert_calmly_needs(WAITING_WRITE);
+	ON(0, CALL_CAT, .path = "a", TEXT(""));
+	assert_calmly_wrong();
+}
+
 static void rename_of_a_written_database_may_fail_beside_its_removal(void **state)
 {
 	unsigned written;
@@ -1322,6 +1338,7 @@ int main(void)
 		TEST(other_node_may_keep_the_mode_of_a_directory_but_not_of_a_file),
 		TEST(read_may_be_empty_beside_a_truncating_open_of_its_node),
 		TEST(read_may_be_empty_beside_the_first_cached_write_of_its_node),
+		TEST(read_may_end_at_the_previous_size_beside_any_cached_write),
 		TEST(rename_of_a_written_database_may_fail_beside_its_removal),
 		TEST(read_of_a_database_may_fail_only_beside_a_change_of_it),
 		TEST(lock_outlasts_the_rename_of_a_file_or_database),
