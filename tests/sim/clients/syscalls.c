@@ -801,18 +801,20 @@ int sys_linkat(int fd, const char *to)
 /* As vfs_rename(): a directory before a file, and otherwise by number. `b` may be NULL, or `a`. */
 static void lock_two(struct inode *a, struct inode *b)
 {
-	const bool b_is_first = b && (!a->file != !b->file ? !b->file : b->number < a->number);
+	const bool b_is_first = a && b && (!a->file != !b->file ? !b->file : b->number < a->number);
 
 	if (b_is_first)
 		inode_lock(b);
-	inode_lock(a);
+	if (a)
+		inode_lock(a);
 	if (b && b != a && !b_is_first)
 		inode_lock(b);
 }
 
 static void unlock_two(struct inode *a, struct inode *b)
 {
-	inode_unlock(a);
+	if (a)
+		inode_unlock(a);
 	if (b && b != a)
 		inode_unlock(b);
 }
@@ -850,12 +852,18 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 	/* One inode under two names reaches the daemon too: see fusefs/ops/lookup.h. */
 	if (!rv &&
 	    (moved != victim || from->parent != to->parent || strcmp(from->name, to->name) != 0)) {
-		lock_two(moved, victim);
+		const bool stays = from->parent == to->parent;
+		/* Within one directory, Linux locks a subdirectory only if it is replaced. */
+		struct inode *first = stays && !moved->file ? NULL : moved;
+		struct inode *second =
+			stays && victim && !victim->file && flags & RENAME_EXCHANGE ? NULL : victim;
+
+		lock_two(first, second);
 		rv = request_rename(from, to, flags);
 		inode_forget_stat(moved);
 		if (victim)
 			inode_forget_stat(victim);
-		unlock_two(moved, victim);
+		unlock_two(first, second);
 	}
 	inode_put(victim);
 	return put(moved, rv);

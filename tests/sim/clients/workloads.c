@@ -6,6 +6,7 @@
 #include "clients/invariants.h"
 #include "clients/sqlite_os.h"
 #include "seeds.h"
+#include "world/fiber.h"
 #include "world/node.h"
 
 #define PROGRESS_NS (120 * SIM_S)
@@ -192,8 +193,11 @@ void clients_finish(void)
 
 	are_ending = true;
 	while (roles)
-		if (sim_wait(&roles, until) && roles)
+		if (sim_wait(&roles, until) && roles) {
+			if (sim_tracing)
+				sim_print_fibers();
 			sim_finding("two minutes after the faults, %u programs still hang", roles);
+		}
 	for (size_t i = 0; i < COUNT_OF(workloads); i++)
 		if (is_chosen[i] && workloads[i]->finish)
 			workloads[i]->finish();
