@@ -102,12 +102,12 @@ static int copy(const char *path, struct bytes content, bool *written, struct co
 	process_defer_kill(span); /* a killed copier could not clean up */
 	if (span)
 		*span = (struct copy_span){process_node()->life, SIM_NEVER, SIM_NEVER, sim_now(),
-					   sys_file_id(fd)};
+					   sys_file_id(fd), COPY_RUNS};
 	rv = write_pieces(fd, content, 0, span);
 	if (written)
 		*written = !rv;
-	if (rv && span)
-		sys_ftruncate(fd, 0);
+	if (rv && span && sys_ftruncate(fd, 0))
+		span->end = COPY_FAILED;
 	if (span)
 		span->last_at = history_now();
 	process_defer_kill(false);
@@ -116,6 +116,8 @@ static int copy(const char *path, struct bytes content, bool *written, struct co
 	if (!rv && sim_one_in(3))
 		rv = sys_fsync(fd);
 	closed = sys_close(fd);
+	if (span && span->end == COPY_RUNS)
+		span->end = closed ? COPY_FAILED : COPY_SETTLED;
 	return rv ? rv : closed;
 }
 

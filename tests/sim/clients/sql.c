@@ -65,32 +65,32 @@ static bool is_revoked_by_import(struct connection *c)
 	return access == 1 && has_moved(c, 0);
 }
 
-static bool is_begun_on(const struct filling *f, const struct sim_node *node)
+static bool has_committed_part(const struct filling *f)
 {
-	return sim_first_commit_at(node, f->span.file_id) >= f->span.opened_ns;
+	return f->span.life && sim_has_regular_commit(f->span.file_id, f->generation->timeline->path,
+						      f->span.opened_ns);
 }
 
 bool filling_is_abandoned(const struct filling *f)
 {
-	if (f->span.last_at != SIM_NEVER || (f->node->wrep && f->node->life == f->span.life))
-		return false;
-	for (unsigned i = 0; i < sim_node_count; i++)
-		if (is_begun_on(f, &sim_nodes[i]))
-			return true;
-	return false;
+	const bool has_daemon = f->node->wrep && f->node->life == f->span.life;
+
+	return (f->span.end == COPY_FAILED || (f->span.end == COPY_RUNS && !has_daemon)) &&
+	       has_committed_part(f);
 }
 
-/* A new file is a regular file until the copy is complete (docs/reference/sqlite.md). During the copy, a connection on that node can
- * read a part if it has opened the empty file, or if the copy's beginning is committed. Any node can show an abandoned part until it
- * shows what replaces it. The call in question began after `since`. */
+/* A new file is a regular file until the copy is complete (docs/reference/sqlite.md). On the copier's node, a connection can read a
+ * part during the copy if it has opened the empty file. On any node, it can read a committed part, unless it was opened when that
+ * node had to show the whole copy or something later. The call in question began after `since`. */
 static bool may_read_part(const struct connection *c, const struct filling *f, uint64_t since)
 {
 	const struct sim_node *node = process_node();
 
-	if (filling_is_abandoned(f))
-		return generation_may_show(f->generation, c->opened_at);
-	return f->node == node && f->span.life == node->life && since < f->span.last_at &&
-	       (c->opened_at < f->span.first_at || is_begun_on(f, node));
+	if (f->node == node && f->span.life == node->life && !filling_is_abandoned(f))
+		return since < f->span.last_at &&
+		       (c->opened_at < f->span.first_at || has_committed_part(f));
+	return has_committed_part(f) && generation_may_show(f->generation, c->opened_at) &&
+	       !change_is_due(&f->generation->change, c->opened_at);
 }
 
 static bool meets_unfinished_copy(struct connection *c, uint64_t since)

@@ -28,7 +28,7 @@ struct filling {
 	struct copy_span span;
 };
 
-/* Has the copier ended with its node's daemon, and is the beginning of its copy committed? That part stays, as on a local disk. */
+/* Has a fault kept the copier from ending or undoing its copy, and is the beginning of its copy committed? That part stays, as on a local disk. */
 bool filling_is_abandoned(const struct filling *f);
 
 struct database {

@@ -85,6 +85,8 @@ struct copy_span {
 	uint64_t first_at, last_at;
 	uint64_t opened_ns; /* by sim_now() */
 	uint64_t file_id;   /* as of the last write; 0: it has none yet */
+	/* COPY_SETTLED: the whole copy is committed, or the emptying after a failed write. */
+	enum { COPY_RUNS, COPY_SETTLED, COPY_FAILED } end;
 };
 
 /* As copy_file(), but after a failed write it empties the file. A new file would keep the part, as on a local disk. Keeps `*span`

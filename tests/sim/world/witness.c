@@ -33,13 +33,17 @@ static uint64_t entry_room, last_index;
 static uint64_t *leaders, leader_room; /* by term */
 static bool *is_harmed;		       /* by file ID: a faulty disk has damaged a copy */
 static uint64_t harmed_room;
+static struct file {
+	const char *created_as;
+	uint64_t regular_at;
+} * files; /* by ID */
+static uint64_t file_room;
 static bool has_left;
 
 static struct {
 	struct rlog_callbacks product;
 	uint64_t delivered;
-	bool may_jump;				       /* to behind a snapshot */
-	uint64_t *first_commits_at, first_commit_room; /* by file ID */
+	bool may_jump; /* to behind a snapshot */
 } of_node[SIM_NODES_MAX];
 
 /* Makes an array reach `index`, with zeros. */
@@ -113,17 +117,23 @@ static void check_order(unsigned node, uint64_t index)
 				    index, i);
 }
 
-static uint64_t *first_commit_at(const struct sim_node *node, uint64_t file_id)
+bool sim_has_regular_commit(uint64_t file_id, const char *name, uint64_t since)
 {
-	uint64_t **all = &of_node[node->index].first_commits_at;
-
-	*all = reach(*all, &of_node[node->index].first_commit_room, file_id, sizeof **all);
-	return &(*all)[file_id];
+	for (uint64_t id = 0; id < file_room; id++)
+		if (files[id].regular_at > since &&
+		    (file_id ? id == file_id
+			     : files[id].created_as && !strcmp(files[id].created_as, name)))
+			return true;
+	return false;
 }
 
-uint64_t sim_first_commit_at(const struct sim_node *node, uint64_t file_id)
+static void note_file(uint64_t index, const struct wrep_description *d)
 {
-	return *first_commit_at(node, file_id);
+	files = reach(files, &file_room, index, sizeof *files);
+	if (d->kind == WREP_DESCRIBES_CREATE)
+		files[index].created_as = sim_strdup(d->name);
+	if (d->kind == WREP_DESCRIBES_COMMIT && d->plain && d->page_count)
+		files[d->db_id].regular_at = sim_now();
 }
 
 static void note_entry(uint64_t index, uint64_t term, const struct rlog_buf *buf)
@@ -135,8 +145,8 @@ static void note_entry(uint64_t index, uint64_t term, const struct rlog_buf *buf
 
 	if (wrep_describe(buf, &d))
 		return;
-	if (d.kind == WREP_DESCRIBES_COMMIT && !d.base_version)
-		*first_commit_at(sim_machine()->node, d.db_id) = sim_now();
+	if (index > last_index)
+		note_file(index, &d);
 	sim_trace("delivers %" PRIu64 " term=%" PRIu64 " %s id=%" PRIu64 " base=%" PRIu64
 		  " pages=%u %s %s",
 		  index, term, d.kind < sizeof kinds / sizeof *kinds ? kinds[d.kind] : "?", d.db_id,

@@ -148,8 +148,9 @@ extern unsigned sim_node_count;
 extern unsigned sim_server_count;
 bool sim_node_is_tiebreaker(const struct sim_node *node);
 
-/* When, by sim_now(), the node was last given the first commit of the file with this ID; 0: never. Does not switch. */
-uint64_t sim_first_commit_at(const struct sim_node *node, uint64_t file_id);
+/* Has a commit after `since`, by sim_now(), left a regular file with content? The file has this ID, or with 0 was created as `name`.
+ * Does not switch. */
+bool sim_has_regular_commit(uint64_t file_id, const char *name, uint64_t since);
 
 enum sim_crash {
 	SIM_KILL,      /* the daemon is killed; the machine keeps what was written */
