@@ -9,6 +9,8 @@
 #include "clients/sqlite_os.h"
 #include "world/node.h"
 
+#define SHORTEST_READER_LIMIT_NS (2 * SIM_S) /* in a gentle run */
+
 static const char *const schemas[] = {"main", "other"};
 static const char *const mode_words[] = {"wal", "delete", "truncate", "persist", "memory", "off"};
 
@@ -63,6 +65,62 @@ static bool is_revoked_by_import(struct connection *c)
 	if (access < 0)
 		return c->is_read_only && sqlite3_system_errno(c->db) == ESTALE;
 	return access == 1 && has_moved(c, 0);
+}
+
+/* A transaction over two databases can hold one while it waits for the other. */
+struct double_use {
+	struct double_use *older;
+	const struct process *process;
+	const struct sim_node *node;
+	const struct database *databases[2];
+	uint64_t began_ns, ended_ns;
+};
+
+static struct double_use *last_double_use;
+
+static struct double_use *begin_use(const struct connection *c)
+{
+	struct double_use *u = c->databases[1] ? sim_alloc(sizeof(*u)) : NULL;
+
+	if (!u)
+		return NULL;
+	*u = (struct double_use){.older = last_double_use,
+				 .process = process_self(),
+				 .node = process_node(),
+				 .databases = {c->databases[0], c->databases[1]},
+				 .began_ns = sim_now(),
+				 .ended_ns = SIM_NEVER};
+	return last_double_use = u;
+}
+
+static void end_use(struct double_use *u)
+{
+	if (u)
+		u->ended_ns = sim_now();
+}
+
+/* A transaction that delays the replication of a database for too long costs all handles of it on that node
+ * (docs/reference/consistency.md). In a gentle run, only one over two databases can last so long. */
+static bool is_revoked_by_delay(struct connection *c)
+{
+	for (const struct double_use *u = last_double_use; u; u = u->older) {
+		const bool goes_on = u->ended_ns == SIM_NEVER;
+
+		if (u->node != process_node() || u->ended_ns < c->opened_ns ||
+		    (goes_on && !process_is_running(u->process)) ||
+		    (goes_on ? sim_now() : u->ended_ns) - u->began_ns < SHORTEST_READER_LIMIT_NS)
+			continue;
+		for (unsigned i = 0; i < count_of(c); i++) {
+			const struct database *d = c->databases[i];
+
+			if ((d == u->databases[0] || d == u->databases[1]) &&
+			    d->modes != 1u << JOURNAL_WAL && has_moved(c, i)) {
+				sim_count("known limit: a long transaction cost its node's handles");
+				return true;
+			}
+		}
+	}
+	return false;
 }
 
 static bool has_committed_part(const struct filling *f)
@@ -134,7 +192,7 @@ static int judge(struct connection *c, const char *sql, int rc)
 	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK &&
 	    c->databases[0]->row_bytes_max < HUGE_BYTES &&
 	    sim_node_is_undisturbed(process_node()) && !is_revoked_by_undoing(c) &&
-	    !is_revoked_by_import(c) &&
+	    !is_revoked_by_import(c) && !is_revoked_by_delay(c) &&
 	    !(c->may_seem_outdated && sqlite3_extended_errcode(c->db) == SQLITE_IOERR_WRITE))
 		expect_no_error(c->databases[0]->timeline.path, sqlite3_errmsg(c->db));
 	return rc;
@@ -283,6 +341,7 @@ int connection_open(struct connection *c)
 		  c->only_reads ? "reading" : mode_words[c->mode], c->synchronous,
 		  c->is_exclusive ? ", exclusive" : "");
 	c->opened_at = history_now();
+	c->opened_ns = sim_now();
 	c->has_met_copy = c->has_lost_pragma = false;
 	rc = open_main(c);
 	if (rc)
@@ -417,6 +476,7 @@ static int check_integrity(struct connection *c, unsigned i)
 
 int connection_read(struct connection *c, bool is_thorough)
 {
+	struct double_use *use = begin_use(c);
 	struct version *seen[2] = {NULL};
 	int rc = run(c, "BEGIN");
 
@@ -429,6 +489,7 @@ int connection_read(struct connection *c, bool is_thorough)
 			rc = check_integrity(c, i);
 	}
 	roll_back(c);
+	end_use(use);
 	c->seen = seen[0];
 	if (!rc)
 		sim_count(sim_leader() == process_node() ? "reads checked on a leader"
@@ -638,6 +699,7 @@ int connection_write(struct connection *c)
 {
 	static const char *const kinds[] = {"IMMEDIATE", "IMMEDIATE", "DEFERRED", "EXCLUSIVE"};
 	const uint64_t began_at = history_now();
+	struct double_use *use = begin_use(c);
 	enum journal_mode modes[2] = {0};
 	struct version *v[2] = {NULL};
 	int rc = run(c, "BEGIN %s", ONE_OF(kinds));
@@ -659,6 +721,7 @@ int connection_write(struct connection *c)
 	if (!rc && !sim_one_in(12))
 		rc = commit(c, v, modes);
 	roll_back(c);
+	end_use(use);
 	return rc;
 }
 

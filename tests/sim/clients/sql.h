@@ -59,7 +59,7 @@ struct connection {
 
 	struct sqlite3 *db;
 	bool is_read_only; /* opened with SQLITE_OPEN_READONLY */
-	uint64_t opened_at;
+	uint64_t opened_at, opened_ns; /* by history_now() and by sim_now() */
 	bool has_met_copy;    /* SQLite's cache may have pages of an unfinished copy */
 	uint64_t returned_at; /* of its previous call of SQLite */
 	/* The results of the last transaction, in the first database; or NULL. */
