@@ -13,6 +13,7 @@
 #include "world/nemesis.h"
 #include "world/net.h"
 #include "world/node.h"
+#include "world/witness.h"
 
 #define DATABASE "turns.db"
 #define LOCKED "turns.job"
@@ -57,12 +58,23 @@ static uint64_t sick_wait_max_ns(void)
 	return sim_sickness()->timeouts * MAX(sim_election_ns(), TIMEOUT_MIN_NS);
 }
 
-/* A program on a slow disk holds its right for longer, as it would on one machine. */
+/* Does another node than the sick one catch up, at any time from `since` on? */
+static bool another_catches_up(uint64_t since)
+{
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (&sim_nodes[i] != sim_sickness()->node &&
+		    sim_witness_late_at(&sim_nodes[i]) > since)
+			return true;
+	return false;
+}
+
+/* A program on a slow disk holds its right for longer, as it would on one machine. A node that lags and catches up
+ * counts as a second sick one. */
 static void check_wait(const char *what, uint64_t began_at, uint64_t extra_ns,
 		       const struct use uses[])
 {
 	const struct sim_sickness *s = sim_sickness();
-	const uint64_t bound_ns = sick_wait_max_ns() + extra_ns;
+	const uint64_t bound_ns = (1 + another_catches_up(began_at)) * sick_wait_max_ns() + extra_ns;
 	uint64_t since = began_at > s->since ? began_at : s->since;
 	const struct use *use;
 

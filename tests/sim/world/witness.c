@@ -26,6 +26,7 @@
 
 struct entry {
 	uint64_t term, hash; /* term 0: none was delivered */
+	uint64_t first_at;   /* by sim_now() */
 };
 
 static struct entry *entries; /* by index */
@@ -42,7 +43,7 @@ static bool has_left;
 
 static struct {
 	struct rlog_callbacks product;
-	uint64_t delivered;
+	uint64_t delivered, late_at;
 	bool may_jump; /* to behind a snapshot */
 } of_node[SIM_NODES_MAX];
 
@@ -76,7 +77,7 @@ void sim_witness_view(const struct sim_node *node, const struct rlog_view *view)
 
 void sim_witness_read(const struct rlog_kept *entry)
 {
-	const struct entry seen = {entry->term, XXH3_64bits(entry->bytes, entry->len)};
+	const struct entry seen = {entry->term, XXH3_64bits(entry->bytes, entry->len), sim_now()};
 	struct entry *known;
 
 	entries = reach(entries, &entry_room, entry->index, sizeof *entries);
@@ -96,6 +97,11 @@ void sim_witness_read(const struct rlog_kept *entry)
 uint64_t sim_witness_last(void)
 {
 	return last_index;
+}
+
+uint64_t sim_witness_late_at(const struct sim_node *node)
+{
+	return of_node[node->index].late_at;
 }
 
 void sim_witness_leave(void)
@@ -170,6 +176,8 @@ static int on_deliver(void *ctx, uint64_t index, uint64_t term, struct rlog_buf 
 		sim_trace("entry %" PRIu64 " is not taken yet", index);
 		return rv;
 	}
+	if (sim_now() > entries[index].first_at + sim_election_ns())
+		of_node[node].late_at = sim_now();
 	of_node[node].delivered = index;
 	of_node[node].may_jump = false;
 	sim_settings_delivered(ctx, index);

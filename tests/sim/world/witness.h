@@ -11,6 +11,8 @@ void sim_witness_read(const struct rlog_kept *entry);
 
 /* The highest index that any node has delivered. */
 uint64_t sim_witness_last(void);
+/* When the node last delivered an entry more than an election timeout after another node; 0: never. */
+uint64_t sim_witness_late_at(const struct sim_node *node);
 
 /* The run goes on with logs that are no longer the cluster's. Nothing is checked from here on, but damage. */
 void sim_witness_leave(void);
