@@ -362,7 +362,7 @@ static const char *has_renamed_commits(void *database)
 		const struct version *v = NULL;
 		int rc;
 
-		if (!g->renamed_to || g->outcome != OUTCOME_ACKNOWLEDGED)
+		if (!g->renamed_to || (g->outcome != OUTCOME_ACKNOWLEDGED && !g->has_late_commit))
 			continue;
 		rc = database_read_renamed(d, g, &v);
 		if (rc)

@@ -257,17 +257,31 @@ static bool is_proved(const struct version *v, const struct sim_node *node)
 	return v->is_confirmed || !(v->is_revocable || is_early_on(v, node));
 }
 
-/* May a rename have taken the generation's file away, before anything else has surely replaced it? */
-static bool may_be_renamed(const struct generation *g)
+/* The rename that may have taken the generation's file away, before anything else has surely replaced it; or NULL. */
+static struct generation *rename_of(const struct generation *g)
 {
-	bool may = false;
+	struct generation *found = NULL;
 
-	for (const struct generation *later = g->timeline->newest; later != g;
-	     later = later->previous)
+	for (struct generation *later = g->timeline->newest; later != g; later = later->previous)
 		if (later->renamed_to ? may_have_happened(later->outcome)
 				      : later->outcome == OUTCOME_ACKNOWLEDGED)
-			may = later->renamed_to;
-	return may;
+			found = later->renamed_to ? later : NULL;
+	return found;
+}
+
+/* Only a node that lacks the rename can commit to a database that has lost its name. */
+static void judge_late_commit(const struct version *v)
+{
+	struct generation *rename = rename_of(v->generation);
+
+	if (!rename || !generation_may_show(v->generation, v->began_at))
+		sim_finding("%s: version %u was acknowledged in a database that had been replaced",
+			    path_of(v), v->id);
+	if (change_is_due(&rename->change, v->began_at))
+		change_missed("%s: version %u was acknowledged on a fresh node after a rename",
+			      path_of(v), v->id);
+	rename->has_late_commit = true;
+	sim_count("commits that followed a renamed database");
 }
 
 void version_end(struct version *v, enum outcome outcome)
@@ -281,9 +295,8 @@ void version_end(struct version *v, enum outcome outcome)
 	v->is_revocable = false;
 	if (v->is_early)
 		return;
-	if (is_before(v->generation->replaced_at, v->began_at) && !may_be_renamed(v->generation))
-		sim_finding("%s: version %u was acknowledged in a database that had been replaced",
-			    path_of(v), v->id);
+	if (is_before(v->generation->replaced_at, v->began_at))
+		judge_late_commit(v);
 	version_confirm(v);
 	change_acknowledge(&v->change);
 	/* A database that was removed during the commit keeps its previous content for old connections (docs/reference/sqlite.md). */

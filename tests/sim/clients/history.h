@@ -12,8 +12,8 @@
  *  - A reader never sees less than its node had shown or acknowledged before the reader began.
  *  - A reader sees all that any node had acknowledged before the reader began, where freshness.h promises that.
  *  - A transaction over two databases is confirmed and seen in both or in neither, where SQLite promises that.
- *  - No transaction is acknowledged in a generation whose replacement was acknowledged before the transaction began. A renamed
- *    database takes such a transaction along, which databases.c checks.
+ *  - No transaction is acknowledged in a generation whose replacement was acknowledged before the transaction began. But a stale
+ *    node may lack a rename. The renamed database then takes the transaction along, which databases.c checks.
  *
  * All functions are for a thread of a process, and use its node. None switches fibers.
  */
@@ -45,6 +45,7 @@ struct generation {
 	unsigned serial;
 	bool is_void;		/* the name is absent, or its file is empty */
 	const char *renamed_to; /* of a void one: where the previous file has gone; or NULL */
+	bool has_late_commit;	/* which that file must have */
 	enum outcome outcome;
 	bool was_seen;
 	struct change change;

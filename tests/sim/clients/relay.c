@@ -3,6 +3,7 @@
  * No two transactions overlap, so none would fail on one disk. In a gentle run none may fail here, whether it begins plainly or
  * not (docs/reference/sqlite.md, "With --locks=cluster").
  */
+#include <errno.h>
 #include <sqlite3.h>
 #include "clients/databases.h"
 
@@ -30,7 +31,8 @@ static void judge_refusal(const struct version *unseen, uint64_t began_at)
 	const struct sim_node *node = process_node();
 
 	if (!unseen)
-		expect_no_error(baton.timeline.path, "it is locked, although nobody else uses it");
+		expect_no_error(baton.timeline.path, EAGAIN,
+				"it is locked, although nobody else uses it");
 	else if (sim_node_is_undisturbed(node) && change_is_due(&unseen->change, began_at))
 		change_missed(
 			"%s on node %u, which is fresh, is locked, although nobody else uses it",

@@ -1,6 +1,7 @@
 /* Chooses the workloads of a seed, drives their roles, and ends them. */
 #include "clients/workloads.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include "clients/invariants.h"
@@ -171,11 +172,13 @@ void eventually_on_each_writer(attempt_fn *attempt, void *arg)
 	eventually(NULL, false, attempt, arg);
 }
 
-void expect_no_error(const char *path, const char *what)
+void expect_no_error(const char *path, int error, const char *what)
 {
 	const struct sim_node *node = process_node();
+	const bool is_refused_read =
+		sim_has_strict_reads() && (error == ETIMEDOUT || error == EAGAIN);
 
-	if (sim_node_is_undisturbed(node) && !(sim_has_strict_reads() && sys_reader_keeps_stale()))
+	if (sim_node_is_undisturbed(node) && !(is_refused_read && sys_reader_keeps_stale()))
 		sim_finding("%s on node %u, which has survived with a majority: %s", path,
 			    node->index, what);
 }
