@@ -257,7 +257,8 @@ static pid_t parent_of(void *ctx, pid_t pid)
 
 static struct fsd_locked_file locked_file(struct fsd *fs, struct wrep_file *file)
 {
-	return (struct fsd_locked_file){fsd_place_device(fs->place), fsd_inode_number(fs, file)};
+	return (struct fsd_locked_file){fsd_place_device(fs->place), fsd_inode_number(fs, file),
+					fs->cluster_locks};
 }
 
 static pid_t lock_holder(void *ctx, struct wrep_file *file, uint64_t byte)
@@ -347,7 +348,8 @@ static bool has_lock(void *ctx, pid_t tid, uint64_t number, const struct wrep_by
 		     bool or_read)
 {
 	struct fsd *fs = ctx;
-	const struct fsd_locked_file locked = {fsd_place_device(fs->place), number};
+	const struct fsd_locked_file locked = {.device = fsd_place_device(fs->place),
+					       .number = number};
 	const pid_t process = tid ? fsd_process_of(tid) : 0;
 
 	if (fs->cluster_locks)

@@ -186,23 +186,29 @@ pid_t fsd_lock_recent_owner(const struct fsd_locked_file *file, const struct wre
 
 /* ---- one process --------------------------------------------------------------------------------- */
 
-/* The next of its descriptors of the file that `dir`, its /proc/PID/fd, lists; NULL: there is no more. `*hidden`
- * becomes true when one was passed over that cannot be looked at. */
-static const char *next_descriptor(DIR *dir, const struct fsd_locked_file *file, bool *hidden)
+/* Is this descriptor in `dir`, the process's /proc/PID/fd, one of the file? `*hidden` becomes true if it cannot be looked at. */
+static bool is_of_file(DIR *dir, const char *descriptor, const struct fsd_locked_file *file,
+		       bool *hidden)
 {
-	struct dirent *entry;
 	struct statx about;
 
-	while (dir && (entry = readdir(dir))) {
-		if (entry->d_name[0] == '.')
-			continue;
-		/* The kernel's own knowledge: asking for more would come back here as a request. */
-		if (statx(dirfd(dir), entry->d_name, AT_STATX_DONT_SYNC, STATX_INO, &about))
-			*hidden |= errno != ENOENT;
-		else if (about.stx_dev_major == 0 && about.stx_dev_minor == file->device &&
-			 (about.stx_ino & ~FSD_LOST_ITS_NAME) == file->number)
-			return entry->d_name;
+	/* The kernel's own knowledge: asking for more would come back here as a request. */
+	if (statx(dirfd(dir), descriptor, AT_STATX_DONT_SYNC, STATX_INO, &about)) {
+		*hidden |= errno != ENOENT;
+		return false;
 	}
+	return about.stx_dev_major == 0 && about.stx_dev_minor == file->device &&
+	       (about.stx_ino & ~FSD_LOST_ITS_NAME) == file->number;
+}
+
+/* The next descriptor of the file that `dir` lists; NULL: there is no more. */
+static const char *next_descriptor(DIR *dir, const struct fsd_locked_file *file, bool *hidden)
+{
+	const struct dirent *entry;
+
+	while (dir && (entry = readdir(dir)))
+		if (entry->d_name[0] != '.' && is_of_file(dir, entry->d_name, file, hidden))
+			return entry->d_name;
 	return NULL;
 }
 
@@ -280,7 +286,8 @@ static bool is_dead_writer(pid_t pid, const char *descriptor, unsigned own_devic
 	if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_TYPE | STATX_INO, &about) ||
 	    !S_ISREG(about.stx_mode) || about.stx_dev_major || about.stx_dev_minor == own_device)
 		return false;
-	file = (struct fsd_locked_file){about.stx_dev_minor, about.stx_ino & ~FSD_LOST_ITS_NAME};
+	file = (struct fsd_locked_file){.device = about.stx_dev_minor,
+					.number = about.stx_ino & ~FSD_LOST_ITS_NAME};
 	return hold_through(&file, pid, descriptor) > WREP_HOLD_MUTEX && statfs(path, &mount) &&
 	       errno == ENOTCONN;
 }
@@ -298,21 +305,49 @@ bool fsd_writes_on_dead_mount(pid_t pid, unsigned own_device)
 	return writes;
 }
 
+/* The numbers of descriptors that have ended a search, in any process. A server has thousands, and uses the same few again. */
+#define HINTS 8
+static _Atomic int hints[HINTS];
+
+/* What a hinted descriptor holds, if that is `enough`; else WREP_HOLD_NONE. */
+static enum wrep_hold hinted_hold(DIR *dir, const struct fsd_locked_file *file, pid_t pid,
+				  enum wrep_hold enough)
+{
+	for (int i = 0; i < HINTS; i++) {
+		enum wrep_hold hold = WREP_HOLD_NONE;
+		const int hint = hints[i];
+		char descriptor[16];
+
+		snprintf(descriptor, sizeof(descriptor), "%d", hint);
+		if (hint && is_of_file(dir, descriptor, file, &(bool){false}))
+			hold = hold_through(file, pid, descriptor);
+		if (hold >= enough)
+			return hold;
+	}
+	return WREP_HOLD_NONE;
+}
+
 enum wrep_hold fsd_hold_of(const struct fsd_locked_file *file, pid_t pid)
 {
-	enum wrep_hold most = WREP_HOLD_NONE;
+	static _Atomic unsigned turn;
+	/* Only one lock can cover the byte that makes a hold exclusive, so the order of the search does not matter. */
+	const enum wrep_hold enough = file->has_own_locks ? WREP_HOLD_OPEN : WREP_HOLD_KEPT;
+	enum wrep_hold most;
 	const char *descriptor;
 	bool hidden = false, closed = false;
 	DIR *dir = open_descriptors(pid);
 
 	if (!dir)
 		return WREP_HOLD_UNKNOWN;
-	while (most < WREP_HOLD_KEPT && (descriptor = next_descriptor(dir, file, &hidden))) {
+	most = hinted_hold(dir, file, pid, enough);
+	while (most < enough && (descriptor = next_descriptor(dir, file, &hidden))) {
 		const enum wrep_hold hold = hold_through(file, pid, descriptor);
 
 		closed |= hold == WREP_HOLD_UNKNOWN;
 		if (hold > most)
 			most = hold;
+		if (hold >= enough)
+			hints[turn++ % HINTS] = (int)strtol(descriptor, NULL, 10);
 	}
 	closedir(dir);
 	if (most == WREP_HOLD_NONE ? hidden || closed : most == WREP_HOLD_OPEN && closed)

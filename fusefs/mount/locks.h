@@ -11,6 +11,7 @@
 struct fsd_locked_file {
 	unsigned device;
 	uint64_t number;
+	bool has_own_locks; /* the daemon keeps its locks, and the kernel has none */
 };
 
 /* The process that holds a write lock on byte `byte`. 0: nobody, or a process of another pid namespace; -1: it is an

@@ -32,7 +32,7 @@ static int setup(void **state)
 	assert_int_equal(fstat(fd, &st), 0);
 	if (major(st.st_dev) != 0)
 		return -1;
-	file = (struct fsd_locked_file){minor(st.st_dev), st.st_ino};
+	file = (struct fsd_locked_file){.device = minor(st.st_dev), .number = st.st_ino};
 	return 0;
 }
 

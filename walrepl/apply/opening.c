@@ -154,6 +154,9 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 		op->handle->opened_version = f->db->local.version;
 	wrep_copy_note_open(f->db, flags);
 	wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
+	if (op->handle && f->db->files[WREP_DB] == f && !wrep_db_is_plain(f->db) &&
+	    (wrep_db_holds_database(f->db) || wrep_opens_as(op->handle->flags, WREP_SQLITE)))
+		wrep_users_note_opener(f->db, op->handle);
 	if (!may_write(flags) && wrep_db_holds_database(f->db))
 		wrep_users_note_reader(f->db, op->handle, op->tid);
 	wrep_users_set_role(f->db, op->handle, WREP_ROLE_CONNECTION,

@@ -18,6 +18,7 @@ void wrep_extra_free(struct wrep_db *db) UNCHECKED /* the last reference */
 	pthread_cond_destroy(&wrep_db_extra(db)->wal_free);
 	wrep_superseded_clear(&wrep_db_extra(db)->superseded);
 	wrep_numbers_clear(&wrep_db_extra(db)->copied_pages);
+	free(db->extra->openers.processes);
 	free(wrep_db_extra(db));
 }
 

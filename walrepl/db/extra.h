@@ -71,6 +71,12 @@ struct wrep_late_side {
 	bool is_repeated;		/* it was played into a later copy too */
 };
 
+/* The process that has opened each handle of the database, in no order: users.c. */
+struct wrep_openers {
+	pid_t *processes; /* owned */
+	size_t count, capacity;
+};
+
 /* Grouped by owner, as struct wrep_db is. db->lock guards it. */
 struct wrep_extra {
 	/* ---- changed by db/ ---- */
@@ -79,6 +85,7 @@ struct wrep_extra {
 	struct wrep_seen *seen;		    /* by its name, while that changes: files.c */
 	/* A program whose database was replaced: users.c. */
 	struct rlog_allowance stranger_lines;
+	struct wrep_openers openers;
 	const struct wrep_handle *reader; /* the last that was opened read-only, while it is open */
 	pid_t reader_tid;		  /* opened it */
 	pid_t refused_tid;		  /* was refused the -shm, and has not tried again; or 0 */

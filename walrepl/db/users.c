@@ -1,10 +1,11 @@
-/* The applications that have a database open: how many, and one of their threads. */
+/* The applications that have a database open: how many, and their processes. */
 #include "db/users.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include "base/array.h"
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
@@ -45,9 +46,35 @@ void wrep_users_add(struct wrep_db *db, int flags)
 	db->opens++;
 }
 
-bool wrep_users_remove(struct wrep_db *db)
+void wrep_users_note_opener(struct wrep_db *db, struct wrep_handle *handle)
 {
+	struct wrep_openers *o = &wrep_db_extra(db)->openers;
+
+	if (wrep_array_reserve(&o->processes, &o->capacity, o->count + 1, sizeof *o->processes))
+		return;
+	handle->opener_process = wrep_users_process_of(db, handle->opener);
+	if (handle->opener_process)
+		o->processes[o->count++] = handle->opener_process;
+}
+
+/* One of the process's places among the openers, or NULL. */
+static pid_t *find_opener(const struct wrep_db *db, pid_t process) REQUIRES(db->lock)
+{
+	const struct wrep_openers *o = &db->extra->openers;
+
+	for (size_t i = o->count; i-- > 0;)
+		if (o->processes[i] == process)
+			return &o->processes[i];
+	return NULL;
+}
+
+bool wrep_users_remove(struct wrep_db *db, const struct wrep_handle *handle)
+{
+	pid_t *place = handle ? find_opener(db, handle->opener_process) : NULL;
+
 	assert(db->opens > 0);
+	if (place)
+		*place = db->extra->openers.processes[--wrep_db_extra(db)->openers.count];
 	db->users.tid = 0; /* it may have been the one */
 	if (db->opens == 1) {
 		wrep_delegation_closed(db->w, db->id);
@@ -62,6 +89,8 @@ void wrep_users_lose(struct wrep_db *db)
 		wrep_delegation_closed(db->w, db->id);
 	db->opens = 0;
 	db->users.tid = 0;
+	if (db->extra->openers.count)
+		wrep_db_extra(db)->openers.count = 0;
 	db->users.connections = db->users.byte_writers = 0;
 	wrep_users_note_reader(db, NULL, 0);
 	db->users.by_sqlite = db->users.wrote_header = db->users.has_uploader = false;
@@ -156,8 +185,7 @@ void wrep_users_know(struct wrep_db *db, pid_t tid)
 
 bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 {
-	const struct wrep_host *host = &db->w->config.host;
-	void *ctx = db->w->config.host_ctx;
+	pid_t process;
 
 	if (!tid)
 		return !db->opens;
@@ -165,9 +193,9 @@ bool wrep_users_is_stranger(struct wrep_db *db, pid_t tid)
 		return false;
 	if (!db->files[WREP_DB])
 		return true;
-	/* The first is for processes with many threads, which have many descriptors, too. */
-	if ((!db->users.tid ||
-	     host->process_of(ctx, tid) != host->process_of(ctx, db->users.tid)) &&
+	/* The last check costs a system call for each descriptor. Only a process that has inherited the file needs it. */
+	process = wrep_users_process_of(db, tid);
+	if (!find_opener(db, process) && process != wrep_users_process_of(db, db->users.tid) &&
 	    wrep_hold_of(db->w, tid, db->files[WREP_DB]) == WREP_HOLD_NONE)
 		return true;
 	db->users.tid = tid;

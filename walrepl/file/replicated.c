@@ -340,7 +340,7 @@ static void remove_user(struct wrep_file *f, struct wrep_handle *handle, bool in
 	}
 	if (handle == db->extra->reader)
 		wrep_users_note_reader(db, NULL, 0);
-	is_last = !f->revoked && wrep_users_remove(db);
+	is_last = !f->revoked && wrep_users_remove(db, handle);
 	wrep_previous_release(f);
 	wrep_txn_release(db, handle);
 	if (!is_last)

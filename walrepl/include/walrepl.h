@@ -209,6 +209,7 @@ struct wrep_handle {
 	bool may_be_late; /* a stale node has opened it, and none of its writes is committed yet */
 	const char *_Atomic unchecked_path; /* which the file may have lost before the open, or NULL */
 	pid_t opener;	/* the thread that opened it */
+	pid_t opener_process; /* of that thread, if the database has noted it (db/users.h); else 0 */
 	pid_t process;	/* that wrote through it; 0: several, or not known */
 	bool syncs;	/* its last transaction without a journal has ended by fsync */
 	uint32_t counter; /* the change counter that its last commit has set */
