@@ -19,6 +19,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "apply/applier.h"
@@ -544,14 +545,49 @@ static bool is_moving(const struct wrep_gathered *g)
 	return g->spool && g->spool->is_moving;
 }
 
+/* May the kernel keep the pages that the transaction does not write? Only of a closed and sound database, and if the numbers of
+ * the written pages are in memory. */
+static bool spares_cache(const struct wrep_db *db, const struct wrep_gathered *g) REQUIRES(db->lock)
+{
+	return (g->mode == WREP_COMMIT_WAL || g->mode == WREP_COMMIT_ROLLBACK) && g->file_bytes &&
+	       (g->spool || !g->txn.fetch) && !db->opens && !db->local.damaged &&
+	       !db->local.half_applied;
+}
+
+static uint64_t page_offset(const struct wrep_gathered *g, uint32_t image)
+{
+	const uint32_t pgno = g->spool ? g->spool->parts->changes[image].pgno : g->txn.pgnos[image];
+
+	return (uint64_t)(pgno - 1) * g->txn.page_size;
+}
+
+/* Drops the written pages from the kernel's cache, and all behind the smaller of the file's previous and new size. */
+static void invalidate_changes(struct wrep_db *db, const struct wrep_gathered *g,
+			       uint64_t previous_bytes)
+{
+	const uint32_t count = g->spool ? g->spool->parts->image_count : g->txn.image_count;
+	const uint64_t kept = MIN(previous_bytes, g->file_bytes);
+
+	for (uint32_t i = 0; i < count;) {
+		const uint64_t start = page_offset(g, i);
+		uint64_t end = start;
+
+		for (; i < count && page_offset(g, i) == end; i++)
+			end += g->txn.page_size;
+		wrep_db_invalidate(db, WREP_DB, start, end - start);
+	}
+	wrep_db_invalidate(db, WREP_DB, kept, WREP_BEYOND_ALL_PAGES - kept);
+}
+
 /* Writes the pages straight into the file, without SQLite's locks. That is safe because no application has the database
  * open, and opens come through this thread. After a failure half-way, no open succeeds until the transaction is complete.
  * Programs can read a regular file meanwhile, but not after a failure. */
 int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 {
 	struct wrep_difference *d = collector_of(db);
-	bool plain = g->mode == WREP_COMMIT_PLAIN;
+	bool plain = g->mode == WREP_COMMIT_PLAIN, spares;
 	struct wrep_file *f;
+	struct stat before;
 	int rc = 0;
 
 	assert(wrep_is_applier(db->w));
@@ -562,6 +598,7 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	f = rc ? NULL : wrep_db_file(db, WREP_DB);
 	if (!rc && !f)
 		wrep_db_unpin(db);
+	spares = f && spares_cache(db, g) && !fstat(f->fd, &before) && before.st_size;
 	db->sync.unsynced |= f != NULL;
 	db->local.half_applied |= f != NULL && !plain;
 	if (f && plain && !is_moving(g))
@@ -587,8 +624,10 @@ int wrep_apply_to_file(struct wrep_db *db, const struct wrep_gathered *g)
 	wrep_file_unref(f);
 	if (rc == -EINPROGRESS)
 		return rc;
-	/* Also after a failure: a reader may have cached a mixture of old and new pages. */
-	wrep_db_invalidate(db, WREP_DB, 0, 0);
+	if (spares && !rc)
+		invalidate_changes(db, g, (uint64_t)before.st_size);
+	else /* also after a failure: a reader may have cached a mixture of old and new pages */
+		wrep_db_invalidate(db, WREP_DB, 0, 0);
 	if (rc && is_moving(g)) /* its front is missing, so the growth stays hidden */
 		return rc;
 	if (plain) {
