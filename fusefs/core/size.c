@@ -400,6 +400,8 @@ static bool needs_refresh(const struct fsd_size_wait *held)
 	/* Before Linux 5.16, the refresh may wait for the lock of the lseek to close a file. */
 	if (held->is_seek && held->fs->can_omit_flush)
 		return true;
+	if (held->is_database && held->kind == FSD_SIZE_CUTS) /* only the cache is at stake */
+		return held->waited_ms < PATIENCE_MS;
 	/* SQLite would take a short read for a page of zeros. */
 	if (held->is_database && held->waited_ms >= PATIENCE_MS)
 		return lacks_size(held);
@@ -450,6 +452,15 @@ bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 	if (!S_ISREG(reply->attr.st_mode) || fsd_is_internal_open(fs, req)) /* see ops/attr.c */
 		return false;
 	fsd_size_heard_thread(fs, inode, tid);
+	if (kind == FSD_SIZE_GROWS) {
+		hold(&(struct fsd_size_wait){.fs = fs,
+					     .req = req,
+					     .inode = inode,
+					     .kind = FSD_SIZE_CUTS,
+					     .is_database = true,
+					     .entry = *reply});
+		return true;
+	}
 	if (admit(&inode->cache.size, kind, tid, (uint64_t)reply->attr.st_size))
 		return false;
 	is_ordinary = wrep_file_is_ordinary(inode->file);

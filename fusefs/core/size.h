@@ -18,6 +18,9 @@
  *
  * The applier grows a database or -wal only after its own stat(2) has returned and SETATTR has settled, so those replies are not held.
  *
+ * The kernel drops all pages when a reply to SETATTR changes its size. With PRAGMA mmap_size, SQLite grows a database by
+ * truncations. Such a reply is held too, so that a refresh raises the size first, and the reply changes nothing.
+ *
  * A truncation that extends the file can bring in another node's growth. It also holds back write-back, so a dirty last page
  * cannot be dropped first. The kernel then writes that page with zeros behind its previous size, and the daemon leaves those out.
  *
@@ -53,6 +56,7 @@ enum fsd_size_reply {
 	FSD_SIZE_REPORTS, /* GETATTR, LOOKUP */
 	FSD_SIZE_KEEPS,	  /* LINK, and a SETATTR without a size */
 	FSD_SIZE_CUTS,	  /* a truncation */
+	FSD_SIZE_GROWS,	  /* an application's truncation that has extended a database */
 	FSD_SIZE_OPENS,	  /* OPEN and CREATE: see fsd_size_holds_open() */
 };
 

@@ -367,6 +367,23 @@ static void note_directory_mode(struct fsd *fs, fuse_req_t req, const struct wre
 	}
 }
 
+/* Has an application truncated a database through its handle? */
+static bool resizes_database(const struct fsd_pend *pend)
+{
+	struct wrep_file *file = pend->inode->file;
+
+	return pend->setattr.cuts && pend->setattr.before.st_mode && pend->handle &&
+	       pend->handle->opener == FSD_BY_APPLICATION && wrep_file_kind(file) == WREP_DB &&
+	       !wrep_file_is_ordinary(file) && !wrep_file_is_uploading(file);
+}
+
+static enum fsd_size_reply size_reply(const struct fsd_pend *pend, const struct stat *st)
+{
+	if (resizes_database(pend) && st->st_size > pend->setattr.before.st_size)
+		return FSD_SIZE_GROWS;
+	return pend->setattr.cuts ? FSD_SIZE_CUTS : FSD_SIZE_KEEPS;
+}
+
 static void reply_setattr(struct fsd_pend *pend, int result)
 {
 	struct stat st;
@@ -380,7 +397,7 @@ static void reply_setattr(struct fsd_pend *pend, int result)
 		result = attr_after_change(pend, &st);
 	if (!result &&
 	    fsd_cache_holds_reply(pend->req, pend->inode, &(struct fuse_entry_param){.attr = st},
-				  pend->setattr.cuts ? FSD_SIZE_CUTS : FSD_SIZE_KEEPS))
+				  size_reply(pend, &st)))
 		return;
 	if (!result)
 		fuse_reply_attr(pend->req, &st, 0); /* not to be kept: see settle.c */

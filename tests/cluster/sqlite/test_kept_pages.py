@@ -3,7 +3,7 @@
 import pytest
 
 from children import python
-from harness import sql
+from harness import Connection, sql
 
 FILL = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {}) INSERT INTO t SELECT randomblob(3000) FROM n"
 SCAN = "SELECT count(*), sum(length(x)), max(hex(x)) FROM t"
@@ -34,3 +34,17 @@ def test_commit_leaves_the_other_pages_of_a_followers_closed_database(shared_clu
         shared_cluster.wait_shown(db)
         assert int(python(follower, CACHED_PAGES, db)) > PAGES - 20
         assert sql(follower, db, SCAN, busy_ms=10000) == sql(leader, db, SCAN, busy_ms=10000)
+
+
+@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+def test_growth_with_mmap_size_leaves_the_pages(shared_node, db, mode):
+    with Connection(shared_node, db, busy_ms=10000) as writer:
+        for statement in f"PRAGMA journal_mode={mode}", "CREATE TABLE t(x)", FILL.format(PAGES), "PRAGMA wal_checkpoint":
+            writer.execute(statement)
+        writer.execute("PRAGMA mmap_size=134217728")
+        writer.execute(SCAN)
+        for _ in range(3):
+            writer.execute(FILL.format(30))
+            writer.execute("PRAGMA wal_checkpoint")
+            assert int(python(shared_node, CACHED_PAGES, db)) > PAGES
+        assert writer.value("PRAGMA integrity_check") == "ok"
