@@ -335,6 +335,7 @@ fusefs_sources = files(
   'ops/name.c',
   'ops/open.c',
   'ops/ops.c',
+  'ops/readers.c',
   'ops/seek.c',
   'ops/strict.c',
   'ops/xattr.c',

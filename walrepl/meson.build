@@ -117,6 +117,7 @@ walrepl_sources = files(
   'file/pair.c',
   'file/promotion.c',
   'file/publish.c',
+  'file/prefetch.c',
   'file/read.c',
   'file/reencrypted.c',
   'file/regular.c',

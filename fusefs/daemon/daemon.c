@@ -37,6 +37,7 @@
 #include "mount/session.h"
 #include "mount/status_socket.h"
 #include "node/stop.h"
+#include "ops/readers.h"
 
 static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 {
@@ -135,6 +136,7 @@ void fsd_end_session(struct fsd *fs)
 	fsd_errands_stop(fs->refills);
 	fsd_errands_stop(fs->ahead);
 	fsd_errands_stop(fs->caught_up);
+	fsd_readers_stop();
 	fsd_mapped_stop();
 	fsd_status_socket_close(fs);
 	fsd_clone_drop(fs->clone);

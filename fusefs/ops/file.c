@@ -29,6 +29,7 @@
 #include "core/shm.h"
 #include "node/log.h"
 #include "node/process.h"
+#include "ops/readers.h"
 #include "plug.h"
 
 /* Closing a descriptor, and fsync: both may be a commit (walrepl's txn/unjournaled.c). A file that was made here may have
@@ -147,6 +148,10 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	}
 	if (!fsd_enter(fs, req))
 		return;
+	if (fsd_readers_take(req, size, off, fi)) {
+		fsd_leave(fs);
+		return;
+	}
 	fsd_handle_note_use(handle);
 	if (!fi->lock_owner) { /* only a read that bypasses the cache has one */
 		fsd_size_read(handle->inode, (uint64_t)off, size);

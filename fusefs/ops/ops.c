@@ -35,6 +35,7 @@
 #include "core/signals.h"
 #include "mount/session.h"
 #include "ops/announce.h"
+#include "ops/readers.h"
 #include "peer_disks.h"
 
 /* ---- the connection ----------------------------------------------------------------------------- */
@@ -62,6 +63,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	if (!fs->uring)
 		fuse_unset_feature_flag(conn, FUSE_CAP_OVER_IO_URING);
 	fsd_cache_init(conn);
+	fsd_readers_init(fsd_op_locked_read);
 	fsd_name_cache_init(fs, conn);
 	fs->can_omit_flush = FUSE_VERSION >= 311 && conn->proto_minor >= 35;
 	conn->max_write = FSD_MAX_WRITE;

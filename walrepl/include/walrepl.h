@@ -477,6 +477,10 @@ int wrep_wal_index_spoil(int shm_fd);
 void wrep_spoil_revoked(struct wrep *w);
 
 ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off);
+/* Does the kernel cache all that such a read needs of the backing files? False also if their file system cannot tell. */
+bool wrep_file_is_cached(struct wrep_file *f, size_t len, uint64_t off);
+/* Brings that into the cache. It waits for the disk under no lock, and leaves errors for the read to find. */
+void wrep_file_prefetch(struct wrep_file *f, size_t len, uint64_t off);
 
 /* All of `buf` or nothing. A write that completes a transaction is held back: WREP_PENDING, and
  * `done` once Raft has decided: 0 when committed; -EIO when refused or unknown; -ENOSPC. The bytes

@@ -478,6 +478,11 @@ ssize_t wrep_overlay_read(struct wrep_overlay *o, int base_fd, void *buf, size_t
 	return rc != 0 ? rc : (ssize_t)len;
 }
 
+int wrep_overlay_open_disk(const struct wrep_overlay *o)
+{
+	return o->dir_fd < 0 ? fcntl(o->fd, F_DUPFD_CLOEXEC, 0) : -1;
+}
+
 bool wrep_overlay_has_failed_read(const struct wrep_overlay *o)
 {
 	return o->has_failed_read;

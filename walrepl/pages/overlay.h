@@ -48,7 +48,9 @@ int wrep_overlay_write(struct wrep_overlay *o, int base_fd, const void *buf, siz
 		       uint64_t off);
 int wrep_overlay_truncate(struct wrep_overlay *o, uint64_t size); /* shorter or longer */
 ssize_t wrep_overlay_read(struct wrep_overlay *o, int base_fd, void *buf, size_t len, uint64_t off);
-/* Has such a read ever failed? */
+/* A new descriptor of the temporary file, which has each written byte at its offset. -1: it is in memory, or there is none left. */
+int wrep_overlay_open_disk(const struct wrep_overlay *o);
+/* Has a read ever failed? */
 bool wrep_overlay_has_failed_read(const struct wrep_overlay *o);
 /* Has one failed, with -EBADMSG, because the disk has lost bytes of the temporary file? */
 bool wrep_overlay_is_damaged(const struct wrep_overlay *o);

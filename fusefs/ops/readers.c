@@ -1,0 +1,131 @@
+/* See readers.h. */
+#include "ops/readers.h"
+
+#include <pthread.h>
+#include <sched.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+#include "clock.h"
+#include "core/admission.h"
+#include "core/handle.h"
+#include "core/inode.h"
+#include "core/pending.h"
+#include "guarded.h"
+#include "scope.h"
+
+#define READERS_MAX 64
+#define IDLE_NS (2 * RLOG_NS_PER_S)
+
+static struct {
+	pthread_mutex_t lock; /* a leaf */
+	pthread_cond_t queued, drained;
+	STAILQ_HEAD(, fsd_pend) queue GUARDED_BY(lock);
+	unsigned readers GUARDED_BY(lock);
+	unsigned reads GUARDED_BY(lock); /* queued, or being served */
+	bool is_stopped GUARDED_BY(lock);
+} pool = {.lock = PTHREAD_MUTEX_INITIALIZER,
+	  .queued = PTHREAD_COND_INITIALIZER,
+	  .drained = PTHREAD_COND_INITIALIZER,
+	  .queue = STAILQ_HEAD_INITIALIZER(pool.queue)};
+
+static _Thread_local bool is_reader;
+static fsd_read_handler *_Atomic handler;
+
+void fsd_readers_init(fsd_read_handler *read_handler)
+{
+	handler = read_handler;
+}
+
+static void serve(struct fsd_pend *pend)
+{
+	if (fsd_enter_as(pend->fs, pend->req, false)) {
+		wrep_file_prefetch(pend->handle->inode->file, pend->size, pend->off);
+		fsd_leave(pend->fs);
+	}
+	handler(pend->req, pend->ino, pend->size, (off_t)pend->off,
+		&(struct fuse_file_info){.fh = pend->handle->number,
+					 .lock_owner = pend->lock.owner.id});
+	fsd_pend_unref(pend);
+}
+
+/* Waits for a request. NULL: none has come, and the reader counts as ended. */
+static struct fsd_pend *next_read(void)
+{
+	const uint64_t until_ns = rlog_clock_ns() + IDLE_NS;
+	LOCK_SCOPE(pool.lock);
+	struct fsd_pend *pend;
+
+	for (int rv = 0; !(pend = STAILQ_FIRST(&pool.queue)) && !rv;)
+		rv = rlog_cond_wait(&pool.queued, &pool.lock, until_ns);
+	if (pend)
+		STAILQ_REMOVE_HEAD(&pool.queue, queued);
+	else
+		pool.readers--;
+	return pend;
+}
+
+static void *reader_main(void *unused)
+{
+	cpu_set_t processors;
+
+	prctl(PR_SET_NAME, "fsd-reader");
+	is_reader = true;
+	/* The thread that has started this one may be bound to one processor. */
+	if (!sched_getaffinity(getpid(), sizeof(processors), &processors))
+		sched_setaffinity(0, sizeof(processors), &processors);
+	for (struct fsd_pend *pend; (pend = next_read());) {
+		serve(pend);
+		LOCK_SCOPE(pool.lock);
+		if (--pool.reads == 0)
+			pthread_cond_signal(&pool.drained);
+	}
+	return NULL;
+}
+
+static bool push(struct fsd_pend *pend)
+{
+	LOCK_SCOPE(pool.lock);
+	pthread_t thread;
+
+	if (pool.is_stopped)
+		return false;
+	if (pool.reads >= pool.readers && pool.readers < READERS_MAX &&
+	    !pthread_create(&thread, NULL, reader_main, NULL)) {
+		pthread_detach(thread);
+		pool.readers++;
+	}
+	if (!pool.readers)
+		return false;
+	pool.reads++;
+	STAILQ_INSERT_TAIL(&pool.queue, pend, queued);
+	pthread_cond_signal(&pool.queued);
+	return true;
+}
+
+bool fsd_readers_take(fuse_req_t req, size_t size, off_t off, const struct fuse_file_info *fi)
+{
+	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
+	struct fsd_pend *pend;
+
+	if (is_reader || wrep_file_is_cached(handle->inode->file, size, (uint64_t)off))
+		return false;
+	pend = fsd_pend_new(req, &(struct fsd_pend){.ino = handle->inode->id,
+						    .handle = handle,
+						    .off = (uint64_t)off,
+						    .size = size,
+						    .lock.owner.id = fi->lock_owner});
+	if (pend && push(pend))
+		return true;
+	if (pend)
+		fsd_pend_unref(pend);
+	return false;
+}
+
+void fsd_readers_stop(void)
+{
+	LOCK_SCOPE(pool.lock);
+
+	pool.is_stopped = true;
+	while (pool.reads)
+		pthread_cond_wait(&pool.drained, &pool.lock);
+}
