@@ -27,7 +27,8 @@ print(sum(page & 1 for page in present))
 def test_commit_leaves_the_other_pages_of_a_followers_closed_database(shared_cluster, db, mode):
     leader, follower = shared_cluster.wait_leader(), shared_cluster.followers()[0]
     sql(leader, db, f"PRAGMA auto_vacuum=FULL; PRAGMA journal_mode={mode}; CREATE TABLE t(x); {FILL.format(PAGES)}")
-    for change in "UPDATE t SET x = randomblob(3000) WHERE rowid % 99 = 0", FILL.format(9), "DELETE FROM t WHERE rowid > 495":
+    update = "UPDATE t SET x = randomblob(3000) WHERE rowid % 99 = 0"
+    for change in update, FILL.format(9), "DELETE FROM t WHERE rowid > 495":
         shared_cluster.wait_shown(db)
         python(follower, CACHED_PAGES, db)
         sql(leader, db, change, busy_ms=10000)
@@ -39,7 +40,8 @@ def test_commit_leaves_the_other_pages_of_a_followers_closed_database(shared_clu
 @pytest.mark.parametrize("mode", ["WAL", "DELETE"])
 def test_growth_with_mmap_size_leaves_the_pages(shared_node, db, mode):
     with Connection(shared_node, db, busy_ms=10000) as writer:
-        for statement in f"PRAGMA journal_mode={mode}", "CREATE TABLE t(x)", FILL.format(PAGES), "PRAGMA wal_checkpoint":
+        writer.execute(f"PRAGMA journal_mode={mode}")
+        for statement in "CREATE TABLE t(x)", FILL.format(PAGES), "PRAGMA wal_checkpoint":
             writer.execute(statement)
         writer.execute("PRAGMA mmap_size=134217728")
         writer.execute(SCAN)
@@ -52,7 +54,8 @@ def test_growth_with_mmap_size_leaves_the_pages(shared_node, db, mode):
 
 @pytest.mark.parametrize("mode", ["WAL", "DELETE"])
 def test_auto_vacuum_leaves_the_pages(shared_node, db, mode):
-    sql(shared_node, db, f"PRAGMA auto_vacuum=FULL; PRAGMA journal_mode={mode}; CREATE TABLE t(x); {FILL.format(PAGES)}")
+    pragmas = f"PRAGMA auto_vacuum=FULL; PRAGMA journal_mode={mode}"
+    sql(shared_node, db, f"{pragmas}; CREATE TABLE t(x); {FILL.format(PAGES)}")
     with Connection(shared_node, db, busy_ms=10000) as writer:
         writer.execute("PRAGMA mmap_size=134217728")
         writer.execute(SCAN)
