@@ -1,0 +1,49 @@
+"""Forced races of the changes that leave a database's other pages in the cache."""
+
+import pytest
+
+import races
+from races import ANSWERED, READ, SETATTR, call
+
+stages, stage_with = races.stages, races.stage_with
+
+FILL = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20) INSERT INTO t SELECT randomblob(3000) FROM n"
+CUT = "DELETE FROM t WHERE rowid > 10"
+MODES = pytest.mark.parametrize("mode", ["WAL", "DELETE"])
+
+
+def prepare(actor, path, mode):
+    pragmas = "PRAGMA auto_vacuum=FULL", f"PRAGMA journal_mode={mode}", "PRAGMA mmap_size=1000000"
+    actor(call("sql", path, *pragmas, "CREATE TABLE t(x)", FILL, "PRAGMA wal_checkpoint"))
+
+
+@MODES
+@pytest.mark.parametrize("change", [FILL, CUT], ids=["growth", "shrinking"])
+def test_pages_come_back_beside_a_truncation(stage_with, db, mode, change):
+    stage = stage_with()
+    path, writer = stage.node.path(db), stage.actor("writer")
+    prepare(writer, path, mode)
+    stage.check_cache(path)
+    with stage.held(writer, call("sql", path, change, "PRAGMA wal_checkpoint"), SETATTR, path, ANSWERED):
+        stage.actor("watcher")(call("evict", path))
+        stage.attempt("refiller", call("refill", path))
+    stage.finish()
+    stage.check_cache(path)
+    assert writer(call("sql", path, FILL, "PRAGMA wal_checkpoint", "PRAGMA integrity_check")) == [("ok",)]
+    stage.check_cache(path)
+
+
+@MODES
+def test_read_of_the_tail_is_answered_after_the_shrinking(stage_with, db, mode):
+    stage = stage_with()
+    path, writer, reader = stage.node.path(db), stage.actor("writer"), stage.actor("reader")
+    prepare(writer, path, mode)
+    writer(call("sql", path, "PRAGMA mmap_size=0"))
+    stage.check_cache(path)
+    stage.actor("watcher")(call("evict", path))
+    with stage.held(reader, f"len(os.pread({call('fd', path)}, 1, {20 * 4096}))", READ, path, ANSWERED, 20 * 4096):
+        stage.attempt("writer", call("sql", path, CUT, "PRAGMA wal_checkpoint"))
+    stage.finish()
+    stage.check_cache(path)
+    assert writer(call("sql", path, FILL, "PRAGMA wal_checkpoint", "PRAGMA integrity_check")) == [("ok",)]
+    stage.check_cache(path)
