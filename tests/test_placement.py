@@ -23,6 +23,8 @@ FINDINGS = {
     "ready-by-run-alone": "a failover that was ready has failed",
     "claim-not-tried": "a planned move leaves the clients behind",
     "clients-forgotten": "the clients wait at a healthy standby",
+    "no-turn-to-claim": "a machine that could claim gets no turn",
+    "claims-forgotten": "a provider that fails moves the application in circles",
 }
 
 

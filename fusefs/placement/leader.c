@@ -7,6 +7,7 @@
 #include "placement/backoff.h"
 
 #define AVOID_MS 10000
+#define CLAIM_TURN_MS 5000 /* a shorter turn says nothing about a member's claim */
 #define LEASE_MAX_MS 60000
 #define TIEBREAKER_MS 1000 /* for raftlog to find a server that is not drained */
 
@@ -45,7 +46,7 @@ bool fsd_placement_needs_claim(const struct fsd_placement_view *v)
 
 static bool would_lose_clients(const struct fsd_placement_view *v)
 {
-	return v->claim != FSD_CLAIM_WORKS && fsd_placement_needs_claim(v);
+	return (v->claim != FSD_CLAIM_WORKS || v->is_claim_doubted) && fsd_placement_needs_claim(v);
 }
 
 /* Do the clients wait at `c`, and could it serve them? An earlier failure there counts only until its rest has ended. */
@@ -74,6 +75,10 @@ static void observe_turns(struct fsd_placement *p, const struct fsd_placement_vi
 		}
 		if (c->is_leader && v->claim != FSD_CLAIM_NONE)
 			t->unclaimed_ms = v->claim == FSD_CLAIM_WORKS ? 0 : now_ms;
+		if (v->claim == FSD_CLAIM_WORKS)
+			t->unclaimed_since_ms = 0;
+		else if (t->unclaimed_ms == now_ms && !t->unclaimed_since_ms)
+			t->unclaimed_since_ms = now_ms;
 	}
 	memcpy(p->turns, turns, sizeof(turns));
 }
@@ -164,6 +169,17 @@ static bool may_try_part(const struct fsd_placement_view *v, const struct fsd_ca
 	       (is_first_turn || (have_rested && c->report.hindrance != FSD_HINDRANCE_UNPROVEN));
 }
 
+/* May `c` try to claim the clients? Each member gets one turn until a claim works. After that the application stays, so that an
+ * operator can move the address to it by hand. */
+static bool may_try_claim(const struct fsd_placement *p, const struct fsd_placement_view *v,
+			  const struct fsd_candidate *c)
+{
+	const struct fsd_past_turn *t = &p->turns[c - v->others];
+
+	return !v->self.has_clients && c->report.failover && fsd_rank_of(c) <= FSD_RANK_GAVE_UP &&
+	       (!t->unclaimed_since_ms || t->unclaimed_ms < t->unclaimed_since_ms + CLAIM_TURN_MS);
+}
+
 /* Does `reason` hold on this leader, and would a handover to `c` help? */
 static bool helps(const struct fsd_placement *p, const struct fsd_placement_view *v,
 		  enum fsd_placement_reason reason, const struct fsd_candidate *c,
@@ -171,13 +187,16 @@ static bool helps(const struct fsd_placement *p, const struct fsd_placement_view
 {
 	const struct fsd_application_report *own = &v->self.report, *its = &c->report;
 	const bool has_turn = its->failover && fsd_rank_of(c) <= FSD_RANK_RESTING;
+	const bool claim_fails =
+		v->claim == FSD_CLAIM_FAILS || (v->claim == FSD_CLAIM_NONE && p->leaves_for_claim);
 
 	if (v->self.is_tiebreaker)
 		return reason == FSD_LEAVE_TIEBREAKER;
 	switch (reason) {
 	case FSD_LEAVE_NO_CLIENTS:
-		return is_awaited(c) && (v->claim == FSD_CLAIM_FAILS ||
-					 (v->claim == FSD_CLAIM_NONE && p->is_returning));
+		return claim_fails && is_awaited(c);
+	case FSD_LEAVE_NO_CLAIM:
+		return claim_fails && may_try_claim(p, v, c);
 	case FSD_LEAVE_FAILING:
 		return own->failover == FSD_FAILOVER_YIELDS && has_turn &&
 		       (own->partial ? may_try_part(v, c, trouble_s)
@@ -251,7 +270,7 @@ struct fsd_placement_action fsd_placement_step(struct fsd_placement *p,
 	waits = a.reason == FSD_LEAVE_TIEBREAKER || a.reason == FSD_LEAVE_NO_RUN;
 	if (!has_lasted(&p->absent_since_ms, waits, wait_ms, now_ms) && waits)
 		a.to = 0;
-	p->is_returning = a.reason == FSD_LEAVE_NO_CLIENTS;
+	p->leaves_for_claim = a.reason == FSD_LEAVE_NO_CLIENTS || a.reason == FSD_LEAVE_NO_CLAIM;
 	if (!a.to)
 		p->stopping_since_ms = 0;
 	a.is_forced = p->stopping_since_ms && now_ms >= p->stopping_since_ms + FSD_MOVE_PATIENCE_MS;

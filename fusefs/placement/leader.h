@@ -27,6 +27,7 @@ struct fsd_placement_view {
 	bool is_in_maintenance; /* or a restore is unfinished */
 	bool is_url_down;	/* for every standby, and lastingly */
 	enum fsd_claim_state claim;
+	bool is_claim_doubted; /* one has failed elsewhere, and none has moved the clients since */
 	uint64_t
 		handed_by; /* the member whose transfer has made this node the leader; 0 after an election */
 };
@@ -49,16 +50,17 @@ struct fsd_placement {
 		uint32_t yielded_ago_s;
 		uint64_t
 			unclaimed_ms; /* when it last led with a claim that had not succeeded; 0 after a success */
-	} turns[RLOG_MEMBERS_MAX]; /* in the order of the view's `others` */
-	uint64_t running_since_ms; /* the application, on any member; or 0 */
-	uint64_t steady_since_ms;  /* as that, but also without the failure of a part */
-	uint64_t calm_ms;	   /* when it had last been steady for FSD_CALM_MS; or 0 */
-	uint32_t failures;	   /* in the leader's report */
+		uint64_t unclaimed_since_ms; /* when it first did that during this outage; or 0 */
+	} turns[RLOG_MEMBERS_MAX];	     /* in the order of the view's `others` */
+	uint64_t running_since_ms;	     /* the application, on any member; or 0 */
+	uint64_t steady_since_ms;	     /* as that, but also without the failure of a part */
+	uint64_t calm_ms;  /* when it had last been steady for FSD_CALM_MS; or 0 */
+	uint32_t failures; /* in the leader's report */
 	uint64_t
 		absent_since_ms; /* this node leads without `run --failover-after`, and has a successor; or 0 */
 	uint64_t stopping_since_ms; /* a handover waits for the application's stop; or 0 */
-	bool is_returning; /* to the clients; that stop ends the claim which is its reason */
-	bool has_followed; /* since this node was drained */
+	bool leaves_for_claim; /* the application's stop ends the claim whose failure is the reason */
+	bool has_followed;     /* since this node was drained */
 };
 
 enum fsd_placement_reason {
@@ -70,8 +72,9 @@ enum fsd_placement_reason {
 	FSD_STAY_WITH_CLIENTS, /* they would not follow */
 	/* Leadership should leave. */
 	FSD_LEAVE_TIEBREAKER,
-	FSD_LEAVE_NO_CLIENTS,
+	FSD_LEAVE_NO_CLIENTS, /* to the machine that they reach */
 	FSD_LEAVE_FAILING,
+	FSD_LEAVE_NO_CLAIM, /* to one whose claim may work */
 	FSD_LEAVE_NO_RUN,
 	FSD_LEAVE_NO_ADDRESS,
 	FSD_LEAVE_DRAINED,

@@ -126,6 +126,8 @@ static void served_application_stays_until_its_claim_works(void **state)
 	v.claim = FSD_CLAIM_WORKS;
 	assert_true(fsd_placement_needs_claim(&v));
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
+	v.is_claim_doubted = true;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).reason, FSD_STAY_WITH_CLIENTS);
 	v.claim = FSD_CLAIM_FAILS;
 	v.is_url_down = true;
 	assert_false(fsd_placement_needs_claim(&v));
@@ -146,7 +148,29 @@ static void application_returns_to_its_clients_unless_that_machine_is_drained(vo
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, THIRD);
 	v.claim = FSD_CLAIM_FAILS;
 	v.others[1].report.is_drained = true;
-	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, 0);
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
+}
+
+/* The third member has the clients, and is lost. The second leads first. */
+static void each_member_gets_one_turn_to_claim_until_a_claim_works(void **state)
+{
+	struct fsd_placement_view v = healthy(), before;
+	struct fsd_placement p = {0};
+
+	v.others[1].has_clients = true;
+	v.others[1].is_connected = false;
+	v.claim = FSD_CLAIM_FAILS;
+	before = v;
+	before.self.is_leader = false;
+	before.others[0].is_leader = true;
+	fsd_placement_step(&p, &before, NOW);
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + 1000).to, SECOND);
+	fsd_placement_step(&p, &before, NOW + 10000);
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + FSD_CALM_MS).to, 0);
+	v.claim = FSD_CLAIM_WORKS;
+	fsd_placement_step(&p, &v, NOW + FSD_CALM_MS);
+	v.claim = FSD_CLAIM_FAILS;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW + FSD_CALM_MS).to, SECOND);
 }
 
 /* The second member leads for half an hour, in which a part fails every five minutes. The third has had its turn before. */
@@ -336,6 +360,7 @@ int main(void)
 		cmocka_unit_test(turn_with_a_failing_part_outlasts_a_reboot_but_not_a_healthy_run),
 		cmocka_unit_test(served_application_stays_until_its_claim_works),
 		cmocka_unit_test(application_returns_to_its_clients_unless_that_machine_is_drained),
+		cmocka_unit_test(each_member_gets_one_turn_to_claim_until_a_claim_works),
 		cmocka_unit_test(standby_counts_no_turn_with_rare_failures_as_calm),
 		cmocka_unit_test(ten_minutes_without_a_failure_give_each_machine_a_new_turn),
 		cmocka_unit_test(address_that_all_machines_lack_keeps_none_from_its_turn),

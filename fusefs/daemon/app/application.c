@@ -438,6 +438,7 @@ static void hand_over(struct fsd *fs, const struct fsd_placement_action *action)
 		[FSD_LEAVE_NO_CLIENTS] =
 			"handed over because the --claim command fails, and clients still reach that node",
 		[FSD_LEAVE_FAILING] = "handed over because the application fails on this node",
+		[FSD_LEAVE_NO_CLAIM] = "handed over because the --claim command fails on this node",
 		[FSD_LEAVE_NO_RUN] = "handed over because this node has no 'run --failover-after'",
 		[FSD_LEAVE_NO_ADDRESS] =
 			"handed over because this node cannot hold the floating address",

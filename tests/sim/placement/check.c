@@ -2,10 +2,11 @@
 #include <sys/param.h>
 #include "model.h"
 
-#define NEWS_MS 15000	/* until an election is over, and every report is current */
-#define SETTLE_MS 60000 /* for elections, handovers and the good start */
-#define ROUND_MS 290000 /* the longest rest, less the age of a report */
-#define REST_MS 40000	/* without a change; one history in 32 outlasts FSD_CALM_MS too */
+#define NEWS_MS 15000	  /* until an election is over, and every report is current */
+#define SETTLE_MS 60000	  /* for elections, handovers and the good start */
+#define ROUND_MS 290000	  /* the longest rest, less the age of a report */
+#define CLAIM_TURNS_MAX 2 /* a turn that ends within seconds does not count */
+#define REST_MS 40000	  /* without a change; one history in 32 outlasts FSD_CALM_MS too */
 
 static void find(struct cluster *c, const struct member *m, const char *finding)
 {
@@ -66,6 +67,26 @@ static bool are_clients_waiting(const struct cluster *c)
 	       m->behaviour == WORKS;
 }
 
+/* Could another machine fetch the clients, whom neither the leader nor their own machine serves? It gets one turn in an outage. */
+static bool could_other_claim(struct cluster *c)
+{
+	bool could = false;
+
+	if (!c->reached || !c->leader || c->leader == c->reached || can_claim(c, c->leader))
+		return false;
+	EACH_MEMBER(m, c)
+		could |= is_server(m) && !is_flawed(m) && !m->lost_addresses &&
+			 m->behaviour == WORKS && can_claim(c, m) && !m->has_missed_clients;
+	return could;
+}
+
+void check_claim_turn(struct cluster *c, const struct member *from, struct member *to)
+{
+	if (c->now_ms >= c->calm_ms && to->behaviour == WORKS && !can_claim(c, to) &&
+	    ++to->claim_turns > CLAIM_TURNS_MAX)
+		find(c, from, "a provider that fails moves the application in circles");
+}
+
 void check_handover(struct cluster *c, const struct member *from, const struct member *to)
 {
 	const bool is_for_part = from->part_fails && !from->is_drained && !from->has_failed_visit &&
@@ -73,6 +94,8 @@ void check_handover(struct cluster *c, const struct member *from, const struct m
 
 	if (c->now_ms < c->calm_ms || !is_healthy(from) || to == c->reached)
 		return;
+	if (c->reached && from != c->reached && from->run.claim == FSD_CLAIM_FAILS)
+		return; /* it serves nobody; check_claim_turn() limits these moves */
 	if (from == c->reached && to->lost_claim_ms > c->calm_ms &&
 	    c->now_ms < to->lost_claim_ms + ROUND_MS)
 		find(c, from, "a failing claim moves the application in circles");
@@ -165,7 +188,7 @@ static void check_named_bans(struct cluster *c)
 static void check_addresses(struct cluster *c)
 {
 	EACH_MEMBER(m, c)
-		if (is_server(m) && !is_flawed(m) && !m->run.has_failed &&
+		if (is_server(m) && !is_flawed(m) && !m->run.has_failed && !m->is_unclaimed &&
 		    m->lost_addresses < c->leader->lost_addresses)
 			find(c, m, "an address is on no machine, although this one could hold it");
 }
@@ -189,6 +212,7 @@ bool check_outcome(struct cluster *c)
 	trace(c, NULL, "* faults end");
 	c->calm_ms = c->now_ms + NEWS_MS;
 	EACH_MEMBER(m, c) {
+		m->claim_turns = 0;
 		steady_ms = MAX(steady_ms, MIN(m->frozen_until_ms, c->now_ms + WATCHDOG_MS));
 		if (c->has_addresses) /* a pin or a tour's lease delays their move */
 			steady_ms = MAX(steady_ms, MAX(m->daemon.placement.pinned_until_ms,
@@ -196,13 +220,15 @@ bool check_outcome(struct cluster *c)
 	}
 	while (!c->finding && c->now_ms < steady_ms + rest_ms) {
 		tick(c);
-		if ((runs_once(c) && !are_clients_waiting(c)) || !is_due(c))
+		if ((runs_once(c) && !are_clients_waiting(c) && !could_other_claim(c)) ||
+		    !is_due(c))
 			continue;
 		steady_ms = MAX(steady_ms, c->now_ms);
 		if (c->now_ms > deadline_ms)
 			find(c, NULL,
-			     runs_once(c) ? "the clients wait at a healthy standby"
-					  : "not exactly one instance runs, although no ban holds");
+			     !runs_once(c) ? "not exactly one instance runs, although no ban holds"
+			     : are_clients_waiting(c) ? "the clients wait at a healthy standby"
+						      : "a machine that could claim gets no turn");
 	}
 	if (c->leader && !runs_once(c))
 		check_named_bans(c);

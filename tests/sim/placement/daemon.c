@@ -111,6 +111,7 @@ void view_of(struct cluster *c, const struct member *m, struct fsd_placement_vie
 	view->is_in_maintenance = c->is_in_maintenance;
 	view->claim = FSD_CLAIM_NONE;
 	view->is_url_down = false;
+	view->is_claim_doubted = c->is_claim_doubted && c->leader == c->reached;
 	view->handed_by = m == c->leader ? c->handed_by : 0;
 	EACH_MEMBER(o, c) {
 		struct fsd_candidate *it =
@@ -128,7 +129,7 @@ void view_of(struct cluster *c, const struct member *m, struct fsd_placement_vie
 					     .is_different = o->is_different && o != c->leader,
 					     .has_failed_visit = o->has_failed_visit,
 					     .is_doubtful = o->is_doubtful && o != c->leader,
-					     .has_failed = note->has_failed &&
+					     .has_failed = (note->has_failed || o->is_unclaimed) &&
 							   note->report.state == FSD_APP_STANDBY,
 					     .has_address = c->has_addresses && note->until_ms,
 					     .has_clients = o == c->reached &&
@@ -236,8 +237,10 @@ static void decide(struct cluster *c, struct member *m)
 	struct fsd_placement_action action;
 
 	view_of(c, m, &view);
+	for (unsigned i = 0; c->plant == CLAIMS_FORGOTTEN && i < view.other_count; i++)
+		m->daemon.placement.turns[i].unclaimed_since_ms = 0;
 	action = fsd_placement_step(&m->daemon.placement, &view, c->now_ms);
-	if (action.to) {
+	if (action.to && (action.reason != FSD_LEAVE_NO_CLAIM || c->plant != NO_TURN_TO_CLAIM)) {
 		struct member *to = &c->members[action.to - 1];
 
 		if (action.reason == FSD_LEAVE_NO_CLIENTS && m->run.claim == FSD_CLAIM_FAILS)
@@ -245,6 +248,8 @@ static void decide(struct cluster *c, struct member *m)
 		check_handover(c, m, to);
 		fsd_placement_moved(&m->daemon.placement, to->id,
 				    daemon_move(c, m, to, action.is_forced), c->now_ms);
+		if (action.reason == FSD_LEAVE_NO_CLAIM && c->leader == to)
+			check_claim_turn(c, m, to);
 	}
 	if (m == c->leader &&
 	    (m->is_tiebreaker || ((m->is_full || (m->is_drained && !action.holds_drain)) &&

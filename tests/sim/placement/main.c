@@ -26,7 +26,9 @@ static const char *const plants[PLANTS] = {[DRAINED_NEVER_TRIES] = "drained-neve
 					   [PART_FAILS_THE_WHOLE] = "part-fails-the-whole",
 					   [READY_BY_RUN_ALONE] = "ready-by-run-alone",
 					   [CLAIM_NOT_TRIED] = "claim-not-tried",
-					   [CLIENTS_FORGOTTEN] = "clients-forgotten"};
+					   [CLIENTS_FORGOTTEN] = "clients-forgotten",
+					   [NO_TURN_TO_CLAIM] = "no-turn-to-claim",
+					   [CLAIMS_FORGOTTEN] = "claims-forgotten"};
 
 struct options {
 	uint64_t first, count;

@@ -64,7 +64,10 @@ struct member {
 	enum behaviour behaviour;
 	bool has_bad_token;	 /* so only its own claims fail */
 	uint64_t lost_claim_ms;	 /* when it last began to hand over because of that; or 0 */
-	bool part_fails;	 /* while the rest works */
+	bool has_missed_clients; /* its claim has failed since clients were last served */
+	unsigned claim_turns; /* that it got because another claim failed, since the faults ended */
+	bool is_unclaimed;    /* by the setting of daemon/app/clients.h */
+	bool part_fails;      /* while the rest works */
 	unsigned lost_addresses; /* the floating addresses that it cannot hold */
 	uint64_t
 		gave_up_part_ms; /* when a failing part last made it hand over, by the memory of its `run`; or 0 */
@@ -92,6 +95,8 @@ enum plant {
 	READY_BY_RUN_ALONE,
 	CLAIM_NOT_TRIED,
 	CLIENTS_FORGOTTEN,
+	NO_TURN_TO_CLAIM,
+	CLAIMS_FORGOTTEN,
 	PLANTS
 };
 
@@ -106,6 +111,7 @@ struct cluster {
 	bool has_addresses, has_parts, has_health_check;
 	bool has_provider, provider_fails;
 	const struct member *reached; /* by clients, through the provider's address; or NULL */
+	bool is_claim_doubted; /* one has failed away from there, and none has worked away from there since */
 	uint64_t calm_ms; /* when the last fault has ended and every report has arrived */
 	enum plant plant;
 	bool is_traced;
@@ -151,6 +157,8 @@ void enter_state(struct cluster *c, uint64_t number);
 /* check.c: each may set `c->finding`. */
 void check_start(struct cluster *c, const struct member *m);
 void check_handover(struct cluster *c, const struct member *from, const struct member *to);
+/* `from` has handed over because its claim fails, and `to` does not have the clients either. */
+void check_claim_turn(struct cluster *c, const struct member *from, struct member *to);
 /* A planned move begins to stop the application. */
 void check_planned_stop(struct cluster *c, const struct member *m);
 /* Runs the cluster without further faults until it is at rest. Returns whether the application runs then. */

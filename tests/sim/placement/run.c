@@ -3,6 +3,7 @@
 
 #define BRIEF_MS 2000 /* at most, for a proof, and for a start or a stop that does not hang */
 #define CLAIM_LASTING_MS 10000
+#define NOTICED_MS 10000 /* until every member has heard of a leader's claim */
 #define CLAIM_RETRY_MS 15000
 #define CLAIM_ROUTINE_MS 3600000
 
@@ -26,12 +27,19 @@ bool run_claim(struct cluster *c, struct member *m)
 
 	if (works && c->reached != m)
 		trace(c, m, "has the clients");
+	c->is_claim_doubted &= !works || (c->reached == m && !m->is_unclaimed);
 	c->reached = works ? m : c->reached;
+	m->has_missed_clients |= !works;
 	if (works || !r->claim_failing_since_ms)
 		r->claim_failing_since_ms = works ? 0 : c->now_ms;
 	r->claim = works						       ? FSD_CLAIM_WORKS
 		   : c->now_ms >= r->claim_failing_since_ms + CLAIM_LASTING_MS ? FSD_CLAIM_FAILS
 									       : FSD_CLAIM_PENDING;
+	if (r->claim == FSD_CLAIM_FAILS && c->reached && c->reached != m)
+		m->is_unclaimed = c->is_claim_doubted = true;
+	if (works && m->is_unclaimed)
+		EACH_MEMBER(o, c)
+			o->is_unclaimed = false;
 	r->claim_due_ms = c->now_ms + (works ? CLAIM_ROUTINE_MS : 1 + draw(c, CLAIM_RETRY_MS));
 	m->daemon.own.claim = r->claim;
 	return works;
@@ -48,6 +56,10 @@ static void keep_claiming(struct cluster *c, struct member *m)
 	} else if (c->now_ms >= r->claim_due_ms) {
 		run_claim(c, m);
 	}
+	if (m == c->reached && m == c->leader && r->claim == FSD_CLAIM_WORKS &&
+	    c->now_ms >= c->leader_since_ms + NOTICED_MS)
+		EACH_MEMBER(o, c)
+			o->has_missed_clients = false;
 }
 
 static bool is_moving(const struct cluster *c, const struct member *m)
