@@ -17,6 +17,7 @@
 #include "client/members.h"
 #include "client/move.h"
 #include "conditions/inquiry.h"
+#include "node/instance.h"
 #include "scope.h"
 #include "setup/base/interrupt.h"
 #include "setup/base/say.h"
@@ -80,7 +81,7 @@ static bool is_ready(struct round *r, struct fsd_server *server)
 		fsd_complain("%s is not connected: start that machine, or its node", server->name);
 	else if (fsd_conditions_find(r->status, "drained", server->node))
 		fsd_complain("%s is drained: run 'dqlitefs drain %s --undo' there", server->name,
-			     r->directory);
+			     FSD_DIRECTORY_WORD(r->query.mount.mountpoint));
 	else
 		return fsd_server_reach(server, r->query.mount.mountpoint);
 	return false;
@@ -310,7 +311,7 @@ static int run_everywhere(struct round *r, char *const *command, bool *resumes)
 	if (!*resumes && json_is_object(fsd_at(r->status, "maintenance")))
 		fsd_complain(
 			"the application stays stopped on all machines; when the work is done, resume it with: dqlitefs app start %s",
-			r->directory);
+			FSD_DIRECTORY_WORD(r->query.mount.mountpoint));
 	return code;
 }
 

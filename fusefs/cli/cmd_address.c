@@ -163,7 +163,7 @@ void fsd_addresses_advise(const char *mountpoint, const char *machine, char why[
 			why + used, FSD_SHOWN_SIZE - used,
 			"if you gave --address on only one machine, repeat 'setup --join' on the "
 			"others with its invitation; otherwise, on %s, run: dqlitefs setup %.4000s",
-			machine, FSD_SHELL_WORD(mountpoint));
+			machine, FSD_DIRECTORY_WORD(mountpoint));
 	else
 		snprintf(why + used, FSD_SHOWN_SIZE - used,
 			 "on %s, configure and start the unit dqlitefs-address@", machine);

@@ -115,7 +115,7 @@ static bool is_only_cluster(const char *path)
 			continue;
 		fsd_complain(
 			"warning: this machine also has a node of %s: before a reboot, run: dqlitefs drain",
-			other);
+			FSD_DIRECTORY_NAME(other));
 		is_only = false;
 	}
 	return is_only;
@@ -160,7 +160,7 @@ static bool undo_each(const char *const *all, struct node *nodes)
 	bool ok = true;
 
 	for (size_t i = 0; all[i]; i++) {
-		fsd_complain_of(all[i]);
+		fsd_complain_of_mount(all[i]);
 		ok &= find(&nodes[i], all[i]) &&
 		      (!nodes[i].was_drained || set_drained(&nodes[i], false, false));
 	}
@@ -173,7 +173,7 @@ static bool force_each(const char *const *all, struct node *nodes, const struct 
 	bool ok = true;
 
 	for (size_t i = 0; all[i]; i++) {
-		fsd_complain_of(all[i]);
+		fsd_complain_of_mount(all[i]);
 		if (find(&nodes[i], all[i]))
 			ok &= may_go(&nodes[i], o) && drain(&nodes[i], o);
 		else
@@ -188,15 +188,15 @@ static bool drain_each(const char *const *all, struct node *nodes, const struct 
 	bool ok = true;
 
 	for (size_t i = 0; all[i]; i++) {
-		fsd_complain_of(all[i]);
+		fsd_complain_of_mount(all[i]);
 		ok &= find(&nodes[i], all[i]) && may_go(&nodes[i], o);
 	}
 	for (size_t i = 0; ok && all[i]; i++) {
-		fsd_complain_of(all[i]);
+		fsd_complain_of_mount(all[i]);
 		ok = drain(&nodes[i], o);
 	}
 	for (size_t i = 0; ok && all[i + 1]; i++) {
-		fsd_complain_of(all[i]);
+		fsd_complain_of_mount(all[i]);
 		ok = is_replaced(&nodes[i], o);
 	}
 	return ok;

@@ -250,7 +250,7 @@ static int wait_for_all(const struct wish *w, uint64_t until_ms)
 		return FSD_EXIT_USAGE;
 	}
 	FSD_EACH_STRING(path, all) {
-		fsd_complain_of(path);
+		fsd_complain_of_mount(path);
 		if (wait_for(w, path, until_ms))
 			code = FSD_EXIT_FAILED;
 	}

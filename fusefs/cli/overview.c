@@ -8,6 +8,7 @@
 #include "client/clusters.h"
 #include "client/conditions.h"
 #include "node/child.h"
+#include "node/instance.h"
 #include "node/json.h"
 #include "scope.h"
 
@@ -140,8 +141,8 @@ static char *join(const struct result *results, size_t count, const char *scope)
 		abort();
 	fprintf(out, "%s: ", is_strict(scope) ? strict_words[code] : code ? "failed" : "ok");
 	for (size_t i = 0; i < count; i++)
-		fprintf(out, "%s%s (%s)", i ? ", " : "", fsd_shown(results[i].path, shown),
-			results[i].line);
+		fprintf(out, "%s%s (%s)", i ? ", " : "",
+			fsd_shown(FSD_DIRECTORY_NAME(results[i].path), shown), results[i].line);
 	if (!count)
 		fputs(FSD_NO_CLUSTER, out);
 	if (fclose(out))
@@ -176,11 +177,11 @@ static void print_lines(const struct result *results, size_t count)
 	size_t width = 0;
 
 	for (size_t i = 0; i < count; i++)
-		if (strlen(fsd_shown(results[i].path, shown)) > width)
+		if (strlen(fsd_shown(FSD_DIRECTORY_NAME(results[i].path), shown)) > width)
 			width = strlen(shown);
 	for (size_t i = 0; i < count; i++)
-		printf("%-*s  %s\n", (int)width, fsd_shown(results[i].path, shown),
-		       results[i].line);
+		printf("%-*s  %s\n", (int)width,
+		       fsd_shown(FSD_DIRECTORY_NAME(results[i].path), shown), results[i].line);
 }
 
 int fsd_overview_print(const char *scope, bool as_json)

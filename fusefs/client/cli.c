@@ -8,6 +8,7 @@
 #include <string.h>
 #include "node/addr.h"
 #include "node/escape.h"
+#include "node/instance.h"
 
 static const char *place; /* NULL: the command line */
 static _Atomic(char *) last_complaint;
@@ -15,6 +16,13 @@ static _Atomic(char *) last_complaint;
 void fsd_complain_of(const char *where)
 {
 	place = where;
+}
+
+void fsd_complain_of_mount(const char *mountpoint)
+{
+	static char name[PATH_MAX];
+
+	place = fsd_directory_name(mountpoint, name);
 }
 
 void fsd_complain(const char *format, ...)

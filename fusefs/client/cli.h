@@ -20,6 +20,8 @@ const char *fsd_last_complaint(void);
 
 /* What is complained of from now on is said there: "FILE:LINE", which the caller keeps; NULL: on the command line. */
 void fsd_complain_of(const char *where);
+/* The same for a mount point, by the name that its operator knows. */
+void fsd_complain_of_mount(const char *mountpoint);
 
 /* The only argument that is not an option; NULL after a complaint. `what` is its name. */
 const char *fsd_only_argument(int argc, char **argv, const char *what);

@@ -146,7 +146,7 @@ static int refuse_stopped(const struct fsd_mountinfo *mount)
 		return 0;
 	fsd_complain("the daemon of %s is stopped by a signal: 'kill -CONT %d' resumes it, "
 		     "'kill -KILL %d' ends it",
-		     mount->mountpoint, pid, pid);
+		     FSD_DIRECTORY_NAME(mount->mountpoint), pid, pid);
 	return -EAGAIN;
 }
 
@@ -602,7 +602,7 @@ static bool is_connected(struct fsd_query *q)
 
 static void complain(const struct fsd_query *q)
 {
-	const char *mountpoint = q->mount.mountpoint;
+	const char *mountpoint = FSD_DIRECTORY_NAME(q->mount.mountpoint);
 
 	if (q->error == -EACCES || q->error == -EPERM)
 		fsd_complain("you may not read %s, so you may not query its node: run the command "

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 #include "client/client.h"
+#include "node/instance.h"
 
 #define LOOK_US 50000
 #define EXPLAIN_MS 2000 /* after so long, the wait is worth a line */
@@ -22,7 +23,7 @@ static int ask(struct fsd_query *q, enum fsd_maintenance reason, json_t *wish, j
 	if (!reply) {
 		fsd_complain("the daemon of %s does not answer: see 'dqlitefs status', and repeat "
 			     "the command",
-			     q->mount.mountpoint);
+			     FSD_DIRECTORY_NAME(q->mount.mountpoint));
 		return -ENOTCONN;
 	}
 	if (!json_object_get(reply, "error")) {

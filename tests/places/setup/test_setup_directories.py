@@ -81,6 +81,9 @@ def test_messages_name_the_users_directories_once(app, machines):
     (command,) = [entry["command"] for entry in app.status()["conditions"] if entry["name"] == "maintenance"]
     assert command == f"dqlitefs app start {app.quoted}"
     app.machine.sh(command)
+    for verb in "status", "status --check=cluster", "drain":
+        result = app.machine.run(f"dqlitefs {verb}")
+        assert app.name in result.out + result.err and "dqlitefs.mounts" not in result.out + result.err, result
 
 
 def move_to(app):
