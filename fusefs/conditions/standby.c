@@ -33,15 +33,32 @@ void fsd_find_leader_unfit(struct fsd_inquiry *q)
 	find_unfit(q, true, "could not start the application again");
 }
 
+/* Until a claim has moved the clients again, the provider may fail for every standby. */
+static void found_unclaimed(struct fsd_inquiry *q, const json_t *report)
+{
+	json_t *entry = fsd_found(q, report, "the --claim command failed on %s when that last led",
+				  fsd_text_at(report, "address"));
+
+	fsd_found_remedy(q, entry,
+			 "check the provider and the token there, and prove the repair with a tour",
+			 q->row->command);
+	if (fsd_says_at(report, "claim_failed", "last-move"))
+		json_object_set_new(entry, "blocks_failover", json_true());
+}
+
 void fsd_find_standby_failed(struct fsd_inquiry *q)
 {
-	FSD_EACH(report, fsd_at(q->status, "application"))
-		if (fsd_says_at(report, "state", "standby") &&
-		    fsd_flag_at(proof_of(q, report), "has_failed"))
+	FSD_EACH(report, fsd_at(q->status, "application")) {
+		if (!fsd_says_at(report, "state", "standby"))
+			continue;
+		if (fsd_string_at(report, "claim_failed"))
+			found_unclaimed(q, report);
+		else if (fsd_flag_at(proof_of(q, report), "has_failed"))
 			fsd_found(q, report,
 				  "the application has not run on %s since it failed there (%s)",
 				  fsd_text_at(report, "address"),
 				  fsd_text_at(report, "last_failure"));
+	}
 }
 
 /* Do both proofs have a text at `key`, and are these different? */

@@ -24,8 +24,9 @@
  *    "keep_ms": 10000}                     leadership stays there, even if other nodes write
  *   {"command": "drain", "on": true}       {"leader": {...}}: this node hands leadership over, and asks for it no more
  *                                          Both are planned moves (move.h). With "repeats": true, the answer may be
- *                                          {"stopping": TERM}, which the next request includes. With "force": true,
- *                                          no claim is tried, and without "to" no other node needs a `run`
+ *                                          {"stopping": TERM, "claiming": BOOL}, which the next request includes. With
+ *                                          "force": true, no claim is tried; "to" then counts as having the clients,
+ *                                          and without "to" no other node needs a `run`
  *   {"command": "leave", "on": true}       see leaving.h
  *   {"command": "stop"}                    {}: the daemon ends as after SIGTERM; only for a tiebreaker
  *   {"command": "list", "to": "DIR"}       see fsd_tiebreaker_list()
@@ -552,11 +553,16 @@ static json_t *transfer(struct fsd *fs, const json_t *request, const char *to, c
 		if (!is_forced && status.view.role == RLOG_LEADER)
 			refusal = fsd_move_refusal(fs, &status, NULL, 0);
 	}
+	/* A drill, which has proved its target, is the way to try a failed claim again. */
+	if (!refusal && (to || status.view.role == RLOG_LEADER) && !fsd_flag_at(request, "force") &&
+	    !fsd_flag_at(request, "proved") && !json_object_get(request, "stopping"))
+		refusal = fsd_clients_doubt(fs, &status, id);
 	if (refusal)
 		return json_pack("{s:o}", "error", refusal);
 	rv = await_transfer(fs, request, id, why, &status);
 	if (rv == -EINPROGRESS && repeats(request))
-		return json_pack("{s:o}", "stopping", fsd_number_json(status.view.term));
+		return json_pack("{s:o, s:b}", "stopping", fsd_number_json(status.view.term),
+				 "claiming", (int)fsd_clients_are_claimed(&status));
 	if (rv == -EALREADY && fsd_says_at(request, "command", "drain") && status.view.leader_id &&
 	    status.view.role != RLOG_LEADER)
 		rv = 0; /* leadership has left by itself */
@@ -583,6 +589,13 @@ static json_t *answer_transfer(struct fsd *fs, const json_t *request, const char
 	if (keep_ms > 0)
 		fsd_follow_pin(fs->daemon->follow,
 			       json_object_get(answer, "leader") ? (unsigned)keep_ms : 0);
+	/* The operator has chosen where the clients are, so the application must not return. */
+	if (to && fsd_flag_at(request, "force") && fsd_string_at(answer, "leader.node") &&
+	    fsd_clients_place(fs, strtoull(fsd_text_at(answer, "leader.node"), NULL, 16))) {
+		json_decref(answer);
+		return error_answer("leadership has moved, but the cluster has not recorded that "
+				    "the clients are there: repeat the command");
+	}
 	return answer;
 }
 

@@ -12,6 +12,7 @@
  *   tour                   the last tour, and the failed visits: daemon/app/tours.h
  *   url                    how the URL of setup has answered: daemon/app/url.h
  *   clients                the member that clients reach: daemon/app/clients.h
+ *   unclaimed              the members that have failed to claim the clients: daemon/app/clients.h
  *   archiver.0 ... .7      the directories of the expected archivers: daemon/archivers.h
  */
 #ifndef FUSEFS_DAEMON_SETTINGS_H

@@ -421,7 +421,7 @@ static struct fsd_placement_action decide(struct fsd *fs, const struct rlog_stat
 	struct fsd_placement_action action;
 
 	fsd_application_view(fs, status, &view);
-	fsd_clients_remember(fs, &view);
+	fsd_clients_remember(fs, status, &view, fsd_application_running_since_ms());
 	pthread_mutex_lock(&lock);
 	if (status->view.leader_id) /* some facts are comparisons with the leader */
 		last_view = view;
@@ -507,12 +507,14 @@ static int tell_and_decide(void *arg)
 void fsd_application_start(struct fsd *fs, fsd_move_fn *move)
 {
 	planned_move = move;
+	fsd_clients_start(fs);
 	fsd_task_start(&task, FSD_ON_WORKER, tell_and_decide, fs, 0);
 }
 
 void fsd_application_stop(void)
 {
 	fsd_task_stop(&task);
+	fsd_clients_stop();
 }
 
 /* ---- answers ------------------------------------------------------------------------------------ */
@@ -619,6 +621,8 @@ json_t *fsd_application_answer(struct fsd *fs, const json_t *request)
 json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *status)
 {
 	const uint64_t with_clients = fsd_clients_machine(fs);
+	json_auto_t *unclaimed = fsd_clients_unclaimed(fs, status);
+	const char *when = fsd_at(unclaimed, "home") ? "last-move" : "earlier";
 	json_t *list = json_array();
 
 	for (unsigned i = 0; i < status->member_count; i++) {
@@ -631,6 +635,10 @@ json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *sta
 
 			json_object_set_new(entry, "has_clients",
 					    json_boolean(m->id == with_clients));
+			json_object_set_new(entry, "claim_failed",
+					    fsd_flag_at(unclaimed, fsd_text_at(entry, "node"))
+						    ? json_string(when)
+						    : json_null());
 			json_array_append_new(list, entry);
 		}
 	}

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
@@ -187,13 +188,16 @@ static int try_claim(struct fsd *fs, struct rlog_status *status)
 	return fsd_placement_needs_claim(&view) ? fsd_clients_try_claim(fs, status) : 0;
 }
 
-json_t *fsd_move_try_claim(struct fsd *fs)
+json_t *fsd_move_try_claim(struct fsd *fs, const json_t *call)
 {
 	struct rlog_status status;
 	const int rv = try_claim(fs, &status);
+	const char *to = fsd_string_at(call, "to");
 
 	return json_pack("{s:b, s:o?}", "is_pending", rv == -EINPROGRESS, "refusal",
-			 rv == -ENETUNREACH ? fsd_clients_refusal(fs, &status) : NULL);
+			 rv == -ENETUNREACH ? fsd_clients_refusal(fs, &status)
+			 : !rv && to	    ? fsd_clients_doubt(fs, &status, strtoull(to, NULL, 16))
+					    : NULL);
 }
 
 int fsd_move(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)

@@ -44,8 +44,9 @@ int fsd_move(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
 int fsd_move_without_clients(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
 
 /* Performs the call {"name": "claim"} (peer_calls.h): the trial with which a move begins, so that a drill does not count it as an
- * outage. Returns {"is_pending": BOOL, "refusal": TEXT or null}. [any thread] */
-json_t *fsd_move_try_claim(struct fsd *fs);
+ * outage. With "to": NODE, an earlier failure refuses too: fsd_clients_doubt().
+ * Returns {"is_pending": BOOL, "refusal": TEXT or null}. [any thread] */
+json_t *fsd_move_try_claim(struct fsd *fs, const json_t *call);
 
 /* The type of fsd_move(), for the files that it builds on. */
 typedef int fsd_move_fn(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);

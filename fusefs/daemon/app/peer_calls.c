@@ -125,7 +125,7 @@ static json_t *perform(struct fsd *fs, const json_t *call)
 	if (fsd_says_at(call, "name", "crash"))
 		return fsd_runs_arm_crash(call);
 	if (fsd_says_at(call, "name", "claim"))
-		return fsd_move_try_claim(fs);
+		return fsd_move_try_claim(fs, call);
 	if (fsd_says_at(call, "name", "halt"))
 		return fsd_move_halt(fs, call);
 	if (fsd_says_at(call, "name", "own_files"))

@@ -33,6 +33,7 @@ struct calls {
 	uint64_t begun_ms, ended_ms; /* of the first call, and of the last; 0: there was none */
 	uint64_t failing_since_ms;   /* 0: the last call has succeeded */
 	uint64_t retry_ms;	     /* the pause after the last failure */
+	bool failed_first;
 	char failure[256];
 };
 
@@ -96,20 +97,22 @@ static void call(struct calls *c, const char *command, int stop_fd)
 	c->retry_ms = c->failing_since_ms ? MIN(2 * c->retry_ms, PAUSE_MS) : RETRY_MS;
 	if (!rv || !c->failing_since_ms)
 		c->failing_since_ms = rv ? begun_ms : 0;
-	if (!c->ended_ms)
+	if (!c->ended_ms) {
 		c->begun_ms = begun_ms;
+		c->failed_first = rv;
+	}
 	c->ended_ms = rlog_clock_ms();
 }
 
 static void report(const struct calls *c, struct fsd_query *query)
 {
-	const bool is_lasting =
-		c->failing_since_ms && c->ended_ms - c->failing_since_ms >= LASTING_MS;
+	const uint64_t failing_ms = c->failing_since_ms ? c->ended_ms - c->failing_since_ms : 0;
 	json_auto_t *failure = c->failing_since_ms ? fsd_bytes_json(c->failure) : NULL;
 	json_auto_t *fact =
-		json_pack("{s:b, s:o, s:O?, s:O?}", "succeeded", c->ended_ms && !failure,
+		json_pack("{s:b, s:o, s:O?, s:O?, s:o, s:b}", "succeeded", c->ended_ms && !failure,
 			  "ended_ms", fsd_number_json(c->ended_ms), "last_failure", failure,
-			  "failure", is_lasting ? failure : NULL);
+			  "failure", failing_ms >= LASTING_MS ? failure : NULL, "failing_ms",
+			  fsd_number_json(failing_ms), "failed_first", (int)c->failed_first);
 
 	if (fsd_query_is_mounted(query))
 		fsd_facts_report(query, "claim", fact, VALID_MS);

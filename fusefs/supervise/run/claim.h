@@ -17,6 +17,8 @@
  *   "ended_ms"      when that call ended, by this machine's rlog_clock_ms(); or 0
  *   "last_failure"  completes "the command ..." if it has failed; or null
  *   "failure"       the same, once the calls have failed for ten seconds or more
+ *   "failing_ms"    for how long they have failed; or 0
+ *   "failed_first"  the first call for this instance has failed
  *
  * [main thread]
  */
