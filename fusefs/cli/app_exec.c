@@ -21,6 +21,7 @@
 #include "client/maintenance.h"
 #include "client/members.h"
 #include "client/move.h"
+#include "client/units.h"
 #include "conditions/inquiry.h"
 #include "durable.h"
 #include "node/child.h"
@@ -28,6 +29,7 @@
 #include "node/marks.h"
 #include "scope.h"
 #include "supervise/containers/replicated_volumes.h"
+#include "supervise/run/claim.h"
 #include "supervise/run/replaced.h"
 #include "supervise/run/schemas.h"
 
@@ -509,18 +511,46 @@ static bool may_begin(struct exec *e)
 	return true;
 }
 
+/* Runs the --claim command of this machine, if it has one. False after an error message. */
+static bool bring_clients_here(const struct exec *e)
+{
+	json_auto_t *record = fsd_units_record(e->query.mount.mountpoint);
+	FSD_AUTO_CHILD struct fsd_child child = {.argv = FSD_CLAIM_WORDS,
+						 .input = fsd_string_at(record, "claim"),
+						 .errors_fd = STDOUT_FILENO,
+						 .timeout_ms = FSD_CLAIM_TIMEOUT_MS,
+						 .death_signal = SIGKILL,
+						 .has_own_session = true};
+
+	if (!child.input || !fsd_child_run(&child))
+		return true;
+	fputs(child.output, stderr);
+	fsd_complain(
+		"'app exec' would move the application here, but the --claim command %s, so clients "
+		"would not follow: check the provider and the token, or run it on the leader, %s",
+		child.failure, FSD_MEMBER_SHOWN(e->first, fsd_at(e->first, "leader")));
+	return false;
+}
+
 /* Would clients follow the application to this machine? The leader tries its --claim command now, because a move in maintenance
- * tries none. False after an error message. */
+ * tries none. If the application is stopped already, no client loses by a call from here. False after an error message. */
 static bool would_clients_follow(struct exec *e)
 {
 	const json_t *leader = fsd_at(e->first, "leader");
 	const char *node = fsd_text_at(leader, "node");
 
-	if (fsd_is_same_node(e->first, leader) || !fsd_member_facts(e->first, leader, "claim"))
+	if (fsd_is_same_node(e->first, leader))
 		return true;
+	if (!fsd_member_facts(e->first, leader, "claim"))
+		return e->is_turn || !json_is_object(fsd_at(e->first, "maintenance")) ||
+		       fsd_flag_at(fsd_entry_about(fsd_at(e->first, "application"), e->first),
+				   "has_clients") ||
+		       bring_clients_here(e);
 	for (;; usleep(LOOK_US)) {
-		json_t *request = json_pack("{s:s, s:{s:s}, s:s, s:i}", "command", "call", "call",
-					    "name", "claim", "only", node, "wait_ms", CALL_MS);
+		json_t *request =
+			json_pack("{s:s, s:{s:s, s:s}, s:s, s:i}", "command", "call", "call",
+				  "name", "claim", "to", fsd_text_at(e->first, "node"), "only",
+				  node, "wait_ms", CALL_MS);
 		json_auto_t *answer = fsd_query_call(&e->query, request);
 		const json_t *reply = json_object_get(fsd_at(answer, "replies"), node);
 		const char *refusal = fsd_string_at(reply, "refusal");

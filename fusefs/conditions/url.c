@@ -2,6 +2,7 @@
 #include "conditions/url.h"
 
 #include "conditions/predicates.h"
+#include "node/report_json.h"
 
 static int badness_of(const json_t *fact)
 {
@@ -50,8 +51,17 @@ void fsd_find_claim_failed(struct fsd_inquiry *q)
 		fsd_entry_about(fsd_at(q->status, "members"), fsd_at(q->status, "leader"));
 	const char *failure =
 		fsd_string_at(fsd_member_facts(q->status, leader, "claim"), "failure");
+	json_t *entry = failure ? fsd_found(q, leader, "the --claim command %s on the leader %s",
+					    failure, fsd_text_at(leader, "address"))
+				: NULL;
 
-	if (failure)
-		fsd_found(q, leader, "the --claim command %s on the leader %s", failure,
-			  fsd_text_at(leader, "address"));
+	FSD_EACH(report, fsd_at(q->status, "application"))
+		if (entry && fsd_flag_at(report, "has_clients") &&
+		    fsd_application_report_of(report).is_drained &&
+		    !fsd_is_same_node(report, leader))
+			fsd_found_remedy(
+				q, entry,
+				"clients still reach the drained machine: to bring the application back, run 'dqlitefs drain --undo' "
+				"there; otherwise check the provider and the token",
+				q->row->command);
 }

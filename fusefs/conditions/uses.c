@@ -178,6 +178,11 @@ void fsd_find_configuration_differs(struct fsd_inquiry *q)
 {
 	const json_t *of_leader =
 		fsd_uses_at(q->status, fsd_at(q->status, "leader"), "configuration");
+	const char *suspicion =
+		fsd_string_at(fsd_member_facts(q->status, fsd_at(q->status, "leader"), "claim"),
+			      "last_failure")
+			? "; the leader's may be the wrong one, as its --claim command fails"
+			: "";
 
 	FSD_EACH(member, fsd_at(q->status, "members")) {
 		const json_t *its = fsd_uses_at(q->status, member, "configuration");
@@ -191,7 +196,7 @@ void fsd_find_configuration_differs(struct fsd_inquiry *q)
 		add_unmatched(names, its, of_leader);
 		if (names[0])
 			fsd_found(q, member,
-				  "the configuration on %s differs from the leader's (%s)",
-				  fsd_text_at(member, "address"), names);
+				  "the configuration on %s differs from the leader's (%s)%s",
+				  fsd_text_at(member, "address"), names, suspicion);
 	}
 }

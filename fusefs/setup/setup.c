@@ -186,6 +186,12 @@ static int undo(struct fsd_job *job, struct fsd_setup_request *request)
 			"Then the named machines leave, and this one gets the plain directory.");
 		return 0;
 	}
+	if (job->plan.of[FSD_PLAN_ADDRESS] && job->plan.of[FSD_PLAN_CLAIM] &&
+	    job->stage == FSD_STAGE_MOVED)
+		fsd_setup_say(
+			"The undo takes the provider's address %s off this machine. After the last one, clients "
+			"get no answer there until you add it to that machine's network configuration.",
+			job->plan.of[FSD_PLAN_ADDRESS]);
 	if (!fsd_undo_scope_ask(job, request))
 		return FSD_EXIT_FAILED;
 	prepare_process(job);

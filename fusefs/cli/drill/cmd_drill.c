@@ -58,6 +58,12 @@ static void explain_way_back(struct fsd_drill *d)
 
 	if (!m->handover_ms || (json_is_object(leader) && !fsd_is_same_node(leader, m->to)))
 		return;
+	if (fsd_string_at(fsd_member_facts(d->status, m->to, "claim"), "last_failure") &&
+	    fsd_flag_at(fsd_drill_report(d, m->from), "has_clients")) {
+		fsd_drill_explain(d, "; while that fails, the application returns to %s by itself",
+				  FSD_DRILL_LABEL(d, m->from));
+		return;
+	}
 	if (fsd_drill_is_in_state(d, m->to, "starting"))
 		fsd_drill_explain(d, "; it starts slowly there, or the command of --health fails");
 	if (!fsd_drill_is_in_state(d, m->to, "running"))

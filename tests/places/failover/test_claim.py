@@ -9,6 +9,7 @@ import time
 import debian
 import pytest
 from conditions import provokes
+from harness import until
 from proofs import renew_proofs
 from provider import ADDRESS, ASSIGN, ASSIGN_SECONDS, ROUTER, TOKEN, guide_blocks, rented
 from small_app import App, machines_for_setup, refused, stop_all, wait
@@ -17,6 +18,7 @@ from systems import Borrowed, unpack_missing
 PAGE = ":8080/uploads/one"
 CURL_HTTP_ERROR = 22
 FRESH_SECONDS = 3  # for which the outcome of a call decides a move
+BLIND_SECONDS = 60  # of failures, after which an operator may have moved a record by hand
 UNSETTLED_SECONDS = 180  # after a start, in which the leader repeats its call anyway
 KEY = 'key "app" { algorithm hmac-sha256; secret "c3dvcmRmaXNoIHN3b3JkZmlzaCBzd29yZGZpc2g="; };\n'
 NAMED = f"""{KEY}controls {{ }};
@@ -191,6 +193,8 @@ def test_planned_move_is_refused_as_soon_as_the_provider_fails(first, machines, 
         assert first.pid() == pid and is_served(first) and "drained" not in conditions(first)
     first.machine.sh(f"dqlitefs drain {first.quoted} --force")
     assert not first.pid()
+    advice = f"dqlitefs status {first.quoted}"
+    wait("status names the way back", lambda: "'dqlitefs drain --undo' there" in standby.machine.run(advice).out)
     first.machine.sh(f"dqlitefs drain {first.quoted} --undo")
     wait("it is back with the clients", lambda: is_served(first))
     provider.state = "works"
@@ -210,6 +214,9 @@ def test_app_exec_on_a_standby_is_refused_while_the_provider_fails(first, machin
     assert first.pid() == pid and is_served(first)
     first.machine.sh(command)
     wait("it runs with the clients again", lambda: is_served(first))
+    first.machine.sh(f"dqlitefs app stop {first.quoted}")
+    refused(standby.machine.run(command), "clients would not follow")
+    first.machine.sh(f"dqlitefs app start {first.quoted}")
     provider.state = "works"
     wait("the claim succeeds", lambda: first.status()["facts"][first.status()["node"]]["claim"]["succeeded"])
     standby.machine.sh(command)
@@ -230,6 +237,111 @@ def test_drain_fails_and_the_application_returns_if_only_the_next_leader_cannot_
     refused(first.machine.run(f"dqlitefs drain {first.quoted}"), "the --claim command exited with 22")
     wait("it is back with the clients", lambda: is_served(first))
     assert provider.server == 1
+
+
+def test_failed_move_ends_readiness_and_further_moves_until_a_tour(first, machines, provider):
+    """The script of the guide succeeds on the machine that has the address, however the provider's actions end."""
+    standby = form(first, machines, install_script(machines, "Hetzner Cloud"))
+    wait("a failover is ready", lambda: is_served(first) and first.status()["failover_ready"])
+    provider.state = "aborts"
+    drill = first.machine.run(f"dqlitefs drill {first.quoted} --to m2")
+    refused(drill, "the application returns to")
+    assert "to move back" not in drill.err, drill
+    wait("it is back with the clients", lambda: is_served(first) and claim_of(first).get("succeeded"))
+    pid = first.pid()
+    assert "the --claim command failed on 10.0.0.2" in conditions(first)["standby-failed"]
+    assert not first.status()["failover_ready"]
+    assert first.machine.run(f"dqlitefs status {first.quoted} --check=strict").code
+    assert "No failover yet: the --claim command failed" in first.must()
+    for app, command in (first, "drain {}"), (standby, "transfer {} --to m3"), (standby, "app exec {} -- true"):
+        refused(app.machine.run(f"dqlitefs {command.format(first.quoted)}"), "prove the repair")
+        assert first.pid() == pid and is_served(first)
+    provider.state = "works"
+    assert (passed := tour(first))["result"] == "passed", passed
+    wait("a failover is ready", lambda: first.status()["failover_ready"])
+    first.machine.sh(f"dqlitefs drain {first.quoted}")
+
+
+def test_leader_whose_claim_fails_is_suspected_of_the_wrong_configuration(first, machines):
+    standby = form(first, machines, install_script(machines, "Hetzner Cloud"))
+    wait("a failover is ready", lambda: is_served(first) and first.status()["failover_ready"])
+    first.machine.sh(f"sed -i s/{TOKEN}/expired/ /etc/claim.sh")
+    renew_proofs(first.machine, first.directory)
+    wait("it is", lambda: "the leader's may be the wrong one" in conditions(standby).get("configuration-differs", ""))
+
+
+def claim_of(app):
+    status = app.status()
+    return status["facts"][status["node"]].get("claim", {})
+
+
+def leader_number(app):
+    leader = app.status()["leader"]
+    return leader and int(leader["address"].partition(":")[0][-1])
+
+
+def lose_first_machine(first, standby):
+    """Returns the number of the next leader."""
+    first.machine.power_off()
+    return wait("another machine leads", lambda: (number := leader_number(standby)) != 1 and number)
+
+
+def test_third_machine_gets_its_turn_if_the_elected_one_cannot_claim(first, machines, provider):
+    standby = form_served(first, machines)
+    provider.refused = {2, 3}
+    try:
+        elected = lose_first_machine(first, standby)
+        provider.refused = {elected}
+        wait("the other one has the clients", lambda: provider.server == 5 - elected and is_served(first))
+        wait("status names the culprit", lambda: f"10.0.0.{elected}" in conditions(standby).get("standby-failed", ""))
+    finally:
+        first.machine.boot()
+
+
+def test_application_stays_with_an_address_that_was_moved_by_hand(first, machines, provider):
+    """There is no --url, and the operator gives dqlitefs no command."""
+    standby = form_served(first, machines)
+    provider.state = "fails"
+    try:
+        last = 5 - lose_first_machine(first, standby)
+        wait("both have tried", lambda: leader_number(standby) == last and "claim-failed" in conditions(standby))
+        time.sleep(FRESH_SECONDS)
+        assert leader_number(standby) == last
+        provider.assign(last)
+        wait("it is served", lambda: is_served(first))
+    finally:
+        first.machine.boot()
+    wait("the first machine stands by", lambda: [r["state"] for r in first.status()["application"]].count("standby") == 2)
+    time.sleep(2 * FRESH_SECONDS)
+    assert is_served(first) and leader_number(first) == last
+
+
+def test_wait_for_the_claim_is_not_called_a_stop(first, machines, provider):
+    form_served(first, machines)
+    late = provider.held_back[1] = threading.Event()
+    wait("the leader's call is on its way", lambda: not provider.held_back)
+    threading.Timer(FRESH_SECONDS + 2, late.set).start()
+    result = first.machine.run(f"dqlitefs transfer {first.quoted}")
+    assert not result.code and result.err.startswith("dqlitefs: waiting for the --claim command"), result
+    undone = first.must("--undo --dry-run")
+    assert f"takes the provider's address {ADDRESS}" in undone.splitlines()[0], undone
+
+
+@pytest.mark.parametrize("is_told", [True, pytest.param(False, marks=pytest.mark.soak)])
+def test_application_stays_with_a_record_that_may_have_been_changed_by_hand(first, machines, provider, is_told):
+    """Without --address and --url, nothing shows where clients arrive."""
+    standby = form(first, machines, f"--claim {shlex.quote(ASSIGN)}")
+    wait("a failover is ready", lambda: claim_of(first).get("succeeded") and first.status()["failover_ready"])
+    provider.state = "fails"
+    if is_told:
+        first.machine.sh(f"dqlitefs transfer {first.quoted} --to m2 --keep 1")
+        wait("its claim fails", lambda: claim_of(standby).get("failure"))
+    else:
+        first.machine.sh(f"dqlitefs drain {first.quoted} --force")
+        until("it has lost them", lambda: not first.status()["application"][0]["has_clients"], 2 * BLIND_SECONDS, 1)
+        first.machine.sh(f"dqlitefs drain {first.quoted} --undo")
+    time.sleep(2 * FRESH_SECONDS)
+    assert not first.pid() and (standby.pid() or not is_told)
 
 
 def test_application_follows_the_clients_after_a_reboot_while_the_provider_fails(first, machines, provider):
@@ -258,7 +370,7 @@ def test_transfer_with_keep_follows_an_address_that_was_moved_by_hand(first, mac
     transfer = f"dqlitefs transfer {first.quoted} --to m2"
     for options in "", "--keep 0":
         refused(standby.machine.run(f"{transfer} {options}"), "--to NODE --keep SECONDS")
-    standby.machine.sh(f"{transfer} --keep 600")
+    standby.machine.sh(f"{transfer} --keep 1")
     wait("it is with the clients", lambda: is_served(first))
     node = standby.status()["node"]
     wait("its claim fails too", lambda: standby.status()["facts"][node]["claim"].get("failure"))
