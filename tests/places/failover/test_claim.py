@@ -7,6 +7,7 @@ import threading
 import time
 
 import debian
+import former
 import pytest
 from conditions import provokes
 from harness import until
@@ -20,6 +21,7 @@ CURL_HTTP_ERROR = 22
 FRESH_SECONDS = 3  # for which the outcome of a call decides a move
 BLIND_SECONDS = 60  # of failures, after which an operator may have moved a record by hand
 UNSETTLED_SECONDS = 180  # after a start, in which the leader repeats its call anyway
+RESTORE = "install /root/usr/sbin/dqlitefs /usr/sbin/dqlitefs"  # this build
 KEY = 'key "app" { algorithm hmac-sha256; secret "c3dvcmRmaXNoIHN3b3JkZmlzaCBzd29yZGZpc2g="; };\n'
 NAMED = f"""{KEY}controls {{ }};
 options {{ listen-on {{ {ROUTER}; }}; listen-on-v6 {{ none; }}; recursion no; notify no; dnssec-validation no;
@@ -237,6 +239,9 @@ def test_drain_fails_and_the_application_returns_if_only_the_next_leader_cannot_
     refused(first.machine.run(f"dqlitefs drain {first.quoted}"), "the --claim command exited with 22")
     wait("it is back with the clients", lambda: is_served(first))
     assert provider.server == 1
+    assert "standby-failed" in conditions(first)
+    first.must("--claim '' --address ''")
+    wait("the failure no longer counts", lambda: not any(r["claim_failed"] for r in first.status()["application"]))
 
 
 def test_failed_move_ends_readiness_and_further_moves_until_a_tour(first, machines, provider):
@@ -311,9 +316,34 @@ def test_application_stays_with_an_address_that_was_moved_by_hand(first, machine
         wait("it is served", lambda: is_served(first))
     finally:
         first.machine.boot()
-    wait("the first machine stands by", lambda: [r["state"] for r in first.status()["application"]].count("standby") == 2)
+    wait("both others stand by", lambda: [r["state"] for r in first.status()["application"]].count("standby") == 2)
     time.sleep(2 * FRESH_SECONDS)
     assert is_served(first) and leader_number(first) == last
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("upgraded", [(1,), (2, 3), (3,)], ids=str)
+def test_cluster_with_members_of_the_last_release_fails_over(first, machines, provider, upgraded):
+    for machine in machines:
+        machine.sh(f"install {machine.copy(former.program())} /usr/sbin/dqlitefs")
+    move = f"dqlitefs transfer {first.quoted} --to m1"
+    try:
+        standby = form_served(first, machines)
+        for number in upgraded:
+            machines[number - 1].sh(f"""{RESTORE}; systemctl restart {first.unit()} {first.unit('dqlitefs-run')}
+                dqlitefs wait {first.quoted}""")
+        wait("the first machine leads", lambda: not machines[2].run(move).code and is_served(first))
+        wait("a failover is ready", lambda: first.status()["failover_ready"])
+        leader = lose_first_machine(first, standby)
+        wait("the clients have followed", lambda: provider.server == leader and is_served(first))
+        first.machine.boot()
+        wait("it moves back", lambda: not machines[2].run(move).code)
+        wait("the clients are back", lambda: provider.server == 1 and is_served(first))
+    finally:
+        if not first.machine.is_on():
+            first.machine.boot()
+        for machine in machines:
+            machine.sh(RESTORE)
 
 
 def test_wait_for_the_claim_is_not_called_a_stop(first, machines, provider):
