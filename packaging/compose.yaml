@@ -7,7 +7,7 @@
 name: dqlitefs
 
 x-node: &node
-  image: localhost/dqlitefs:0.9.0
+  image: localhost/dqlitefs:0.10.0
   entrypoint:
     - dqlitefs-node
     - --secret=/run/secrets/secret

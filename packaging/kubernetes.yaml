@@ -63,7 +63,7 @@ spec:
                     app.kubernetes.io/name: app
       initContainers:
         - name: dqlitefs
-          image: localhost/dqlitefs:0.9.0
+          image: localhost/dqlitefs:0.10.0
           restartPolicy: Always # a native sidecar: starts before the application, and stops after it
           command:
             - dqlitefs-node

@@ -2,6 +2,6 @@
 #ifndef FUSEFS_VERSION_H
 #define FUSEFS_VERSION_H
 
-#define FSD_VERSION "0.9.0"
+#define FSD_VERSION "0.10.0"
 
 #endif
