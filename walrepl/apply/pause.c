@@ -26,6 +26,7 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/wal_delay.h"
 #include "guarded.h"
 #include "requests.h"
 
@@ -136,6 +137,8 @@ static void run(struct wrep *w, struct wrep_work *work)
 	priority = wrep_priority_raise();
 	commits = try_to_close(w);
 	wrep_priority_restore(priority);
+	if (atomic_load(&w->standing.delays_wal) && wrep_wal_delay_may_split(w))
+		wrep_fences_settle_later(w);
 	now = rlog_clock_ns();
 	if (commits && now < pause->latest_ns)
 		pause->until_ns = now + pause->patience_ns;
@@ -250,7 +253,8 @@ void wrep_resume_writers(struct wrep *w)
 	w->leadership.writers_paused = false;
 	atomic_store(&w->standing.delays_wal, false);
 	pthread_mutex_unlock(&w->lock);
-	wrep_waits_look(w); /* not left to the applier, which may wait for a page that a delayed write has locked */
+	wrep_waits_look(
+		w); /* not left to the applier, which may wait for a page that a delayed write has locked */
 	wrep_review_writers(w);
 }
 

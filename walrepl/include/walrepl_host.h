@@ -119,7 +119,7 @@ struct wrep_host {
 	 * namespace. -1: it is an OFD lock, which has no process. Slow. [as process_of] */
 	pid_t (*lock_holder)(void *ctx, struct wrep_file *file, uint64_t byte);
 	/* Has anybody, in whatever namespace, a write lock on that byte? It concerns this file
-	 * alone, but may send requests to the mount. [witness; no lock held] */
+	 * alone, but may send requests to the mount. [witness or applier; no lock held] */
 	bool (*is_write_locked)(void *ctx, struct wrep_file *file, uint64_t byte);
 	/* Finds a process other than the daemon with any lock on one of these bytes of the mounted
 	 * file, preferably `known`. Returns it, or 0. `out` gets "4711 (sqlite3)", for people, or

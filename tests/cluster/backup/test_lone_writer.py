@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing
 
 import pytest
+from attached import both, make
 from backups import backup, ok, unpack
 from harness import PROGRAM, Cluster, Connection, run, sql, sql_file, until
 from pauses import standstill
@@ -80,3 +81,34 @@ def test_pause_holds_a_writer_whose_backing_file_is_gone(node, journal):
             commit = pool.submit(writer.execute, "INSERT INTO t VALUES(1)")
             assert not wait([commit], timeout=0.5).done
         commit.result()
+
+
+@pytest.mark.parametrize("mode", ["any", "all"])
+def test_backup_has_both_parts_of_a_transaction_over_attached_databases(workspace, tmp_path, mode):
+    node = Cluster(workspace, options=[f"--mode={mode}"] if mode == "all" else []).start().wait_leader()
+    *names, attach = make(node, "a.db", "WAL")
+    files = [tmp_path / f"{i}.tar" for i in range(12)]
+    with closing(sqlite3.connect(node.path("a.db"), timeout=60, isolation_level=None)) as writer:
+        writer.executescript(attach + both(0))
+        with ThreadPoolExecutor() as pool:
+            backups = pool.submit(lambda: [ok(PROGRAM, "backup", node.mnt, file) for file in files])
+            while not backups.done():
+                writer.executescript(both(0))
+            backups.result()
+    for file in files:
+        copy = unpack(file, file.with_suffix(""))
+        first, second = (sql_file(copy / name, "SELECT count(*) FROM t") for name in names)
+        assert first == second
+
+
+def test_pause_keeps_the_fences_of_two_programs_open(node):
+    """Each has a write lock, but no transaction has both."""
+    for name in "a.db", "b.db":
+        sql(node, name, "PRAGMA journal_mode=WAL; CREATE TABLE t(n)")
+    with Connection(node, "a.db") as first, Connection(node, "b.db") as second:
+        for writer in first, second:
+            writer.execute("BEGIN IMMEDIATE")
+        with standstill(node):
+            for writer in first, second:
+                writer.execute("ROLLBACK")
+                writer.execute("BEGIN IMMEDIATE")
