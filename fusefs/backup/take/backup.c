@@ -129,9 +129,23 @@ static void summarize(const struct fsd_backup *b, struct fsd_backed_up *out)
 #define NOT_A_DATABASE \
 	"a backup is a tar file, and 'dqlitefs export' writes files that SQLite can open"
 
-/* Refuses a backup file that is a database, or is named like one: its user expects a database. 0, or -EEXIST after an error
- * message. */
-static int check_name(const char *file)
+/* May the file be an earlier backup, even a damaged one? It is empty, or is named like one, or begins like one. */
+static bool may_be_backup(const char *file, int fd)
+{
+	static const char *const compressions[] = {"\x28\xb5\x2f\xfd", "\x1f\x8b", "\xfd\x37zXZ",
+						   "\x04\x22\x4d\x18"}; /* zstd, gzip, xz, lz4 */
+	char head[512] = "";
+	bool may = !pread(fd, head, sizeof(head), 0) || strstr(basename(file), ".tar") ||
+		   !memcmp(head + 257, "ustar", 5); /* the magic of a tar header */
+
+	for (size_t i = 0; i < sizeof(compressions) / sizeof(compressions[0]); i++)
+		may |= !memcmp(head, compressions[i], strlen(compressions[i]));
+	return may;
+}
+
+/* Refuses a backup file that is a database, or that it `replaces` and is no backup. Warns if it is named like a database. 0, or
+ * -EEXIST after an error message. */
+static int check_name(const char *file, bool replaces)
 {
 	static const char *const ends[] = {".db", ".db3", ".sqlite", ".sqlite3", ".sql"};
 	const char *end = strrchr(file, '.');
@@ -146,6 +160,11 @@ static int check_name(const char *file)
 	}
 	if (fd >= 0 && fsd_file_is_database(fd)) {
 		fsd_complain("%s is a database, and stays: give another name; " NOT_A_DATABASE,
+			     file);
+		return -EEXIST;
+	}
+	if (fd >= 0 && replaces && !may_be_backup(file, fd)) {
+		fsd_complain("%s is not a backup, and stays: remove it, or give another name",
 			     file);
 		return -EEXIST;
 	}
@@ -216,7 +235,7 @@ static int back_up(struct fsd_backup *b, const char *file, const struct fsd_moun
 		return rv;
 	rv = fsd_output_open(&b->output, file, mount);
 	if (!rv)
-		rv = check_name(file);
+		rv = check_name(file, fsd_output_is_file(&b->output));
 	fsd_raise_descriptor_limit(); /* each database takes some */
 	b->wanted_set = json_object();
 	for (char **name = b->wanted; *name; name++)

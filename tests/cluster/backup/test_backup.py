@@ -247,3 +247,17 @@ def test_transaction_that_does_not_end(node, workspace):
     assert refused.code == 1 and "in the mount" in refused.err, refused
     assert not node.path("backup.tar.part").exists()
     assert sql(node, "a.db", "INSERT INTO t VALUES(2); SELECT 1", busy_ms=10000) == "1"  # all can write again
+
+
+def test_backup_replaces_only_what_may_be_a_backup(node, tmp_path):
+    notes, latest = tmp_path / "notes.txt", tmp_path / "latest"
+    notes.write_text("text")
+    result = backup(node, notes)
+    assert result.code == 1 and "is not a backup, and stays" in result.err and notes.read_text() == "text", result
+    for ending in "", ".gz", ".xz", ".lz4", ".zst":
+        file = tmp_path / f"damaged.tar{ending}"
+        file.write_bytes(bytes(1000))
+        assert backup(node, file).code == 0
+        assert backup(node, file.rename(latest)).code == 0
+    latest.write_text("")  # as mktemp leaves it
+    assert backup(node, latest).code == 0
