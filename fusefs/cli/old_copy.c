@@ -79,7 +79,8 @@ void fsd_old_copy_retire(const char *dir, const char *mountpoint, bool is_comple
 		return;
 	if (!is_complete) {
 		fsd_complain("nothing was moved from beneath the mount, so " STAYS
-			     ": import again, or unmount and move them out of %s",
+			     ": import what was left out, or, if the mount has all that you need, "
+			     "unmount and move them out of %s",
 			     mountpoint);
 		return;
 	}

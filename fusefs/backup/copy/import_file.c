@@ -179,10 +179,15 @@ static void import_image(struct fsd_copy *c, const struct fsd_entry *e, struct w
 			fsd_copy_leave_out(c, e->path, FSD_NO_METADATA, strerror(-failure));
 		else if (rv > 0)
 			c->present++;
-		else
+		else if (rv || c->part.is_for_setup)
 			fsd_copy_leave_out(c, e->path,
 					   "the mount has another file of that name%s%s",
 					   rv ? ": " : "", rv ? strerror(-rv) : "");
+		else
+			fsd_copy_leave_out(
+				c, e->path,
+				"the mount has another file of that name: to import this one too, stop the "
+				"programs that use the other, rename it, and import again");
 		return;
 	}
 	if (wrep_image_is_database(image) && leave_out_beside_side_file(c, e))

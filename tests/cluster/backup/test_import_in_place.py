@@ -64,3 +64,14 @@ def test_wal_of_an_interrupted_move_is_not_played_into_the_database(node):
     result = dqlitefs("import", node.mnt, node.mnt)
     assert sql(node, "app.db", "SELECT x FROM t") == "new"
     assert result.code == 1 and "left out app.db-wal: its database is missing" in result.err, result
+
+
+def test_name_that_the_cluster_has_gets_a_remedy_that_keeps_both_databases(node):
+    node.start().wait_settled()
+    sql(node, "app.db", "PRAGMA journal_mode=wal; CREATE TABLE t AS SELECT 'new' AS x")
+    result = dqlitefs("import", node.mnt, node.mnt)
+    assert result.code == 1 and "rename it, and import again" in result.err, result
+    node.path("app.db").rename(node.path("other.db"))
+    result = dqlitefs("import", node.mnt, node.mnt)
+    assert result.code == 0 and "moved the old files aside" in result.err, result
+    assert [sql(node, name, "SELECT x FROM t") for name in ("app.db", "other.db")] == ["old", "new"]
