@@ -162,9 +162,10 @@ def test_node_reports_its_version_and_a_newer_installed_program(workspace):
         return status["installed_version"], status["installed_is_newer"]
 
     def program(version):
-        return Path(PROGRAM).read_bytes().replace(f"dqlitefs {running}\0".encode(), f"dqlitefs {version}\0".encode())
+        padded = version.ljust(len(running), "\0")
+        return Path(PROGRAM).read_bytes().replace(f"dqlitefs {running}\0".encode(), f"dqlitefs {padded}\0".encode())
 
-    assert install(program("0.1.9")) == ("0.1.9", False)
+    assert install(program("0.9.0")) == ("0.9.0", False)  # as text, it sorts after 0.10.0
     assert install(b"#!/bin/sh\n") == (None, False)
     assert install(bytes(65520) + b"@(#)dqlitefs 10.10.0\0") == ("10.10.0", True)  # across two reads
     assert install(program("9.0.0")) == ("9.0.0", True)

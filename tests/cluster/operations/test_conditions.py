@@ -62,7 +62,8 @@ def test_notices_fail_no_check(workspace):
     current, _, old = cluster.nodes
     version = run([PROGRAM, "--version"]).out.split()[1]
     old.program = workspace.base / "older"
-    old.program.write_bytes(Path(PROGRAM).read_bytes().replace(f"{version}\0".encode(), b"0.1.9\0"))
+    earlier = "0.9.0".ljust(len(version), "\0")  # as text, it sorts after 0.10.0
+    old.program.write_bytes(Path(PROGRAM).read_bytes().replace(f"{version}\0".encode(), f"{earlier}\0".encode()))
     old.program.chmod(0o755)
     cluster.start()
     old.program = PROGRAM
