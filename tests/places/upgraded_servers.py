@@ -64,8 +64,7 @@ def manual(app, words):
 
 def hold_level(app):
     """So that the earlier release can return."""
-    hold, _finalize = manual(app, "upgrade hold").splitlines()
-    app.machine.sh(hold)
+    app.machine.sh(manual(app, "upgrade hold"))
 
 
 def restart(app, age):
