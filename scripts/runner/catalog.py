@@ -123,6 +123,7 @@ PLACES_BUILD = {
     "test_release_files": "release_files",
     "test_setup_upgrade": "old_package",
     "test_setup_upgrade_cuts": "old_package",
+    "test_upgrade_by_hand": "old_package",
 }
 PLACES_ON_TWO_CORES = ("test_kernels", "test_mailman")
 
