@@ -1,4 +1,4 @@
-# Three nodes on one machine, to try dqlitefs or to develop against it. docs/containers.md explains the settings.
+# Three nodes on one machine, to try dqlitefs or to develop against it. See docs/recipes/containers.md.
 #
 #   dqlitefs secret ./secret
 #   docker compose up --wait

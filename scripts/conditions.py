@@ -30,7 +30,7 @@ A condition is a problem that `dqlitefs status`, the status page and the metrics
 warning and each critical condition fails the [strict check](../monitoring.md#health-checks). A notice fails no check:
 only `status` and the status page of that node list it. Run a command on the machine that the condition names. The
 commands here assume `/var/lib/app` and the systemd unit; `status` fits them to each node.
-[Troubleshooting](../troubleshooting.md#warnings-in-status) has more
+[Troubleshooting](messages.md) has more
 help for the harder cases.
 """
 
@@ -55,7 +55,7 @@ def sentence(clause: str) -> str:
 def section(row: dict[str, str], codes: dict[str, str]) -> str:
     facts = [f"**{row['severity'].removeprefix('FSD_').title()}.**", sentence(row["summary"])]
     if "find" not in row:
-        facts.append("Only a [notification](../notifications.md) reports it.")
+        facts.append("Only a [notification](../monitoring.md#notifications) reports it.")
     if row.get("effect") in EFFECTS:
         facts.append(EFFECTS[row["effect"]])
     if "code" in row:

@@ -1,4 +1,4 @@
-# docs/kubernetes.md has examples.
+# docs/recipes/kubernetes.md has examples.
 
 # single: the application runs on the leader's pod only, and no other pod can write.
 # all: the application runs on every pod, and every pod can write. The nodes run with --locks=cluster.
@@ -23,7 +23,7 @@ app:
   # Required with mode single: the image's ENTRYPOINT and CMD. Kubernetes does not reveal them to a supervisor.
   command: []
   args: []
-  # true runs app.command as process 1, which inits such as s6-overlay need. See docs/kubernetes.md for the privileges.
+  # true runs app.command as process 1, which inits such as s6-overlay need. docs/recipes/kubernetes.md has the privileges.
   init: false
   # The TCP port on which the application listens. Without it, the chart makes no Service.
   port: null

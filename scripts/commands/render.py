@@ -151,8 +151,8 @@ def markdown(sections: list[Section]) -> str:
         "`dqlitefs help COMMAND` and `dqlitefs COMMAND --help` print a section of this page, and\n"
         "`dqlitefs COMMAND -h` one screen of it. `dqlitefs help --all` prints every section.\n"
         "`dqlitefs --version` prints the version.\n"
-        "`status`, `wait`, `events` and `run` work [without root](../monitoring.md#without-root). The other\n"
-        "commands that talk to a node need root.",
+        "`status`, `wait`, `events` and `run` work [without root](../monitoring.md#status). The mount point's owner\n"
+        "may also run `leads`, `app stop` and `app start`. Run the other commands as root.",
         markdown_table([["Task", "Commands"], *tasks]),
     ]
     for section in sections:

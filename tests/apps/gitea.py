@@ -19,7 +19,7 @@ REPOSITORY = f"{REPORTERS[0]}/project"
 API = f"/api/v1/repos/{REPOSITORY}"
 # What git prints when another push to the same branch came first.
 OVERTAKEN = re.compile(r"fetch first|non-fast-forward|failed to update ref|cannot lock ref")
-# docs/reference/recipes.md explains the settings that several instances need.
+# docs/recipes/frameworks.md explains the settings that several instances need.
 CONFIGURATION = """
 RUN_USER = {account}
 WORK_PATH = {local}

@@ -1,6 +1,6 @@
 """Rented servers for lan.py: only a router connects them, and a mock of a provider's API moves ADDRESS among them.
 
-The client is that router. The mock has the calls of Hetzner Cloud and DigitalOcean in docs/rented-servers.md.
+The client is that router. The mock has the calls of Hetzner Cloud and DigitalOcean in docs/recipes/clients.md.
 """
 
 import json
@@ -26,7 +26,7 @@ ASSIGN = f"""curl -fsS -H 'Authorization: Bearer {TOKEN}' '{API}/v1/floating_ips
 
 def guide_blocks(heading):
     """The blocks of shell code under a heading of the guide, with the mock in place of the provider."""
-    section = (TOP / "docs/rented-servers.md").read_text().split(f"# {heading}\n")[1].split("\n##")[0]
+    section = (TOP / "docs/recipes/clients.md").read_text().split(f"# {heading}\n")[1].split("\n##")[0]
     section = re.sub(r"http://169\.254\.169\.254|https://api\.[\w.]+", API, section).replace("YOUR_TOKEN", TOKEN)
     return re.findall(r"```sh\n(.*?)```", section, re.S)
 

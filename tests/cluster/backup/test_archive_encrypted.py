@@ -1,4 +1,4 @@
-"""The recipe of docs/encryption.md for an encrypted archive, against rclone's server on loopback."""
+"""The recipe of docs/recipes/encryption.md for an encrypted archive, against rclone's server on loopback."""
 
 import os
 import re

@@ -154,7 +154,7 @@ def test_application_that_binds_the_floating_address_is_found_after_each_fault(s
 
 
 def test_recipe_is_the_shipped_configuration():
-    assert re.sub(r"#.*\n", "", HAPROXY) in (TOP / "docs/failover.md").read_text()
+    assert re.sub(r"#.*\n", "", HAPROXY) in (TOP / "docs/recipes/clients.md").read_text()
 
 
 @pytest.mark.soak

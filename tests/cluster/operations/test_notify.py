@@ -150,7 +150,7 @@ def serving(handler, directory):
 
 
 def recipe(part, replacement):
-    lines = (TOP / "docs/notifications.md").read_text().splitlines()
+    lines = (TOP / "docs/monitoring.md").read_text().splitlines()
     (line,) = (line for line in lines if line.startswith("dqlitefs setup") and part in line)
     command = shlex.split(line)[-1].replace(part, replacement)
     if not shutil.which(command.split()[0]):

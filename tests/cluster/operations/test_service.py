@@ -71,7 +71,7 @@ def test_service_manager_is_told_when_the_node_is_there_and_when_it_ends(workspa
 def test_daemon_keeps_the_capabilities_that_are_documented_and_no_others(node):
     header = Path("/usr/include/linux/capability.h").read_text()
     numbers = {name: int(bit) for name, bit in re.findall(r"#define (CAP_\w+)\s+(\d+)\n", header)}
-    documented = re.findall(r"^\| `(CAP_\w+)`", (TOP / "docs/security.md").read_text(), re.M)
+    documented = re.findall(r"^\| `(CAP_\w+)`", (TOP / "docs/reference/network.md").read_text(), re.M)
     allowed = sum(1 << numbers[name] for name in documented)
     here = int(re.search(r"CapBnd:\s+(\w+)", Path("/proc/self/status").read_text())[1], 16)
     guards = run(["pgrep", "-P", str(node.process.pid)]).out.split()

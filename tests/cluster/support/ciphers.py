@@ -23,8 +23,8 @@ PAGE = 4096
 
 
 def manual(heading, language):
-    """The code blocks below a heading of docs/encryption.md."""
-    text = (TOP / "docs/encryption.md").read_text()
+    """The code blocks below a heading of docs/recipes/encryption.md."""
+    text = (TOP / "docs/recipes/encryption.md").read_text()
     section = re.search(rf"^#+ {re.escape(heading)}\n(.*?)(?=^#+ |\Z)", text, re.M | re.S)[1]
     return re.findall(rf"^```{language}\n(.*?)^```", section, re.M | re.S)
 

@@ -76,7 +76,7 @@ def wait_for_writers(counters, files):
 
 
 def restart_all(program, counters, files):
-    """As for maintenance in docs/cluster.md. `program` is installed first, so it also commands the old daemons."""
+    """As for maintenance in docs/operations.md. `program` is installed first, so it also commands the old daemons."""
     for writer in files:
         node = writer.node
         node.program = program

@@ -265,7 +265,7 @@ def installed(cluster, mode, *values):
 
 def manual(heading, number=0):
     """A shell block below a heading of the manual."""
-    section = (TOP / "docs/kubernetes.md").read_text().partition(f"# {heading}\n")[2]
+    section = (TOP / "docs/recipes/kubernetes.md").read_text().partition(f"# {heading}\n")[2]
     return re.findall(r"```sh\n(.*?)```", section, re.S)[number].replace("packaging/chart", str(CHART))
 
 

@@ -1,4 +1,4 @@
-"""packaging/compose.yaml on a real Docker engine, as docs/containers.md describes it."""
+"""packaging/compose.yaml on a real Docker engine, as docs/recipes/containers.md describes it."""
 
 import pytest
 from booted import PATIENCE

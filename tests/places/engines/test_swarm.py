@@ -1,4 +1,4 @@
-"""The commands of docs/schedulers.md, with a real Docker Swarm that moves a container between three machines."""
+"""The commands of docs/recipes/swarm.md, with a real Docker Swarm that moves a container between three machines."""
 
 import re
 
@@ -10,7 +10,8 @@ from sshd import allow_ssh
 from systems import Stock
 
 pytestmark = pytest.mark.soak
-SET_UP, CREATE, DRAIN, UNDRAIN, UNDO = re.findall(r"```sh\n(.*?)```", (TOP / "docs/schedulers.md").read_text(), re.S)
+RECIPE = (TOP / "docs/recipes/swarm.md").read_text()
+SET_UP, CREATE, DRAIN, UNDRAIN, UNDO = re.findall(r"```sh\n(.*?)```", RECIPE, re.S)
 NODE = "dqlitefs@var-lib-shared"
 # Keeps its database open, and prints each value after its commit.
 WRITER = """trap exit TERM

@@ -1,4 +1,4 @@
-"""The procedures of docs/application-upgrades.md, with an application whose second version migrates its data."""
+"""The procedures of docs/operations.md, with an application whose second version migrates its data."""
 
 import booted
 import lan

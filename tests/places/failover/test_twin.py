@@ -37,7 +37,7 @@ INTERVAL = 0.5  # between two requests to one side, and between two looks at the
 MOVE = 5  # beyond the application's own stop and start: docs/reference/setup.md, "Patience", has the slowest move
 FIRST_CHECK = 1 + 5  # until a start is known to be healthy: --health-interval and --health-timeout in commands.md
 MAIL_OUTAGE = 25  # enough for three failures of the worker on each machine
-URL_ALARM, URL_ALL_CLEAR = 90, 20  # until `url-down` holds, and until it has ended: docs/monitoring.md
+URL_ALARM, URL_ALL_CLEAR = 90, 20  # until `url-down` holds, and until it has ended: docs/reference/drills.md
 CLAIM_FRESH, CLAIM_ALARM = 3, 20  # for which a call decides a move, and until `claim-failed`: docs/reference/run.md
 STRICT = f"dqlitefs status {DIRECTORY} --check=strict"
 
@@ -331,7 +331,7 @@ class History:
         self._expect("the strict check passes again", is_ok)
 
     def upgrade(self):
-        """As docs/application-upgrades.md has it: the site is down during `app exec`, and needrestart comes after."""
+        """As docs/operations.md has it: the site is down during `app exec`, and needrestart comes after."""
         allow_ssh(self.cluster)
         self._release()
         for machine in self.machines:
@@ -345,7 +345,7 @@ class History:
         return len(self.cluster)  # each restart of a node may meet the leader
 
     def _reboot(self, machine):
-        """Half of the time as docs/cluster.md has it, and otherwise as on any machine."""
+        """Half of the time as docs/operations.md has it, and otherwise as on any machine."""
         self._await_spare_node(machine)
         if self.random.random() < 0.5:
             machine.sh("dqlitefs drain")

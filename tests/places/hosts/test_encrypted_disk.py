@@ -1,4 +1,4 @@
-"""The recipe of docs/encryption.md for an encrypted disk, in a virtual machine. The disk is a file there."""
+"""The recipe of docs/recipes/encryption.md for an encrypted disk, in a virtual machine. The disk is a file there."""
 
 import mmap
 import shutil

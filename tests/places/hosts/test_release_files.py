@@ -152,7 +152,7 @@ def test_file_built_from_a_git_url_passes_setup_and_a_tour(directory, kind):
 
 @pytest.mark.soak
 def test_machine_freezes_for_a_snapshot_after_the_commands_of_the_manual(directory):
-    page = (TOP / "docs/install.md").read_text().partition("## An unprivileged container")[2]
+    page = (TOP / "docs/reference/mounting.md").read_text().partition("## An unprivileged container")[2]
     before, after = re.findall(r"^(\S.*?) +# (?:before|after) the snapshot$", page, re.M)
     with machines_with_journals(directory, Borrowed()) as machines:
         site = Site(machines, "service")

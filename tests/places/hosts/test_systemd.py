@@ -122,7 +122,7 @@ def test_node_waits_for_the_disk_of_its_data_directory_from_its_first_start(syst
 
 
 def test_secret_is_taken_from_the_credential_of_the_manual(systemd):
-    drop_in = re.search(r"```ini\n(.*?)```", (TOP / "docs" / "security.md").read_text(), re.S)[1]
+    drop_in = re.search(r"```ini\n(.*?)```", (TOP / "docs/reference/network.md").read_text(), re.S)[1]
     systemd.sh("mkdir -p /srv/closed /etc/dqlitefs /etc/systemd/system/dqlitefs@srv-closed.service.d")
     systemd.write("/etc/systemd/system/dqlitefs@srv-closed.service.d/secret.conf", drop_in)
     systemd.sh("dqlitefs secret /etc/dqlitefs/secret; systemctl daemon-reload; systemctl start dqlitefs@srv-closed")

@@ -1,4 +1,4 @@
-"""A site that follows docs/https.md stays up for a client that verifies certificates. The guide's commands are run."""
+"""A site made by the commands of docs/recipes/https.md stays up for a client that verifies certificates."""
 
 import json
 import re
@@ -52,7 +52,7 @@ class Site:
 
     def follow(self, heading, block=0):
         """Runs a block of the guide's commands on the first machine, and returns their output."""
-        section = (TOP / "docs/https.md").read_text().split(f"\n## {heading}\n")[1]
+        section = (TOP / "docs/recipes/https.md").read_text().split(f"\n## {heading}\n")[1]
         script = re.findall(r"```sh\n(.*?)```", section, re.S)[block].replace("app.example.org", NAME)
         script = re.sub(r"(/var/lib/|--service )app\b", rf"\1{self.application}", script)
         script = script.replace(ADDRESS, self.address + (f" --claim {shlex.quote(self.claim)}" if self.claim else ""))
@@ -149,7 +149,7 @@ def upgrade_application(site):
 
 
 def update_systems(site):
-    """As docs/cluster.md has it, with the leader last. Each machine gets the next web server and certbot."""
+    """As docs/operations.md has it, with the leader last. Each machine gets the next web server and certbot."""
     leader = site.leader()
     packages = f"{NEWER}/nginx.deb {NEWER}/*certbot*.deb" if site.front == NGINX else f"{NEWER}/caddy.deb"
     for machine in sorted(site.machines, key=lambda machine: machine is leader):

@@ -21,7 +21,7 @@ def scripts_of(page, heading):
 
 
 DIRECTORY = "/var/lib/mediawiki"
-RECIPE, SETUP = scripts_of("failover.md", "A PHP application")
+RECIPE, SETUP = scripts_of("recipes/frameworks.md", "A PHP application")
 (SETUP_OF_THE_SERVER,) = scripts_of("reference/setup.md", "Shared units and PHP")
 INSTALL = f"""install -d -o www-data {DIRECTORY}/data; cd {DIRECTORY}
 php maintenance/run.php install --dbtype sqlite --dbpath {DIRECTORY}/data --confpath /etc/mediawiki \

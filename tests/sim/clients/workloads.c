@@ -140,7 +140,7 @@ static bool votes(struct sim_node *node)
 }
 
 /* Repeats an attempt until it succeeds. `node` NULL: on the leader. With `needs_vote`, it also ends when the node has no vote:
- * such a node cannot write, and one that has replaced a voter gives the vote back after the faults (docs/cluster.md). */
+ * such a node cannot write, and one that has replaced a voter gives the vote back after the faults (docs/reference/membership.md). */
 static void eventually(struct sim_node *node, bool needs_vote, attempt_fn *run, void *arg)
 {
 	const uint64_t until = sim_now() + PROGRESS_NS;
