@@ -137,10 +137,7 @@ def markdown_block(block: Block) -> str:
         return markdown_table([["Command", "Effect"], *([f"`{form}`", effect] for form, effect in block.rows)])
     if block.kind != "option":
         return "\n".join(row[0] for row in block.rows)
-    rows = [["Option", "Default", "Meaning"]]
-    for form, default, meaning in block.rows:
-        rows.append([f"`{form}`", default if default != NO_DEFAULT else "none" if " " in form else "off", meaning])
-    return markdown_table(rows if any(row[1] != NO_DEFAULT for row in block.rows) else [row[::2] for row in rows])
+    return markdown_table([["Option", "Meaning"], *([f"`{form}`", text] for form, text in definitions(block))])
 
 
 def markdown(sections: list[Section]) -> str:
@@ -148,8 +145,8 @@ def markdown(sections: list[Section]) -> str:
     parts = [
         "<!-- Generated from fusefs/cli/commands.txt by: python3 -B scripts/commands/generate.py reference -->",
         "# Commands",
-        "`dqlitefs help COMMAND` and `dqlitefs COMMAND --help` print a section of this page, and\n"
-        "`dqlitefs COMMAND -h` one screen of it. `dqlitefs help --all` prints every section.\n"
+        "`dqlitefs help COMMAND` and `dqlitefs COMMAND --help` print a section of this page with examples,\n"
+        "and `dqlitefs COMMAND -h` one screen of it. `dqlitefs help --all` prints every section.\n"
         "`dqlitefs --version` prints the version.\n"
         "`status`, `wait`, `events` and `run` work [without root](../monitoring.md#status). The mount point's owner\n"
         "may also run `leads`, `app stop` and `app start`. Run the other commands as root.",
@@ -159,10 +156,7 @@ def markdown(sections: list[Section]) -> str:
         parts.append(f"## {section.title}")
         if section.usages:
             parts.append("\n".join(["```text", *section.usages, "```"]))
-        blocks = [markdown_block(block) for block in section.blocks]
-        if any(" --" in example for example in section.examples):  # the others only repeat the usage
-            blocks.insert(introduction_length(section), "\n".join(["Example:", "", "```sh", *section.examples, "```"]))
-        parts += blocks
+        parts += map(markdown_block, section.blocks)
     return "\n\n".join(parts) + "\n"
 
 
