@@ -8,16 +8,6 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parents[1]
 STRING = r'"(?:[^"\\]|\\.)*"'
 CHECKS = {"FSD_CHECK_CLUSTER": "--check=cluster", "FSD_CHECK_APPLICATION": "--check=application"}
-PLACEHOLDERS = {
-    "dir": "/var/lib/app",
-    "mountpoint": "/var/lib/app",
-    "instance": "var-lib-app",
-    "node": "NODE",
-    "start": "systemctl start dqlitefs@var-lib-app",
-    "restart": "systemctl restart dqlitefs@var-lib-app",
-    "remount": "systemctl restart dqlitefs@var-lib-app",
-    "log": "journalctl -n 50 -u dqlitefs@var-lib-app",
-}
 EFFECTS = {
     "FSD_DISABLES_NODE": "That node is not ready to take over.",
     "FSD_BLOCKS_FAILOVER": "No failover is ready.",
@@ -28,10 +18,9 @@ HEAD = """# Conditions
 
 A condition is a problem that `dqlitefs status`, the status page and the metrics report under a stable name. Each
 warning and each critical condition fails the [strict check](../monitoring.md#health-checks). A notice fails no check:
-only `status` and the status page of that node list it. Run a command on the machine that the condition names. The
-commands here assume `/var/lib/app` and the systemd unit; `status` fits them to each node.
-[Troubleshooting](messages.md) has more
-help for the harder cases.
+only `status` and the status page of that node list it. `status`, the status page and notifications print each
+condition with its remedy, fitted to the way that the node was started. [Messages](messages.md) has more help for the
+harder cases.
 """
 
 
@@ -60,10 +49,7 @@ def section(row: dict[str, str], codes: dict[str, str]) -> str:
         facts.append(EFFECTS[row["effect"]])
     if "code" in row:
         facts.append(f"`{CHECKS.get(row.get('check', ''), '--check')}` exits with {codes[row['code']]}.")
-    remedy = sentence(row["remedy"].format(**PLACEHOLDERS))
-    if "command" in row and row["command"] + "'" not in row["remedy"]:
-        remedy += f" Command: `{row['command'].format(**PLACEHOLDERS)}`"
-    return f"\n## {row['name']}\n\n{' '.join(facts)}\n\n{remedy}\n"
+    return f"\n## {row['name']}\n\n{' '.join(facts)}\n"
 
 
 def page() -> str:
