@@ -36,7 +36,7 @@ static bool control(const struct fsd_mountinfo *node, const char *verb, const ch
 		return fsd_machine_run(FSD_OUTPUT_SHOWN,
 				       is_service ? FSD_STRV("sh", "-c", command) : words);
 	fsd_complain("cannot tell how this node is started: stop it yourself, and see \"Two "
-		     "histories\" in the manual's page on managing a cluster");
+		     "histories\" in docs/reference/membership.md");
 	return false;
 }
 

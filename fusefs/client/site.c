@@ -165,5 +165,5 @@ json_t *fsd_site_check_dates(const char *host)
 	SSL_free(ssl);
 	SSL_CTX_free(context);
 	signal(SIGPIPE, previous);
-	return cause ? json_sprintf("%s (see docs/https.md)", cause) : NULL;
+	return cause ? json_sprintf("%s (see docs/recipes/https.md)", cause) : NULL;
 }

@@ -3,7 +3,7 @@
  * should get hold of it can load no kernel module, set no clock, change no route, and become no other user.
  *
  * A capability is a thread's own, so they go before the first thread is made. CAP_SYS_ADMIN has to stay, since each -shm
- * that is opened needs it; that is much of what root can do. docs/security.md shows the table to who runs this.
+ * that is opened needs it; that is much of what root can do. docs/reference/network.md lists them too.
  */
 #include "node/privileges.h"
 

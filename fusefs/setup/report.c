@@ -223,7 +223,7 @@ void fsd_report_result(const struct fsd_job *job)
 			fsd_places_name(job));
 	if (job->has_imported && !job->plan.of[FSD_PLAN_URL] && listens_only_on_loopback(status))
 		fsd_setup_say(
-			"The application listens only on loopback. Its proxy and certificate must fail over too: see docs/https.md.");
+			"The application listens only on loopback. Its proxy and certificate must fail over too: see docs/recipes/https.md.");
 	if (members == 2 && job->tour == FSD_TOUR_PASSED &&
 	    doubt_of(job, fsd_at(status, "tour.last")))
 		fsd_setup_say("%s", doubt_of(job, fsd_at(status, "tour.last")));

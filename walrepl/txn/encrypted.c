@@ -14,7 +14,7 @@
 #define SETUP                                                                                  \
 	"; an encrypted database works with PRAGMA cipher_plaintext_header_size=112 (SQLite3 " \
 	"Multiple Ciphers: plaintext_header_size=96), a salt that the application keeps, and " \
-	"PRAGMA journal_mode=WAL before any other write (docs/encryption.md)"
+	"PRAGMA journal_mode=WAL before any other write (docs/recipes/encryption.md)"
 
 int wrep_encrypted_refuse(struct wrep_db *db, enum wrep_cipher_fault fault)
 {

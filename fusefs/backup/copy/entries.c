@@ -103,7 +103,7 @@ static void tell_if_unfit(const struct fsd_copy *c, const struct fsd_entry *e)
 	if (c->own_data && wrep_is_unfit_encrypted_at(e->dir_fd, e->name))
 		fsd_complain("%s " FSD_UNFIT_ENCRYPTED ", so commits to its copy will probably "
 			     "fail: if a program writes to it, remove the copy and its side files, "
-			     "convert it as docs/encryption.md describes, and import again",
+			     "convert it as docs/recipes/encryption.md describes, and import again",
 			     e->path);
 }
 

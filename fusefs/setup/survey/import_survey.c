@@ -136,7 +136,7 @@ static int survey_file(struct survey *s, const struct fsd_entry *e)
 		return refuse(
 			s, e->path,
 			"it " FSD_UNFIT_ENCRYPTED
-			": convert it as docs/encryption.md describes, or move it out of the directory");
+			": convert it as docs/recipes/encryption.md describes, or move it out of the directory");
 	rv = wrep_image_peek(&image, e->dir_fd, e->name, s->temp_fd);
 	if (!rv) {
 		count_file(s, e, wrep_image_is_database(image), wrep_image_size(image));

@@ -73,7 +73,7 @@ bool fsd_shared_units_check(struct fsd_job *job)
 			      : member->service;
 		if (fsd_shared_unit_runs_php(member))
 			advice =
-				" To avoid that, give the application a unit of its own: see \"A PHP application\" in docs/failover.md.";
+				" To avoid that, give the application a unit of its own: see \"A PHP application\" in docs/recipes/frameworks.md.";
 	}
 	if (names)
 		fsd_job_warn(

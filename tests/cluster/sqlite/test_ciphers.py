@@ -1,4 +1,4 @@
-"""SQLCipher and SQLite3 Multiple Ciphers themselves, with the statements of docs/encryption.md."""
+"""SQLCipher and SQLite3 Multiple Ciphers themselves, with the statements of docs/recipes/encryption.md."""
 
 import random
 import threading
@@ -239,7 +239,7 @@ def test_existing_database_is_converted_imported_and_exported(workspace, node, l
     insert(connection, 100)
     connection.kill9()
     result = dqlitefs("import", old.dir, node.mnt)
-    assert result.code == 0 and "convert it as docs/encryption.md describes" in result.err, result
+    assert result.code == 0 and "convert it as docs/recipes/encryption.md describes" in result.err, result
     for path in list(node.mnt.iterdir()):
         path.unlink()
 

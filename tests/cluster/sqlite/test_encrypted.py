@@ -1,4 +1,4 @@
-"""The rules for encrypted databases (docs/encryption.md), with forged ones. test_ciphers.py has the real libraries."""
+"""The rules of docs/recipes/encryption.md, with forged databases. test_ciphers.py has the real libraries."""
 
 import random
 import shutil
@@ -120,7 +120,7 @@ def test_import_copies_what_cannot_be_written_and_names_the_remedy(node, source)
     for name, content in files.items():
         (source / name).write_bytes(content)
     result = dqlitefs("import", source, node.mnt)
-    assert result.code == 0 and "convert it as docs/encryption.md describes" in result.err
+    assert result.code == 0 and "convert it as docs/recipes/encryption.md describes" in result.err
     assert [name for name in files if f" {name} looks like an encrypted" in result.err] == list(unfit)
     assert {path.name: path.read_bytes() for path in node.mnt.iterdir()} == files
 

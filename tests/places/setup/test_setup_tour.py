@@ -57,7 +57,7 @@ def test_application_behind_a_proxy_gets_the_promise_only_with_a_url(apps):
         app.listen("127.0.0.1:8080")
         app.machine.sh("systemd-run --unit app0 busybox nc -ll -p 80 -e busybox nc 127.0.0.1 8080")
     said = first.set_up("--machine m2,m3 --address 10.0.0.100")
-    assert "docs/https.md" in said and "a --url" in said and PROMISE not in said
+    assert "docs/recipes/https.md" in said and "a --url" in said and PROMISE not in said
     plan = first.must("--dry-run --verbose --url 'http://user:swordfish@app.test/login?token=swordfish'")
     assert " http://app.test/login\n" in plan and "swordfish" not in plan, plan
     assert UNTRIED in first.must("--url http://app.test/uploads/one")
