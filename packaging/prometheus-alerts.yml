@@ -7,7 +7,7 @@
 #
 # The nodes judge the cluster, and export what they find as dqlitefs_condition. The alerts select from those conditions, and
 # wait until they have lasted. Other metrics add the name of a database, a process or an archive, show trends, and stand in for
-# nodes without dqlitefs_node_info: those are starting, or run release 0.5.0 or older. docs/troubleshooting.md has more.
+# nodes without dqlitefs_node_info: those are starting, or run release 0.5.0 or older. docs/reference/conditions.md has more.
 
 groups:
   - name: dqlitefs

@@ -76,7 +76,8 @@ struct wrep_delivery {
  *
  * In the good case an application's commit arrives here together with the request that submitted it: its
  * pages are already in the backing -wal, all but the write that was held back. That write is let through,
- * the version moves, the application gets its reply. A transaction of another node moves the same version
+ * the version moves, the application gets its reply. Outside WAL mode the pages are in the overlay, so the applier
+ * installs them and replies (apply/install.h). A transaction of another node moves the same version
  * and is then queued for the applier, which brings the files up to date. Where other nodes read the database, the
  * reply waits for them (fresh/gate.h).
  *

@@ -49,8 +49,8 @@ bool wrep_txn_bars_rename(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
 
 /* Loses the transaction, closes the daemon's connection, and revokes all handles: the name leads to a new incarnation of
- * the database file, without side files. False, and nothing is revoked, while a commit is undecided or when the database
- * was removed. No lock held. [applier] */
+ * the database file and of its -wal. The -shm and the -journal are removed. False, and nothing is revoked, while a commit is
+ * undecided or when the database was removed or retired. No lock held. [applier] */
 bool wrep_db_revoke(struct wrep_db *db);
 /* As wrep_db_revoke(), but also if a removal is delivered and not yet applied. */
 bool wrep_db_revoke_shown(struct wrep_db *db);

@@ -12,7 +12,7 @@
  *                              (big-endian; SQLite's readSuperJournal())
  *
  * Here the removal is held back, as that of a -journal is for one database: the overlays of all databases
- * of this mount whose hot -journals name the file, and are named in it, become one GROUP entry (txn/commit.c).
+ * of this mount whose hot -journals name the file, and are named in it, become one GROUP entry (txn/group.c).
  * Once that has committed, all overlays go into the database files, their -journals are emptied, and the
  * super-journal is removed. Refused, the super-journal stays, and SQLite rolls back each database by its own
  * -journal. The paths are compared by their ends: the same mount may be seen at several places.

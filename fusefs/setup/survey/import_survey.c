@@ -25,7 +25,7 @@
 #define XATTR_OVERHEAD_BYTES 16 /* see WREP_XATTR_ROOM */
 #define MIB(bytes) (((bytes) + (1U << 20) - 1) >> 20)
 
-/* The costs of an import on a small virtual machine; docs/reference/setup.md has the measurement. */
+/* The costs of an import on a small virtual machine; docs/reference/setup.md lists them too. */
 #define START_MS 3000.0
 #define MS_PER_FILE 0.3
 #define MS_PER_DIRECTORY 0.5
