@@ -7,11 +7,23 @@
 #include "client/client.h"
 #include "client/members.h"
 #include "client/move.h"
+#include "conditions/inquiry.h"
 
 #define KEEP_MS 3000 /* less than programs wait that want to write elsewhere */
 
 static const struct fsd_duration_range keep_range = {.bare_unit_ms = FSD_SECOND_MS,
 						     .max_ms = FSD_DAY_MS};
+
+/* Does the leader's --claim command fail, or has a member's? Only then has an operator a reason to move the address by hand. */
+static bool has_claim_failed(const json_t *status)
+{
+	const json_t *claim = fsd_member_facts(status, fsd_at(status, "leader"), "claim");
+
+	FSD_EACH(report, fsd_at(status, "application"))
+		if (fsd_string_at(report, "claim_failed"))
+			return true;
+	return fsd_string_at(claim, "last_failure") || fsd_string_at(claim, "failure");
+}
 
 int fsd_cmd_transfer(int argc, char **argv)
 {
@@ -21,7 +33,7 @@ int fsd_cmd_transfer(int argc, char **argv)
 	json_auto_t *status = NULL, *member = NULL;
 	json_t *answer, *leader;
 	uint64_t keep_ms = KEEP_MS;
-	bool has_keep = false;
+	bool has_keep = false, is_forced;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
@@ -41,10 +53,14 @@ int fsd_cmd_transfer(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	fsd_address_outlast_login();
 	/* An operator who names both the node and the time may have moved the clients' address by hand. */
-	answer = fsd_client_move(mount.source,
-				 json_pack("{s:s, s:i, s:O*, s:b}", "command", "transfer",
-					   "keep_ms", (int)keep_ms, "to", member, "force",
-					   to && has_keep && keep_ms));
+	is_forced = to && has_keep && keep_ms && has_claim_failed(status);
+	if (is_forced)
+		fsd_complain(
+			"warning: a --claim command has failed, so clients may reach %s only if you have moved the address by hand",
+			to);
+	answer = fsd_client_move(mount.source, json_pack("{s:s, s:i, s:O*, s:b}", "command",
+							 "transfer", "keep_ms", (int)keep_ms, "to",
+							 member, "force", is_forced));
 	if (!answer)
 		return FSD_EXIT_FAILED;
 	if (!status)

@@ -364,6 +364,7 @@ def test_application_stays_with_a_record_that_may_have_been_changed_by_hand(firs
     wait("a failover is ready", lambda: claim_of(first).get("succeeded") and first.status()["failover_ready"])
     provider.state = "fails"
     if is_told:
+        wait("a call has failed", lambda: claim_of(first).get("last_failure"))
         first.machine.sh(f"dqlitefs transfer {first.quoted} --to m2 --keep 1")
         wait("its claim fails", lambda: claim_of(standby).get("failure"))
     else:
@@ -408,6 +409,16 @@ def test_transfer_with_keep_follows_an_address_that_was_moved_by_hand(first, mac
     assert is_served(first) and not first.pid()
 
 
+def test_transfer_with_keep_is_an_ordinary_move_until_a_claim_has_failed(first, machines, provider):
+    standby = form_served(first, machines)
+    transfer = f"dqlitefs transfer {first.quoted} --to m2 --keep 1"
+    provider.refused = {2}
+    assert "by hand" not in first.machine.sh(f"{transfer} 2>&1")
+    wait("its claim fails", lambda: claim_of(standby).get("last_failure"))
+    wait("it is back with the clients", lambda: is_served(first))
+    assert "only if you have moved the address by hand" in first.machine.sh(f"{transfer} 2>&1")
+
+
 def has_url_answered_since_the_move(app):
     status = app.status()
     return status["url"]["state"] == "answers" and status["url"]["term"] == status["term"]
@@ -422,6 +433,16 @@ def test_settled_leader_calls_only_while_the_url_fails(first, machines, provider
     assert not provider.callers
     provider.assign(2)
     wait("the leader has the clients again", lambda: provider.server == 1 and is_served(first))
+
+
+@pytest.mark.soak
+def test_settled_leader_calls_before_a_move(first, machines, provider):
+    """Its next call of its own is an hour away, so only the move's order can find the failure."""
+    form_served(first, machines)
+    time.sleep(UNSETTLED_SECONDS + 20)
+    provider.state = "fails"
+    refused(first.machine.run(f"dqlitefs transfer {first.quoted} --to m2 --keep 1"), "clients would not follow")
+    assert is_served(first)
 
 
 def test_tour_follows_a_record_that_nsupdate_moves(first, machines, directory):
