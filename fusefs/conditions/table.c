@@ -618,7 +618,8 @@ const struct fsd_condition fsd_conditions[] = {
 	 .scope = FSD_OF_CLUSTER,
 	 .severity = FSD_WARNING,
 	 .effect = FSD_DISABLES_NODE,
-	 .summary = "the application has not run on a standby since it failed there",
+	 .summary =
+		 "the application has not run on a standby since it failed there, or its --claim command has failed",
 	 .remedy =
 		 "repair the cause, and prove that with 'dqlitefs drill {dir} --all'; a restart of its 'dqlitefs run' only forgets the failure",
 	 .command = "dqlitefs drill {dir} --all"},
