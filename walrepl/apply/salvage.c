@@ -8,7 +8,7 @@
 #include <string.h>
 #include <sys/sendfile.h>
 #include <unistd.h>
-#include "apply/fence.h"
+#include "apply/inside.h"
 #include "base/attr.h"
 #include "base/holes.h"
 #include "base/io.h"
@@ -327,7 +327,7 @@ int wrep_salvage_names(struct wrep_db *db)
 	}
 	if (count && db->conn) { /* it has its own descriptors of the previous files */
 		wrep_db_detach(db);
-		wrep_fences_settle_later(db->w);
+		db->w->applier->fences_unsettled = true;
 	}
 	if (count && !rc)
 		rc = rlog_sync_parent(db->w->config.data_fd, db->name);

@@ -17,31 +17,46 @@
 #include "file/pair.h"
 #include "local/local.h"
 #include "local/orphan.h"
+#include "local/undecided.h"
 #include "scope.h"
 #include "sqlite/names.h"
 #include "txn/sender.h"
 #include "txn/unjournaled.h"
 #include "txn/waits.h"
 
+/* Has `tid` the empty file open that the -journal or -wal `name` belongs to? That becomes a database only when SQLite creates
+ * its side file. */
+static bool holds_undecided_base(struct wrep *w, const char *name, pid_t tid)
+{
+	char base[WREP_PATH_MAX + 1];
+	struct wrep_file *f;
+	enum wrep_kind kind;
+	bool holds;
+
+	if (!wrep_names_split(name, &kind, base) || (kind != WREP_JOURNAL && kind != WREP_WAL))
+		return false;
+	f = wrep_local_open_and_empty(w, base);
+	holds = f && wrep_hold_of(w, tid, f) != WREP_HOLD_NONE;
+	wrep_file_unref(f);
+	return holds;
+}
+
 /* May SQLite be opening the orphaned side file `f`? One whose database was replaced is no user of the new one, but would commit
- * into a played file. An undecided file becomes a database only when SQLite creates its side file. */
+ * into a played file. */
 static bool sqlite_opens_orphan(struct wrep_file *f, const char *name, int flags, pid_t tid)
 {
 	const bool may_commit = wrep_opens_as(flags, WREP_ANY_UPDATER | WREP_APPENDER);
-	struct wrep_file *undecided;
 	struct wrep_db *db;
 	bool is_user;
 
 	if (may_commit == wrep_orphan_is_played(f))
 		return may_commit;
 	wrep_name_resolve(f->w, name, &db);
-	undecided = may_commit && !db ? wrep_undecided_beside(f->w, name, flags, tid) : NULL;
-	is_user = undecided;
+	is_user = may_commit && !db && holds_undecided_base(f->w, name, tid);
 	if (db) {
 		LOCK_SCOPE(db->lock);
 		is_user = wrep_users_include(db, tid, false);
 	}
-	wrep_file_unref(undecided);
 	wrep_db_unref(db);
 	return is_user;
 }
