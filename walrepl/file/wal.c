@@ -21,6 +21,7 @@
 #include "snapshot/snapshotter.h"
 #include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
+#include "txn/abort.h"
 #include "txn/commit.h"
 #include "txn/encrypted.h"
 #include "txn/exclusive.h"
@@ -224,6 +225,12 @@ static int judge(struct wrep_db *db, const void *buf, size_t len, uint64_t off,
 	rc = wrep_capture_write(db->capture, buf, len, off, txn);
 	if (rc == 1)
 		return check_pages(db, *txn);
+	/* Damage on the disk breaks the checksums too, while the writer's cache has the sound frames. */
+	if ((rc == -EBADMSG || rc == -EILSEQ) &&
+	    wrep_capture_check_read(db->capture, &(struct wrep_piece){0}, SIZE_MAX) == -EBADMSG) {
+		wrep_txn_abort_damaged(db);
+		return -EIO;
+	}
 	/* SQLite before 3.50.2 after a spill and a ROLLBACK TO: see pages/wal_writes.c */
 	if (rc == -EBADMSG)
 		return refuse_commit(db, "this SQLite wrote a transaction that no recovery would "

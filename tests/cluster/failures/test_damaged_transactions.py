@@ -144,6 +144,21 @@ def test_writer_does_not_build_on_its_damaged_frame(cluster, db):
     check_as_before(cluster, db, seen, "uncommitted writes in the -wal")
 
 
+@pytest.mark.parametrize("damage", ["page", "lost write"])
+def test_commit_over_a_damaged_frame_blames_the_disk(cluster, db, damage):
+    """SQLite computes the checksums anew from the kernel's cache, so they do not match what the disk has."""
+    leader = cluster.leader()
+    seen = Fetches(leader)
+    with spilled(cluster, db, "WAL") as writer:
+        writer.execute("UPDATE t SET x = 'first value', pad = randomblob(3000)")
+        DAMAGE[damage](leader.data / f"{db}-wal")
+        with pytest.raises(SqlError, match="SQLITE_IOERR"):
+            writer.execute("COMMIT")
+    check_as_before(cluster, db, seen, "uncommitted writes in the -wal")
+    assert "cksumvfs" not in seen.text()
+    assert sql(leader, db, "SELECT count(*) FROM t WHERE pad = zeroblob(3000);") == "199"
+
+
 def overlay_of(node):
     """The temporary file with the spilled pages. It has no name."""
     (found,) = [
