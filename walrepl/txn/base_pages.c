@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include "base/wrep.h"
 #include "bytes.h"
 #include "scope.h"
 #include "sqlite/formats.h"
@@ -54,6 +55,18 @@ int wrep_base_header(struct wrep_db *db, bool as_written, struct wrep_base_heade
 	out->counter = wrep_db_counter(bytes);
 	out->first_trunk = rlog_get_be32(bytes + FIRST_TRUNK_AT);
 	return 1;
+}
+
+static bool is_damaged_at(struct wrep_db *db, uint64_t off) REQUIRES(db->lock)
+{
+	uint8_t byte;
+
+	return !read_bytes(db, false, &byte, 1, off) && !db->w->up->base_is_sound(db, &byte, 1, off);
+}
+
+bool wrep_base_is_damaged(struct wrep_db *db, uint64_t off)
+{
+	return is_damaged_at(db, 0) || (off && is_damaged_at(db, off));
 }
 
 struct page_set {

@@ -24,5 +24,8 @@ int wrep_base_holds(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64
 	REQUIRES(db->lock);
 /* Does the overlay leave the database as the file has it, as a complete rollback does? */
 int wrep_base_is_restored(struct wrep_db *db) REQUIRES(db->lock);
+/* Is the disk to blame for a difference in the header, or in the page with the byte `off`? Then a repair begins.
+ * The writer may have the sound page from the kernel's cache, so no other read would notice. */
+bool wrep_base_is_damaged(struct wrep_db *db, uint64_t off) REQUIRES(db->lock);
 
 #endif

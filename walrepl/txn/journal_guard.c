@@ -95,7 +95,8 @@ int wrep_journal_admit_page(struct wrep_db *db, const struct wrep_op *op)
 
 static int refuse_outdated(struct wrep_db *db) REQUIRES(db->lock)
 {
-	return refuse(db, "a journal of outdated pages", -EPERM);
+	return wrep_base_is_damaged(db, 0) ? -EPERM
+					   : refuse(db, "a journal of outdated pages", -EPERM);
 }
 
 static int admit_header(struct wrep_db *db, const struct wrep_journal_header *h,
@@ -154,6 +155,8 @@ static int admit_page_bytes(struct wrep_db *db, const uint8_t *buf, size_t len, 
 		wrep_encrypted_refuse(db, WREP_CIPHER_LACKS_WAL);
 		return -EPERM;
 	}
+	if (wrep_base_is_damaged(db, at))
+		return -EPERM;
 	if (!leaves_wal)
 		return refuse_outdated(db);
 	wrep_logf(db->w, 'W',

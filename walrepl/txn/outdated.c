@@ -32,8 +32,10 @@ static bool may_have_missed_a_commit(const struct wrep_db *db) REQUIRES(db->lock
 	return wrep_txn_owner(db)->opened_version != db->local.version;
 }
 
-static bool refuse(const struct wrep_db *db)
+static bool refuse(struct wrep_db *db) REQUIRES(db->lock)
 {
+	if (wrep_base_is_damaged(db, 0))
+		return true;
 	wrep_logf(db->w, 'W',
 		  "refused pages that are outdated, or only part of a transaction: a connection "
 		  "without a journal has lost its lock or cannot roll back, and must be reopened "

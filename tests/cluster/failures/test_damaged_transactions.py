@@ -179,3 +179,23 @@ def test_writer_does_not_build_on_its_damaged_spill(cluster, db, mode):
         uncache(leader, db)
         attempt(writer, "UPDATE t SET pad = zeroblob(2999)", "COMMIT")
     check_as_before(cluster, db, seen, "the disk has damaged uncommitted writes name=")
+
+
+@pytest.mark.parametrize(
+    ("mode", "where"), [("DELETE", "row"), ("TRUNCATE", "row"), ("DELETE", "size"), ("MEMORY", "counter")]
+)
+def test_write_over_a_damaged_page_that_the_kernel_has_starts_a_repair(cluster, db, mode, where):
+    """The writer has the sound page, and only the daemon's comparison meets the damage."""
+    leader = cluster.leader()
+    with spilled(cluster, db, "DELETE") as writer:
+        writer.execute("ROLLBACK")
+    sql(leader, db, "UPDATE t SET pad = 2 WHERE i = 1;", busy_ms=20000)
+    cluster.wait_shown(db)
+    assert sql(leader, db, f"{ROWS};") == BEFORE
+    seen, file = Fetches(leader), leader.data / db
+    flip(file, {"row": middle(file, b"first value"), "size": 29, "counter": 25}[where], 1)
+    with contextlib.suppress(SqlError):
+        sql(leader, db, f"PRAGMA journal_mode={mode}; UPDATE t SET pad = 3;")
+    until("the repair has ended", lambda: "a damaged file is repaired" in seen.text())
+    check_as_before(cluster, db, seen, "a page of a database file is damaged")
+    assert "must be reopened" not in seen.text()
