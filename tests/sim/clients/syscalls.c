@@ -854,7 +854,7 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 	    (moved != victim || from->parent != to->parent || strcmp(from->name, to->name) != 0)) {
 		const bool stays = from->parent == to->parent;
 		/* Within one directory, Linux locks a subdirectory only if it is replaced. */
-		struct inode *first = stays && !moved->file ? NULL : moved;
+		struct inode *first = stays && moved && !moved->file ? NULL : moved;
 		struct inode *second =
 			stays && victim && !victim->file && flags & RENAME_EXCHANGE ? NULL : victim;
 
