@@ -141,15 +141,6 @@ static void outdate(const struct fsd_pend *pend)
 	fsd_inode_unref(pend->fs, inode);
 }
 
-static void reply_cut(struct fsd_pend *pend)
-{
-	struct stat *st = &pend->setattr.after;
-
-	st->st_size = (off_t)fsd_size_shrunk(pend->handle->inode, pend->tid, (uint64_t)st->st_size,
-					     pend->held.has_dropped);
-	fuse_reply_attr(pend->req, st, 0);
-}
-
 static void reply(struct fsd_pend *pend, int error)
 {
 	if (pend->write.cached && !pend->write.from_mapping)
@@ -158,9 +149,7 @@ static void reply(struct fsd_pend *pend, int error)
 		fsd_cache_set_lacks_write(pend->handle->inode, false);
 	if (pend->op.hides_growth)
 		wrep_file_show_growth(pend->handle->inode->file);
-	if (!error && pend->setattr.cuts)
-		reply_cut(pend);
-	else if (error || !pend->bytes) /* a fallocate has none */
+	if (error || !pend->bytes) /* a fallocate has none */
 		fuse_reply_err(pend->req, error);
 	else
 		fuse_reply_write(pend->req, pend->size);
@@ -223,7 +212,6 @@ static void clean(struct fsd_pend *pend)
 
 	if (!pend->size || pend->write.written_back) {
 		drop(fs, pend->ino, pend->off, pend->size);
-		pend->held.has_dropped = true;
 		return;
 	}
 	if (!pend->held.error && !pend->write.cached) {
@@ -299,13 +287,6 @@ static void push_to_repeat(struct fsd_pend *pend, int error)
 	pend->held.repeats = true;
 	fsd_refusals_push(pend, error);
 	fsd_pend_unref(pend);
-}
-
-void fsd_tail_push(struct fsd_pend *pend, const struct stat *st)
-{
-	pend->setattr.after = *st;
-	pend->off = (uint64_t)st->st_size;
-	fsd_refusals_push(pend, 0);
 }
 
 void fsd_refusals_withdraw(struct fsd_pend *pend)

@@ -7,7 +7,6 @@
 #include <stdbool.h>
 
 struct fsd_pend;
-struct stat;
 
 /* ---- dropping pages ----------------------------------------------------------------------------- */
 
@@ -15,9 +14,6 @@ struct stat;
  * and `size` say what that is; size 0: all of the file, and its attributes. Once fs->refusals has stopped it is answered
  * at once: the kernel's cache ends with the session. [any thread; waits for nothing] */
 void fsd_refusals_push(struct fsd_pend *pend, int error);
-
-/* Drops the pages that a truncation has cut off, and answers it with `st` as fsd_size_shrunk() says. [any thread; waits for nothing] */
-void fsd_tail_push(struct fsd_pend *pend, const struct stat *st);
 
 /* Takes a cached write out of the kernel's cache, and repeats it with `is_withdrawn`. Nobody reads its bytes then, so it may wait
  * for others to close the database. It must end in fsd_refusals_push(). If the pages cannot be dropped, it gets EBUSY.

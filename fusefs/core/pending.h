@@ -40,7 +40,6 @@ struct fsd_setattr {
 	bool cuts;	       /* the current attempt changes the size */
 	struct wrep_attr rest; /* what it still has to do after that */
 	struct stat before;    /* as the attempt found them; without a mode if that failed */
-	struct stat after;     /* for a reply that fsd_tail_push() holds */
 	/* A reference while cache.h counts the truncation as a write, until the record is freed; else NULL. */
 	struct fsd_inode *cut_inode;
 };
@@ -50,7 +49,7 @@ struct fsd_held_reply {
 	int error;
 	bool repeats;  /* the write is repeated instead, if the drop succeeds */
 	bool is_probe; /* see fsd_refusals_probe() */
-	_Atomic bool answered, has_dropped;
+	_Atomic bool answered;
 	struct fsd_task late;
 };
 

@@ -274,19 +274,6 @@ static bool admit(struct fsd_size *size, enum fsd_size_reply kind, pid_t tid, ui
 	return true;
 }
 
-uint64_t fsd_size_shrunk(struct fsd_inode *inode, pid_t tid, uint64_t bytes, bool lacks_tail)
-{
-	struct fsd_size *size = &inode->cache.size;
-
-	pthread_mutex_lock(&lock);
-	if (lacks_tail && size->state == KNOWN && size->bytes > bytes)
-		bytes = size->bytes;
-	pthread_mutex_unlock(&lock);
-	if (!admit(size, FSD_SIZE_CUTS, tid, bytes))
-		fsd_size_doubt(inode);
-	return bytes;
-}
-
 /* ---- held replies ------------------------------------------------------------------------------- */
 
 /* Sets the size in a held reply to SETATTR or LINK. False: a raise may yet take effect after this reply. */

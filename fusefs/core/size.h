@@ -20,8 +20,6 @@
  *
  * The kernel drops all pages when a reply to SETATTR changes its size. With PRAGMA mmap_size, SQLite grows a database by
  * truncations. Such a reply is held too, so that a refresh raises the size first, and the reply changes nothing.
- * When SQLite shrinks a database, the daemon drops the tail, and replies with the kernel's own size, which cuts nothing. The file is
- * then as on a follower whose applier has shrunk it: the kernel keeps no attributes, and a short read or the next refresh lowers the size.
  *
  * A truncation that extends the file can bring in another node's growth. It also holds back write-back, so a dirty last page
  * cannot be dropped first. The kernel then writes that page with zeros behind its previous size, and the daemon leaves those out.
@@ -94,9 +92,6 @@ void fsd_size_read_short(struct fsd_inode *inode, uint64_t end);
 size_t fsd_size_padding(struct fsd_inode *inode, const char *bytes, uint64_t off, size_t len);
 /* Notes that a request with the kernel's lock of the file is about to set the size. Call it before the size is read. */
 void fsd_size_changing(struct fsd_inode *inode);
-/* The size, in bytes, with which to answer thread `tid`'s truncation of a database down to `bytes`. `lacks_tail`: the pages from there
- * on have been dropped since. Call fsd_size_changing() first. */
-uint64_t fsd_size_shrunk(struct fsd_inode *inode, pid_t tid, uint64_t bytes, bool lacks_tail);
 /* Gives the kernel the size of the database that is open as `fd`, which saves the next stat(2) a refresh. [applier, while it
  * excludes other writers] */
 void fsd_size_learn(struct fsd_inode *inode, int fd);

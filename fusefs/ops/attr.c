@@ -14,7 +14,6 @@
 #include "reads.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -385,14 +384,6 @@ static enum fsd_size_reply size_reply(const struct fsd_pend *pend, const struct 
 	return pend->setattr.cuts ? FSD_SIZE_CUTS : FSD_SIZE_KEEPS;
 }
 
-/* Has SQLite, which opens with O_NOFOLLOW, cut whole pages of the kernel's cache off a database? */
-static bool has_cut_tail(const struct fsd_pend *pend, const struct stat *st)
-{
-	return resizes_database(pend) && st->st_size && st->st_size % getpagesize() == 0 &&
-	       st->st_size < pend->setattr.before.st_size &&
-	       (pend->handle->wrep.flags & (O_ACCMODE | O_NOFOLLOW)) == (O_RDWR | O_NOFOLLOW);
-}
-
 static void reply_setattr(struct fsd_pend *pend, int result)
 {
 	struct stat st;
@@ -404,10 +395,6 @@ static void reply_setattr(struct fsd_pend *pend, int result)
 		note_directory_mode(pend->fs, pend->req, &pend->asked);
 	if (!result)
 		result = attr_after_change(pend, &st);
-	if (!result && has_cut_tail(pend, &st)) {
-		fsd_tail_push(pend, &st);
-		return;
-	}
 	if (!result &&
 	    fsd_cache_holds_reply(pend->req, pend->inode, &(struct fuse_entry_param){.attr = st},
 				  size_reply(pend, &st)))

@@ -50,18 +50,3 @@ def test_growth_with_mmap_size_leaves_the_pages(shared_node, db, mode):
             writer.execute("PRAGMA wal_checkpoint")
             assert int(python(shared_node, CACHED_PAGES, db)) > PAGES
         assert writer.value("PRAGMA integrity_check") == "ok"
-
-
-@pytest.mark.parametrize("mode", ["WAL", "DELETE"])
-def test_auto_vacuum_leaves_the_pages(shared_node, db, mode):
-    pragmas = f"PRAGMA auto_vacuum=FULL; PRAGMA journal_mode={mode}"
-    sql(shared_node, db, f"{pragmas}; CREATE TABLE t(x); {FILL.format(PAGES)}")
-    with Connection(shared_node, db, busy_ms=10000) as writer:
-        writer.execute("PRAGMA mmap_size=134217728")
-        writer.execute(SCAN)
-        for _ in range(3):
-            for change in FILL.format(30), f"DELETE FROM t WHERE rowid > {PAGES}":
-                writer.execute(change)
-                writer.execute("PRAGMA wal_checkpoint")
-                assert int(python(shared_node, CACHED_PAGES, db)) > PAGES - 20
-        assert writer.value("PRAGMA integrity_check") == "ok"

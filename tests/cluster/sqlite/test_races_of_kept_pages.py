@@ -47,3 +47,21 @@ def test_read_of_the_tail_is_answered_after_the_shrinking(stage_with, db, mode):
     stage.check_cache(path)
     assert writer(call("sql", path, FILL, "PRAGMA wal_checkpoint", "PRAGMA integrity_check")) == [("ok",)]
     stage.check_cache(path)
+
+
+@MODES
+@pytest.mark.parametrize("look", ["os.pread(fd({!r}), 1, {})", "mapped({!r}, {} + 1)"], ids=["read", "mapping"])
+def test_tail_is_read_while_the_kernel_takes_no_size(stage_with, db, mode, look):
+    """Until a truncation returns, a short read lowers no size, and caches zeros. Only the kernel's cut removes them."""
+    stage = stage_with()
+    path, writer, reader = stage.node.path(db), stage.actor("writer"), stage.actor("reader")
+    prepare(writer, path, mode)
+    writer(call("sql", path, "PRAGMA mmap_size=0"))
+    reader(call("refill", path))
+    with stage.held(writer, call("sql", path, CUT, "PRAGMA wal_checkpoint"), SETATTR, path, ANSWERED):
+        end = (stage.node.data / db).stat().st_size
+        stage.attempt("reader", f"len({look.format(str(path), end)})")
+    stage.finish()
+    assert reader(f"os.pread({call('fd', path)}, 1, {end})") == b""
+    assert reader(f"os.lseek({call('fd', path)}, 0, os.SEEK_END)") == end
+    stage.check_cache(path)
