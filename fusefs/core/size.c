@@ -88,6 +88,11 @@ void fsd_size_doubt(struct fsd_inode *inode)
 		inode->cache.size.state = UNKNOWN;
 }
 
+void fsd_size_set_applier_opens(struct fsd_inode *inode, bool opens)
+{
+	inode->cache.size.applier_opens = opens;
+}
+
 void fsd_size_learn(struct fsd_inode *inode, int fd)
 {
 	struct fsd_size *size = &inode->cache.size;
@@ -468,6 +473,8 @@ bool fsd_size_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 	    (!has_sqlite_pages(inode) || kind != FSD_SIZE_REPORTS || fsd_is_internal(fs, req))) {
 		if (inode->cache.size.state != UNKNOWN)
 			fsd_size_doubt(inode);
+		if (inode->cache.size.applier_opens)
+			fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
 		return false;
 	}
 	if (kind == FSD_SIZE_REPORTS && fsd_is_internal(fs, req)) {

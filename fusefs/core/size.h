@@ -17,6 +17,7 @@
  *                    shows that open(2) has returned: the kernel sets it to 0 again under its lock, which voids no reply.
  *
  * The applier grows a database or -wal only after its own stat(2) has returned and SETATTR has settled, so those replies are not held.
+ * Its open(2) asks for attributes too, before it has any lock. That reply brings no new size.
  *
  * The kernel drops all pages when a reply to SETATTR changes its size. With PRAGMA mmap_size, SQLite grows a database by
  * truncations. Such a reply is held too, so that a refresh raises the size first, and the reply changes nothing.
@@ -49,6 +50,7 @@ struct fsd_size {
 	_Atomic pid_t mover;	      /* the thread whose call has set the size last, or 0 */
 	_Atomic unsigned emptyings;   /* handles with `empties` */
 	_Atomic bool has_raced;	      /* a change has ended while there was one */
+	_Atomic bool applier_opens;   /* see fsd_size_set_applier_opens() */
 	_Atomic uint8_t state;
 };
 
@@ -95,6 +97,8 @@ void fsd_size_changing(struct fsd_inode *inode);
 /* Gives the kernel the size of the database that is open as `fd`, which saves the next stat(2) a refresh. [applier, while it
  * excludes other writers] */
 void fsd_size_learn(struct fsd_inode *inode, int fd);
+/* Sets whether the applier is opening the database. It excludes no writer yet, so a reply with another size is voided. [applier] */
+void fsd_size_set_applier_opens(struct fsd_inode *inode, bool opens);
 /* Marks the kernel's size as unknown, because it may differ from the file's. */
 void fsd_size_doubt(struct fsd_inode *inode);
 

@@ -122,8 +122,10 @@ static int mounted_open(void *ctx, const char *name, int flags)
 	inode = fsd_inode_of(fs, file);
 	if (!inode)
 		return -ENOMEM;
+	fsd_size_set_applier_opens(inode, wrep_file_kind(inode->file) == WREP_DB);
 	rv = fsd_clone_open_file(fs->clone, inode->id,
 				 (flags & ~(O_CREAT | O_EXCL)) | O_CLOEXEC | O_NOFOLLOW);
+	fsd_size_set_applier_opens(inode, false);
 	if (created)
 		wrep_file_release(inode->file, NULL, true);
 	fsd_inode_unref(fs, inode);

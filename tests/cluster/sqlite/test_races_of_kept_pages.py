@@ -1,8 +1,11 @@
 """Forced races of the changes that leave a database's other pages in the cache."""
 
+import os
+
 import pytest
 
 import races
+from harness import read_proc, until
 from races import ANSWERED, READ, SETATTR, call
 
 stages, stage_with = races.stages, races.stage_with
@@ -64,4 +67,28 @@ def test_tail_is_read_while_the_kernel_takes_no_size(stage_with, db, mode, look)
     stage.finish()
     assert reader(f"os.pread({call('fd', path)}, 1, {end})") == b""
     assert reader(f"os.lseek({call('fd', path)}, 0, os.SEEK_END)") == end
+    stage.check_cache(path)
+
+
+def test_applier_cuts_no_cache_before_it_excludes_writers(stage_with, db):
+    """The kernel would cut whenever the applier runs again, also pages that a writer has added by then."""
+    stage = stage_with("--mode=single")
+    path, watcher, pid = stage.node.path(db), stage.actor("watcher"), stage.node.process.pid
+    # With AT_EMPTY_PATH | AT_STATX_DONT_SYNC, this sends no request.
+    kernel_size = f"libc.statx({call('fd', path)}, b'', 0x5000, 0x200, got := (ctypes.c_uint64 * 32)()) or got[5]"
+
+    def has_fence():
+        return any(b"OFDLCK" in read_proc(pid, f"fdinfo/{fd}") for fd in os.listdir(f"/proc/{pid}/fd"))
+
+    prepare(stage.actor("reader"), path, "DELETE")
+    before = watcher(kernel_size)
+    stage.cluster.have_lead(stage.other)
+    stage.actor("writer")(call("sql", stage.other.path(db), CUT))
+    stage.cluster.wait_shown(db)
+    stage.cluster.have_lead(stage.node)
+    until("the fence is open", lambda: not has_fence())
+    assert (stage.node.data / db).stat().st_size < before == watcher(kernel_size)
+    stage.cluster.have_lead(stage.other)
+    until("the fence is closed", has_fence)
+    assert watcher(kernel_size) == before
     stage.check_cache(path)
