@@ -22,7 +22,7 @@ except OSError:
 """
 
 
-@pytest.mark.parametrize("event", ["commit", "damage", "stop"])
+@pytest.mark.parametrize("event", ["commit", "damage", "kill", "stop"])
 @pytest.mark.parametrize("kind", ["default", "without_io_uring", "without_nowait"])
 def test_reads_wait_for_the_disk_together(workspace, tmp_path_factory, tmp_path, kind, event):
     prefix = ["env", f"LD_PRELOAD={preloads.preloaded(tmp_path_factory, 'slow_disk')}", f"DISK={tmp_path}"]
@@ -44,6 +44,9 @@ def test_reads_wait_for_the_disk_together(workspace, tmp_path_factory, tmp_path,
         assert sql(node, "other.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1); SELECT x FROM t") == "1"
         if event == "damage":
             flip(node.data / "cold.db", 10 * 4096 + 2000)
+        elif event == "kill":
+            for reader in readers[::2]:
+                reader.kill()
         elif event == "stop":
             node.process.terminate()
     finally:
@@ -53,6 +56,9 @@ def test_reads_wait_for_the_disk_together(workspace, tmp_path_factory, tmp_path,
         assert results == ["4096"] * READERS
     elif event == "damage":
         assert results[0] == "failed"
+    elif event == "kill":
+        assert results == ["", "4096"] * (READERS // 2)
+        assert sql(node, "cold.db", "PRAGMA integrity_check") == "ok"
     else:
         assert set(results) <= {"4096", "failed"}
         assert node.wait_ended() == 0

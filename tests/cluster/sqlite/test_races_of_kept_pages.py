@@ -6,7 +6,7 @@ import pytest
 
 import races
 from harness import read_proc, until
-from races import ANSWERED, READ, SETATTR, call
+from races import ANSWERED, GETATTR, READ, SETATTR, call
 
 stages, stage_with = races.stages, races.stage_with
 
@@ -91,4 +91,22 @@ def test_applier_cuts_no_cache_before_it_excludes_writers(stage_with, db):
     stage.cluster.have_lead(stage.other)
     until("the fence is closed", has_fence)
     assert watcher(kernel_size) == before
+    stage.check_cache(path)
+
+
+@MODES
+@pytest.mark.parametrize("change", [FILL, CUT], ids=["growth", "shrinking"])
+def test_size_of_a_closed_database_is_answered_after_another_nodes_commit(stage_with, db, mode, change):
+    stage = stage_with("--mode=single")
+    stage.cluster.have_lead(stage.other)
+    path, writer = stage.node.path(db), stage.actor("writer")
+    prepare(writer, stage.other.path(db), mode)
+    stage.cluster.wait_shown(db)
+    stage.check_cache(path)
+    stage.actor("watcher")("close()")
+    ask = f"libc.statx(0, {bytes(path)!r}, 0x2000, 0x200, (ctypes.c_uint64 * 32)())"  # AT_STATX_FORCE_SYNC
+    with stage.held(stage.actor("reader"), ask, GETATTR, path, ANSWERED):
+        writer(call("sql", stage.other.path(db), "UPDATE t SET x = randomblob(3000) WHERE rowid = 2", change))
+        stage.cluster.wait_shown(db)
+    stage.finish()
     stage.check_cache(path)
