@@ -4,6 +4,8 @@
  * the backing files goes to a reader. The reader waits for the disk, and then runs the handler from its start. To the rest of the
  * daemon that is a READ which the kernel has sent late. The kernel releases no handle before its READ has the reply.
  *
+ * A file system without RWF_NOWAIT, such as tmpfs, cannot tell what is cached, so each of its READs goes to a reader.
+ *
  * Readers start on demand, and end when they are idle. They wait for no other request, so any thread may wait for a locked page.
  */
 #ifndef FUSEFS_OPS_READERS_H
