@@ -609,12 +609,30 @@ static int check_beyond_spot(struct repair *r)
 
 /* ---- one file ---- */
 
+/* Empties a damaged -wal if checkpoints have left nothing to copy. Then isolate() must follow. 1: it has; 0; -EIO. */
+static int drop_copied_wal(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	const struct wrep_file *f = db->files[WREP_DB];
+	struct wrep_wal_position at;
+
+	if (db->pending || !f || !db->extra->wal_frames || !wrep_wal_load(db, &at) ||
+	    !wrep_wal_content_copied(db->capture, f->fd, &db->state.sum))
+		return 0;
+	if (fsync(f->fd) < 0 || ftruncate(db->files[WREP_WAL]->fd, 0) < 0 ||
+	    fsync(db->files[WREP_WAL]->fd) < 0)
+		return -EIO;
+	wrep_capture_forget(db->capture);
+	return 1;
+}
+
 /* Isolates the file, unless it has connections that can continue after the repair. A single node keeps a -wal that has
  * lost a page, because nothing could replace that. */
 static int isolate_unless_usable(struct repair *r)
 {
 	bool is_open, is_broken, is_emptied, has_newest;
 	struct wrep_wal_position at;
+	int rc;
 
 	pthread_mutex_lock(&r->db->lock);
 	is_open = r->db->opens;
@@ -625,9 +643,11 @@ static int isolate_unless_usable(struct repair *r)
 	pthread_mutex_unlock(&r->db->lock);
 	if (is_broken)
 		r->spot = 0;
+	rc = is_alone(r->round) && is_broken ? drop_copied_wal(r->db) : 0;
+	if (rc)
+		return rc < 0 ? rc : isolate(r);
 	if (is_alone(r->round) && has_newest) {
-		const int rc = wrep_salvage_empty_wal(r->db);
-
+		rc = wrep_salvage_empty_wal(r->db);
 		return rc ? rc : isolate(r);
 	}
 	if (is_alone(r->round) && !is_emptied)

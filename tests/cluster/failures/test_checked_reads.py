@@ -237,6 +237,26 @@ def test_single_node_outlives_damage_in_a_frame_that_no_page_needs(workspace, db
     assert run([PROGRAM, "verify", node.mnt]).code == 0
 
 
+@pytest.mark.parametrize("from_end", [PAGE // 2, PAGE + 24 - 7], ids=["page", "size"])
+def test_single_node_outlives_damage_in_a_wal_that_is_checkpointed(workspace, db, from_end):
+    cluster = Cluster(workspace, count=1, options=OPTIONS).start()
+    node = cluster.leader()
+    create(cluster, db)
+    seen = Fetches(node)
+    with connect(node, db) as writer:
+        writer.execute("UPDATE t SET x = 'second value' WHERE i = 100")
+        writer.execute("PRAGMA wal_checkpoint")
+        wal = node.data / f"{db}-wal"
+        flip(wal, wal.stat().st_size - from_end, 0x80)
+        assert run([PROGRAM, "verify", node.mnt]).code != 0
+        seen.wait_repaired(20)
+    assert sql(node, db, f"UPDATE t SET pad = 1; {ROW};", busy_ms=20000) == "second value"
+    node.kill9()
+    node.start()
+    assert sql(node, db, f"{ROW};", busy_ms=20000) == "second value"
+    assert run([PROGRAM, "verify", node.mnt]).code == 0
+
+
 def test_single_node_keeps_its_files_if_the_last_frame_names_a_wrong_size(workspace, db):
     cluster = Cluster(workspace, count=1, options=OPTIONS).start()
     node = cluster.leader()
