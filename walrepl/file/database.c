@@ -153,8 +153,17 @@ static bool only_grows(struct wrep_file *f, const uint8_t *buf, size_t len, uint
 {
 	struct stat st;
 
-	return f->db->state.sum.page_count && fstat(f->fd, &st) == 0 &&
-	       off >= (uint64_t)st.st_size && buf[0] == 0 && memcmp(buf, buf + 1, len - 1) == 0;
+	return f->db->state.sum.page_count && buf[0] == 0 && memcmp(buf, buf + 1, len - 1) == 0 &&
+	       fstat(f->fd, &st) == 0 && off >= (uint64_t)st.st_size;
+}
+
+/* Does a checkpoint copy committed pages? A rollback may write the same pages, but it has opened its -journal. So only a known
+ * -journal counts, and the directory is not searched for one at each page. */
+static bool is_checkpoint(struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
+{
+	return db->local.wal_mode && !db->overlay &&
+	       !(db->files[WREP_JOURNAL] && wrep_journal_is_hot(db)) &&
+	       wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0;
 }
 
 /* Admits a write of a transaction, and puts it into the overlay. Returns as wrep_writer_admit(). wrep_txn_unlock() follows. */
@@ -197,16 +206,16 @@ static int database_write(struct wrep_db *db, const struct wrep_write *w) REQUIR
 		wrep_writer_restored(db, w);
 		return 0;
 	}
+	if (is_checkpoint(db, w)) {
+		db->sync.unsynced = true;
+		return wrep_held_checkpoint(db, f->fd, w->bytes, w->len, w->off);
+	}
 	outside = !db->overlay && !wrep_journal_is_hot(db);
 	wal = outside && db->local.wal_mode;
 	if (outside && only_grows(f, w->bytes, w->len, w->off) &&
 	    !wrep_upload_may_continue(db, w)) {
 		db->sync.unsynced = true;
 		return rlog_write_all(f->fd, w->bytes, w->len, w->off);
-	}
-	if (wal && wrep_wal_check_checkpoint(db, w->bytes, w->len, w->off) == 0) {
-		db->sync.unsynced = true;
-		return wrep_held_checkpoint(db, f->fd, w->bytes, w->len, w->off);
 	}
 	rc = wal ? wrep_missed_check_checkpoint(db,
 						&(struct wrep_wal_write){w->bytes, w->len, w->off},
