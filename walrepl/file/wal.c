@@ -149,8 +149,8 @@ static uint64_t lengthen(const struct wrep_file *f, uint64_t end) REQUIRES(f->db
 	size -= size % LONGER_LEAST;
 	/* Not fstat(): after that the next write sets the file's times anew, which makes ext4 without a
 	 * journal write an inode along with each entry of the Raft log. That costs a commit 30 us. */
-	if (end < LONGER_LEAST || wrep_space_is_short(f->db->w, 0) ||
-	    lseek(f->fd, 0, SEEK_END) != (off_t)end)
+	if (end < LONGER_LEAST || end < wrep_capture_size(f->db->capture) ||
+	    wrep_space_is_short(f->db->w, 0) || lseek(f->fd, 0, SEEK_END) != (off_t)end)
 		return 0;
 	/* The zeros may be what the last frame lacks. If the capture did not know that they are there, the write that brings them
 	 * could be refused, and the transaction would be whole in the file all the same, for whoever reads that next. */

@@ -471,6 +471,11 @@ struct wrep_spoiled wrep_capture_spoiled(const struct wrep_capture *c)
 	return c->spoiled;
 }
 
+uint64_t wrep_capture_size(const struct wrep_capture *c)
+{
+	return c->chain.size;
+}
+
 uint64_t wrep_capture_uncommitted(struct wrep_capture *c, size_t len, uint64_t off)
 {
 	if (wrep_wal_chain_load(&c->chain) != 0 ||

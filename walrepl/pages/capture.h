@@ -89,6 +89,9 @@ struct wrep_spoiled wrep_capture_spoiled(const struct wrep_capture *c);
  * in the backing file. 0, or -errno: the caller stops the node. */
 int wrep_capture_write_failed(struct wrep_capture *c, uint64_t off);
 
+/* The size of the -wal in bytes, with the write that wrep_capture_write() has just accepted. */
+uint64_t wrep_capture_size(const struct wrep_capture *c);
+
 /* How much of the -wal would lie behind what is committed after a write of `len` bytes at `off`; 0
  * when the -wal cannot be read. */
 uint64_t wrep_capture_uncommitted(struct wrep_capture *c, size_t len, uint64_t off);
