@@ -515,8 +515,11 @@ static int resize_base(const struct wrep_overlay *o, int base_fd)
 {
 	const uint64_t end = o->base_size < o->size ? o->base_size : o->size;
 	const uint64_t end_unit = (end + UNIT_BYTES - 1) / UNIT_BYTES;
-	int rc = ftruncate(base_fd, (off_t)o->size) == 0 ? 0 : -errno;
+	int rc = 0;
 
+	/* ext4 does the work of a truncation even if the size stays. */
+	if (lseek(base_fd, 0, SEEK_END) != (off_t)o->size && ftruncate(base_fd, (off_t)o->size) != 0)
+		return -errno;
 	for (uint64_t off = o->visible; off < end && !rc;) {
 		const uint64_t written = next_unit(o, off / UNIT_BYTES, end_unit, true);
 
