@@ -5,19 +5,21 @@ import time
 from pathlib import Path
 
 import peers
+from application import FLOOR, application, cliffs
 from cluster_locks import locks
 from everyday import everyday, import_slope
 from harness import PROGRAM, Network, Node
 from idle import idle, idle_setup
 from places import DISK
 from site_load import load_site, start_sites
+from small_machine import small_machine
 from spread import ONE, STALL, THREE
 from stage import BASELINE, cpu_us, figures_of, resident_kib, succeed
 from unchanged import chown, reads, tree
 from usual import archive, usual, usual_import, usual_site
 from vacuum import vacuum
 
-FLOOR, TLS, LEADER = "the FUSE floor", "three nodes with TLS", "the leader of three"
+TLS, LEADER = "three nodes with TLS", "the leader of three"
 LINKS = {"no limit": None, "1 Gbit/s": "1gbit", "100 Mbit/s": "100mbit"}  # as tc writes them
 
 
@@ -265,4 +267,5 @@ def django(stage):
 
 PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
 PARTS += (everyday, import_slope, vacuum, idle, idle_setup, usual, usual_import, usual_site, archive)
+PARTS += (application, cliffs, small_machine)
 COSTS = {part.__name__: part for part in PARTS}

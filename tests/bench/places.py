@@ -32,11 +32,13 @@ def build(workspace, program, sources, *libraries):
     return output
 
 
+def system_sqlite():
+    """The linker's option for the system's SQLite."""
+    return "-lsqlite3" if Path("/usr/include/sqlite3.h").exists() else "-l:libsqlite3.so.0"
+
+
 def build_client(workspace):
-    installed = Path("/usr/include/sqlite3.h").exists()
-    return build(
-        workspace, "client", CLIENT_SOURCES, "-lsqlite3" if installed else "-l:libsqlite3.so.0"
-    )
+    return build(workspace, "client", CLIENT_SOURCES, system_sqlite())
 
 
 class OneNode:

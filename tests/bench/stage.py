@@ -35,11 +35,14 @@ class Stage:
     def three_nodes(self, prefix="n", options=(), **more):
         return Nodes(self.workspace, prefix, options, **more).start().cluster
 
-    def baseline_nodes(self):
-        nodes = Nodes(self.workspace, "base", ["--no-protect"])
+    def nodes_of(self, program, prefix, options, **more):
+        nodes = Nodes(self.workspace, prefix, options, **more)
         for node in nodes.cluster.nodes:
-            node.program = str(self.baseline)
+            node.program = str(program)
         return nodes.start().cluster
+
+    def baseline_nodes(self):
+        return self.nodes_of(self.baseline, "base", ["--no-protect"])
 
     def tls_nodes(self):
         nodes = Nodes(self.workspace, "tls", [])
@@ -80,10 +83,11 @@ class Stage:
 
 
 class Session:
-    """A job of jobs.py that answers each line."""
+    """A job of jobs.py, or of another program beside it, that answers each line."""
 
-    def __init__(self, workspace, *words):
-        self.process = subprocess.Popen(job_command(words), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    def __init__(self, workspace, *words, program="jobs.py", prefix=()):
+        command = [*prefix, *job_command(words, program)]
+        self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         workspace.children.append(self.process)
 
     def send(self, line):
@@ -97,8 +101,8 @@ class Session:
         return json.loads(line)
 
 
-def job_command(words):
-    return [PYTHON, "-B", str(SOURCES / "jobs.py"), *map(str, words)]
+def job_command(words, program="jobs.py"):
+    return [PYTHON, "-B", str(SOURCES / program), *map(str, words)]
 
 
 def succeed(*command):
@@ -128,6 +132,10 @@ def resident_kib(node):
 
 
 def cpu_us(node):
-    """The processor time of the daemon so far, with that of its ended threads."""
-    clock = ~node.process.pid << 3 | 2  # as clock_getcpuclockid(3) makes it
+    return process_cpu_us(node.process.pid)
+
+
+def process_cpu_us(pid):
+    """The processor time of the process so far, with that of its ended threads."""
+    clock = ~pid << 3 | 2  # as clock_getcpuclockid(3) makes it
     return time.clock_gettime_ns(clock) / 1000

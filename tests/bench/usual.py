@@ -9,7 +9,7 @@ from pathlib import Path
 
 from harness import PROGRAM, until
 from jobs import FILE_BYTES
-from places import DISK, Nodes
+from places import DISK
 from site_load import requests_per_second, start_sites
 from spread import THREE
 from stage import BASELINE, figures_of, succeed
@@ -27,10 +27,7 @@ def setup_options(stage, prefix, program=PROGRAM):
 
 
 def start_leader(stage, prefix="n", program=PROGRAM):
-    nodes = Nodes(stage.workspace, prefix, setup_options(stage, prefix, program))
-    for node in nodes.cluster.nodes:
-        node.program = str(program)
-    return nodes.start().cluster.wait_follows()
+    return stage.nodes_of(program, prefix, setup_options(stage, prefix, program)).wait_follows()
 
 
 def start_leaders(stage):

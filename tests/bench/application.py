@@ -1,0 +1,106 @@
+"""The parts of scripts/bench --costs about whole workloads, on the leader of three nodes with the options of `setup`.
+
+`application` compares ordinary workloads with the disk. `cliffs` changes one circumstance that must cost little.
+"""
+
+from collections.abc import Sequence
+from itertools import count
+from pathlib import Path
+
+from figures import Run
+from harness import PROGRAM, TOP, Cluster, over_io_uring
+from places import DISK, build, system_sqlite
+from spread import THREE
+from stage import BASELINE, Stage
+from turns import Place, by_turns, place_of
+from usual import setup_options
+
+FLOOR, DEVICE = "the FUSE floor", "--fuse-uring=off"
+RAILS_MMAP_SIZE = 128 << 20
+SPEEDTEST1 = TOP / "build" / "third-party" / "sqlite" / "upstream" / "speedtest1.c"
+NAMES = (f"{number}.db" for number in count())
+
+
+def start(stage: Stage, name: str, *options: str, program: Path = PROGRAM, prefixes: Sequence = ()) -> Cluster:
+    """`prefixes`: of each daemon's command. The first node leads."""
+    cluster = stage.nodes_of(program, name, [*setup_options(stage, name, program), *options], prefixes=prefixes)
+    assert cluster.wait_follows() is cluster.nodes[0], "another node leads"
+    return cluster
+
+
+def measure(stage: Stage, sides: dict[str, tuple[Place, Sequence[object]]], turns: int = 3) -> Run:
+    """As by_turns(), but gives each side a new database. An argument that is a Path gets the name of that database."""
+    named = {}
+    for side, (place, (workload, *words)) in sides.items():
+        name = next(NAMES)
+        named[side] = place, [workload, *(it / name if isinstance(it, Path) else it for it in (place.folder, *words))]
+    return by_turns(stage, named, stage.scaled(1, turns))
+
+
+def application(stage: Stage) -> None:
+    places = {DISK: Place(stage.disk, stage.disk), THREE: place_of(start(stage, "n").leader())}
+    floor = stage.floor()
+    places[FLOOR] = Place(floor, floor, stage.workspace.children[-1].pid)
+    if stage.baseline:
+        places[BASELINE] = place_of(start(stage, "base", program=stage.baseline).leader())
+    program = str(build(stage.workspace, "speedtest1", [SPEEDTEST1], "-w", system_sqlite()))
+    size, megabytes, requests = stage.scaled(1, 10), stage.scaled(1, 20), stage.scaled(10, 200)
+    works = {
+        "speedtest1, WAL": ["speedtest1", program, "wal", size],
+        "speedtest1, DELETE": ["speedtest1", program, "delete", size],
+        "a site with Rails' pragmas": ["site", megabytes, requests, "wal", RAILS_MMAP_SIZE],
+        "a connection for each read": ["requests", requests, "read"],
+        "a connection for each write": ["requests", requests, "write"],
+        f"a load of {megabytes} MB, WAL": ["load", megabytes, "wal"],
+        "a migration, WAL": ["rewrite", megabytes, "wal", "migration"],
+        "VACUUM, DELETE": ["rewrite", megabytes, "delete", "vacuum"],
+        "VACUUM INTO": ["rewrite", megabytes, "wal", "vacuum_into"],
+        "the backup API": ["rewrite", megabytes, "wal", "backup"],
+    }
+    for _ in stage.runs:
+        for words, work in works.items():
+            run = measure(stage, {name: (place, work) for name, place in places.items()})
+            stage.sheet.compare(f"{words}: time against {DISK}", run.get(THREE, "time"), run.get(DISK, "time"), "us")
+            for other in (name for name in places if name != THREE):
+                stage.sheet.compare(f"{words}: CPU against {other}", run.get(THREE, "cpu"), run.get(other, "cpu"), "us")
+
+
+def cold_reads(stage: Stage) -> None:
+    slow = ["env", f"LD_PRELOAD={build(stage.workspace, 'slow.so', ['slow_reads.c'], '-shared', '-fPIC')}"]
+    places = {DISK: Place(stage.disk, stage.disk, prefix=slow)}
+    places[THREE] = place_of(start(stage, "slow", prefixes=[slow, (), ()]).leader())
+    if over_io_uring():
+        places[DEVICE] = place_of(start(stage, "device", DEVICE, prefixes=[slow, (), ()]).leader())
+    megabytes, reads = stage.scaled(5, 60), stage.scaled(10, 200)
+    for _ in stage.runs:
+        run = measure(stage, {at: (it, ["cold_reads", megabytes, reads, it.backing]) for at, it in places.items()}, 5)
+        for other in (name for name in places if name != THREE):
+            words, figures = f"16 readers, 1 ms for a read: time against {other}", [run.get(at, "time") for at in (THREE, other)]
+            stage.sheet.compare(words, *figures, "us", at_most=2 if other == DISK else 1)
+            words, figures = f"a commit beside them: time against {other}", [run.get(at, "commit") for at in (THREE, other)]
+            stage.sheet.compare(words, *figures, "us", at_most=None if other == DISK else 1)
+
+
+def record_read_again(stage: Stage, words: str, place: Place, work: Sequence[object]) -> None:
+    run = measure(stage, {THREE: (place, work)})
+    figures = run.get(THREE, "read"), run.get(THREE, "bytes")
+    stage.sheet.compare(f"{words}: read again, against the database's size", *figures, "bytes", at_most=0.01)
+
+
+def cliffs(stage: Stage) -> None:
+    cluster = start(stage, "n")
+    leader, follower = place_of(cluster.leader()), place_of(cluster.followers()[0])
+    megabytes, requests = stage.scaled(2, 20), stage.scaled(10, 200)
+    for _ in stage.runs:
+        for mode in ("wal", "delete"):
+            sizes = {"with": RAILS_MMAP_SIZE, "without": 0}
+            run = measure(stage, {it: (leader, ["site", megabytes, requests, mode, sizes[it]]) for it in sizes}, 5)
+            words = f"Rails' mmap_size, {mode.upper()}: CPU against none"
+            stage.sheet.compare(words, run.get("with", "cpu"), run.get("without", "cpu"), "us", at_most=1.15)
+        record_read_again(stage, "a scan after auto_vacuum has shrunk the file", leader, ["scan_after_shrinking", megabytes])
+        run = measure(stage, {it: (leader, ["server", requests // 2, it]) for it in ("5000", "0")}, 5)
+        words = "5,000 idle sockets: the daemon's CPU against none"
+        stage.sheet.compare(words, run.get("5000", "daemon"), run.get("0", "daemon"), "us", at_most=1.1)
+        both = Place(leader.folder, leader.backing, follower.daemon)
+        record_read_again(stage, "a follower's scan after one changed row", both, ["scan_elsewhere", megabytes, follower.folder])
+    cold_reads(stage)
