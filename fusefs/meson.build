@@ -300,6 +300,7 @@ fusefs_sources = files(
   'node/json.c',
   'node/log.c',
   'node/marks.c',
+  'node/memory.c',
   'node/open_files.c',
   'node/origin.c',
   'node/outdated.c',

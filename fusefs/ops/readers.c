@@ -11,10 +11,12 @@
 #include "core/inode.h"
 #include "core/pending.h"
 #include "guarded.h"
+#include "node/memory.h"
 #include "scope.h"
 
 #define READERS_MAX 64
 #define IDLE_NS (2 * RLOG_NS_PER_S)
+#define UNIT_BYTES (UINT64_C(2) << 20) /* the kernel caches in units of up to this size */
 
 static struct {
 	pthread_mutex_t lock; /* a leaf */
@@ -30,15 +32,31 @@ static struct {
 
 static _Thread_local bool is_reader;
 static fsd_read_handler *_Atomic handler;
+static _Atomic uint64_t twice_cached_bytes; /* of each file */
 
 void fsd_readers_init(fsd_read_handler *read_handler)
 {
 	handler = read_handler;
+	twice_cached_bytes = fsd_memory_limit() / 8;
+}
+
+/* The kernel caches a file for the mount, and again for the backing file. In a large file the second copy would displace the
+ * first. So a read that ends a unit drops the backing file's unit before that one, which no read ahead needs any more. Returns
+ * that unit's offset, or 0 for none. */
+static uint64_t unit_to_drop(size_t size, uint64_t off)
+{
+	const uint64_t end = (off + size) / UNIT_BYTES * UNIT_BYTES;
+
+	return end > off && end > twice_cached_bytes + 2 * UNIT_BYTES ? end - 2 * UNIT_BYTES : 0;
 }
 
 static void serve(struct fsd_pend *pend)
 {
+	const uint64_t unit = unit_to_drop(pend->size, pend->off);
+
 	if (fsd_enter_as(pend->fs, pend->req, false)) {
+		if (unit)
+			wrep_file_uncache(pend->handle->inode->file, UNIT_BYTES, unit);
 		wrep_file_prefetch(pend->handle->inode->file, pend->size, pend->off);
 		fsd_leave(pend->fs);
 	}
@@ -107,7 +125,8 @@ bool fsd_readers_take(fuse_req_t req, size_t size, off_t off, const struct fuse_
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
 	struct fsd_pend *pend;
 
-	if (is_reader || wrep_file_is_cached(handle->inode->file, size, (uint64_t)off))
+	if (is_reader || (!unit_to_drop(size, (uint64_t)off) &&
+			  wrep_file_is_cached(handle->inode->file, size, (uint64_t)off)))
 		return false;
 	pend = fsd_pend_new(req, &(struct fsd_pend){.ino = handle->inode->id,
 						    .handle = handle,

@@ -20,8 +20,8 @@ typedef void fsd_read_handler(fuse_req_t req, fuse_ino_t ino, size_t size, off_t
 /* Sets the handler that readers run. [the INIT request] */
 void fsd_readers_init(fsd_read_handler *read_handler);
 
-/* Hands the READ of `size` bytes at `off` to a reader if it would wait for the disk. False: the caller serves it, also for lack
- * of memory or threads. [any thread, after fsd_enter()] */
+/* Hands the READ of `size` bytes at `off` to a reader if it would wait for the disk, or drops a part of the backing file from
+ * the cache. False: the caller serves it, also for lack of memory or threads. [any thread, after fsd_enter()] */
 bool fsd_readers_take(fuse_req_t req, size_t size, off_t off, const struct fuse_file_info *fi);
 
 /* Takes no more requests, and waits until all that were taken have their replies. [main thread, before the session ends] */

@@ -3,6 +3,7 @@
  * A read holds db->lock while it goes through an overlay, or checks a page or frame of which it has only a part. So the wait must
  * come first. The bytes that are read here are thrown away: only wrep_file_read() serves any.
  */
+#include <fcntl.h>
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/uio.h>
@@ -72,4 +73,11 @@ bool wrep_file_is_cached(struct wrep_file *f, size_t len, uint64_t off)
 void wrep_file_prefetch(struct wrep_file *f, size_t len, uint64_t off)
 {
 	touch_sources(f, len, off, 0);
+}
+
+void wrep_file_uncache(struct wrep_file *f, size_t len, uint64_t off)
+{
+	f = wrep_file_now(f);
+	if (f->kind == WREP_DB)
+		posix_fadvise(f->fd, (off_t)off, (off_t)len, POSIX_FADV_DONTNEED);
 }

@@ -481,6 +481,8 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 bool wrep_file_is_cached(struct wrep_file *f, size_t len, uint64_t off);
 /* Brings that into the cache. It waits for the disk under no lock, and leaves errors for the read to find. */
 void wrep_file_prefetch(struct wrep_file *f, size_t len, uint64_t off);
+/* Asks the kernel to drop those bytes of the backing file from its cache, except of a side file. It may wait for the disk. */
+void wrep_file_uncache(struct wrep_file *f, size_t len, uint64_t off);
 
 /* All of `buf` or nothing. A write that completes a transaction is held back: WREP_PENDING, and
  * `done` once Raft has decided: 0 when committed; -EIO when refused or unknown; -ENOSPC. The bytes
