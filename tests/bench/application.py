@@ -1,6 +1,6 @@
 """The parts of scripts/bench --costs about whole workloads, on the leader of three nodes with the options of `setup`.
 
-`application` compares ordinary workloads with the disk. `cliffs` changes one circumstance that must cost little.
+`application` and `cold_scan` compare ordinary workloads with the disk. `cliffs` changes one circumstance that must cost little.
 """
 
 from collections.abc import Sequence
@@ -11,9 +11,9 @@ from figures import Run
 from harness import PROGRAM, TOP, Cluster, over_io_uring
 from places import DISK, build, system_sqlite
 from spread import THREE
-from stage import BASELINE, Stage
+from stage import Stage
 from turns import Place, by_turns, place_of
-from usual import setup_options
+from usual import setup_options, start_leaders
 
 FLOOR, DEVICE = "the FUSE floor", "--fuse-uring=off"
 RAILS_MMAP_SIZE = 128 << 20
@@ -21,9 +21,9 @@ SPEEDTEST1 = TOP / "build" / "third-party" / "sqlite" / "upstream" / "speedtest1
 NAMES = (f"{number}.db" for number in count())
 
 
-def start(stage: Stage, name: str, *options: str, program: Path = PROGRAM, prefixes: Sequence = ()) -> Cluster:
+def start(stage: Stage, name: str, *options: str, prefixes: Sequence = ()) -> Cluster:
     """`prefixes`: of each daemon's command. The first node leads."""
-    cluster = stage.nodes_of(program, name, [*setup_options(stage, name, program), *options], prefixes=prefixes)
+    cluster = stage.nodes_of(PROGRAM, name, [*setup_options(stage, name), *options], prefixes=prefixes)
     assert cluster.wait_follows() is cluster.nodes[0], "another node leads"
     return cluster
 
@@ -37,12 +37,14 @@ def measure(stage: Stage, sides: dict[str, tuple[Place, Sequence[object]]], turn
     return by_turns(stage, named, stage.scaled(1, turns))
 
 
+def start_places(stage: Stage) -> dict[str, Place]:
+    leaders = start_leaders(stage)
+    return {DISK: Place(stage.disk, stage.disk)} | {name: place_of(leader) for name, leader in leaders.items()}
+
+
 def application(stage: Stage) -> None:
-    places = {DISK: Place(stage.disk, stage.disk), THREE: place_of(start(stage, "n").leader())}
-    floor = stage.floor()
+    places, floor = start_places(stage), stage.floor()
     places[FLOOR] = Place(floor, floor, stage.workspace.children[-1].pid)
-    if stage.baseline:
-        places[BASELINE] = place_of(start(stage, "base", program=stage.baseline).leader())
     program = str(build(stage.workspace, "speedtest1", [SPEEDTEST1], "-w", system_sqlite()))
     size, megabytes, requests = stage.scaled(1, 10), stage.scaled(1, 20), stage.scaled(10, 200)
     works = {
@@ -63,6 +65,18 @@ def application(stage: Stage) -> None:
             stage.sheet.compare(f"{words}: time against {DISK}", run.get(THREE, "time"), run.get(DISK, "time"), "us")
             for other in (name for name in places if name != THREE):
                 stage.sheet.compare(f"{words}: CPU against {other}", run.get(THREE, "cpu"), run.get(other, "cpu"), "us")
+
+
+def cold_scan(stage: Stage) -> None:
+    places, megabytes = start_places(stage), stage.scaled(2, 100)
+    by_turns(stage, {at: (it, ["load", it.folder / "cold.db", megabytes, "wal"]) for at, it in places.items()}, 1)
+    sides = {at: (it, ["reads", it.folder / "cold.db", "scan", 1, it.backing / "cold.db"]) for at, it in places.items()}
+    for _ in stage.runs:
+        run = by_turns(stage, sides, stage.scaled(1, 8))
+        for other in (name for name in places if name != THREE):
+            for figure, words in (("time", "time"), ("cpu", "CPU")):
+                figures = run.get(THREE, figure), run.get(other, figure)
+                stage.sheet.compare(f"a cold scan of {megabytes} MB: {words} against {other}", *figures, "us")
 
 
 def cold_reads(stage: Stage) -> None:

@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 import peers
-from application import FLOOR, application, cliffs
+from application import FLOOR, application, cliffs, cold_scan
 from cluster_locks import locks
 from everyday import everyday, import_slope
 from harness import PROGRAM, Network, Node
@@ -267,5 +267,5 @@ def django(stage):
 
 PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
 PARTS += (everyday, import_slope, vacuum, idle, idle_setup, usual, usual_import, usual_site, archive)
-PARTS += (application, cliffs, small_machine)
+PARTS += (application, cold_scan, cliffs, small_machine)
 COSTS = {part.__name__: part for part in PARTS}

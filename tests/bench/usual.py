@@ -15,7 +15,7 @@ from spread import THREE
 from stage import BASELINE, figures_of, succeed
 
 OPTIONS = ["--mode=single", "--election-timeout=2500"]  # and a secret, which turns on TLS
-SLOWER_AT_MOST = 1.05  # than the baseline
+SLOWER_AT_MOST, STATEMENT_SLOWER_AT_MOST = 1.05, 1.03  # than the baseline
 DAY_S = 86400
 
 
@@ -56,8 +56,8 @@ def by_turns(words, places, turns, measure):
     return figures_of(words, {place: {"median": statistics.median(its)} for place, its in values.items()})
 
 
-def compare(stage, words, run, unit="us"):
-    limit = {"at_most": SLOWER_AT_MOST} if unit == "us" else {"at_least": round(1 / SLOWER_AT_MOST, 3)}
+def compare(stage, words, run, unit="us", most=SLOWER_AT_MOST):
+    limit = {"at_most": most} if unit == "us" else {"at_least": round(1 / most, 3)}
     for other, target in ({DISK: {}} | ({BASELINE: limit} if stage.baseline else {})).items():
         figures = run.get(THREE, "median"), run.get(other, "median")
         stage.sheet.compare(f"after setup, {words}: against {other}", *figures, unit, **target)
@@ -77,7 +77,7 @@ def usual(stage):
     }
     for _ in stage.runs:
         for words, options in works.items():
-            compare(stage, words, stage.measure(options, places))
+            compare(stage, words, stage.measure(options, places), most=STATEMENT_SLOWER_AT_MOST)
     measure_files(stage, leaders)  # last, because later snapshots have to sync its files
 
 
