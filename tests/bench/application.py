@@ -95,10 +95,10 @@ def cold_reads(stage: Stage) -> None:
             stage.sheet.compare(words, *figures, "us", at_most=None if other == DISK else 1)
 
 
-def record_read_again(stage: Stage, words: str, place: Place, work: Sequence[object]) -> None:
+def record_read_again(stage: Stage, words: str, place: Place, work: Sequence[object], **target: float) -> None:
     run = measure(stage, {THREE: (place, work)})
     figures = run.get(THREE, "read"), run.get(THREE, "bytes")
-    stage.sheet.compare(f"{words}: read again, against the database's size", *figures, "bytes", at_most=0.01)
+    stage.sheet.compare(f"{words}: read again, against the database's size", *figures, "bytes", **target)
 
 
 def cliffs(stage: Stage) -> None:
@@ -116,5 +116,6 @@ def cliffs(stage: Stage) -> None:
         words = "5,000 idle sockets: the daemon's CPU against none"
         stage.sheet.compare(words, run.get("5000", "daemon"), run.get("0", "daemon"), "us", at_most=1.1)
         both = Place(leader.folder, leader.backing, follower.daemon)
-        record_read_again(stage, "a follower's scan after one changed row", both, ["scan_elsewhere", megabytes, follower.folder])
+        work = ["scan_elsewhere", megabytes, follower.folder]
+        record_read_again(stage, "a follower's scan after one changed row", both, work, at_most=0.01)
     cold_reads(stage)
