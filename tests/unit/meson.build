@@ -32,6 +32,7 @@ unit_tests = {
   'test_fusefs_paths': [fusefs],
   'test_fusefs_pending': [fusefs, threads],
   'test_fusefs_placement': [fusefs],
+  'test_fusefs_unclaimed': [fusefs],
   'test_fusefs_process': [fusefs, threads],
   'test_fusefs_quantity': [fusefs],
   'test_fusefs_deadlines': [fusefs],

@@ -636,7 +636,7 @@ json_t *fsd_application_json(const struct fsd *fs, const struct rlog_status *sta
 			json_object_set_new(entry, "has_clients",
 					    json_boolean(m->id == with_clients));
 			json_object_set_new(entry, "claim_failed",
-					    fsd_flag_at(unclaimed, fsd_text_at(entry, "node"))
+					    fsd_at(unclaimed, fsd_text_at(entry, "node"))
 						    ? json_string(when)
 						    : json_null());
 			json_array_append_new(list, entry);

@@ -65,23 +65,38 @@ static json_t *stored_unclaimed(const struct fsd *fs)
 	return stored ? stored : json_object();
 }
 
+void fsd_clients_note_claim(json_t *unclaimed, const json_t *claim, uint64_t leader, uint64_t home)
+{
+	json_auto_t *id = fsd_hex_json(8, leader);
+	const char *own = json_string_value(id), *node;
+	const bool ends_outage = fsd_flag_at(unclaimed, own) || fsd_flag_at(claim, "failed_first");
+	json_t *mark;
+	void *next;
+
+	if (fsd_string_at(claim, "failure") && home != leader) {
+		if (!fsd_at(unclaimed, own))
+			json_object_set_new(unclaimed, own, json_true());
+		json_object_set_new(unclaimed, "home", fsd_hex_json(8, home));
+	}
+	if (!fsd_flag_at(claim, "succeeded"))
+		return;
+	if (ends_outage || !fsd_says_at(unclaimed, "home", own))
+		json_object_del(unclaimed, "home");
+	json_object_del(unclaimed, own);
+	json_object_foreach_safe(unclaimed, next, node, mark)
+		if (json_is_true(mark) && ends_outage)
+			json_object_del(unclaimed, node);
+		else if (json_is_true(mark))
+			json_object_set_new(unclaimed, node, json_string("alone"));
+}
+
 json_t *fsd_clients_unclaimed(const struct fsd *fs, const struct rlog_status *status)
 {
 	const uint64_t home = fsd_clients_machine(fs);
 	json_auto_t *claim = home ? leaders_fact(status, "claim") : NULL;
-	json_auto_t *id = fsd_hex_json(8, status->view.leader_id);
-	const char *leader = json_string_value(id);
-	const bool works = fsd_flag_at(claim, "succeeded");
 	json_t *all = stored_unclaimed(fs);
 
-	if (works && (fsd_flag_at(all, leader) || fsd_flag_at(claim, "failed_first"))) {
-		json_object_clear(all);
-	} else if (works && !fsd_says_at(all, "home", leader)) {
-		json_object_del(all, "home");
-	} else if (fsd_string_at(claim, "failure") && home != status->view.leader_id) {
-		json_object_set_new(all, leader, json_true());
-		json_object_set_new(all, "home", fsd_hex_json(8, home));
-	}
+	fsd_clients_note_claim(all, claim, status->view.leader_id, home);
 	return all;
 }
 
@@ -276,7 +291,7 @@ json_t *fsd_clients_doubt(const struct fsd *fs, const struct rlog_status *status
 	     json_object_size(all) && m < status->members + status->member_count; m++) {
 		json_auto_t *id = fsd_hex_json(8, m->id);
 
-		if (!fsd_flag_at(all, json_string_value(id)) || (!is_home && m->id != to) ||
+		if (!fsd_at(all, json_string_value(id)) || (!is_home && m->id != to) ||
 		    !fsd_clients_are_claimed(status))
 			continue;
 		snprintf(

@@ -8,7 +8,8 @@
  *   - after a minute, if there is neither a URL nor a floating address to try.
  *
  * The setting "unclaimed" is {NODE: true, ..., "home": NODE}. It names the members that have led without the clients while their
- * command failed, until a command that has failed succeeds, or is removed. "home" is where the clients have stayed since.
+ * command failed. If the next command to succeed has failed too, the provider was at fault, and they are forgiven. Otherwise `true`
+ * becomes "alone", which only that member's own success ends, or the command's removal. "home" is where the clients have stayed since.
  * A success there proves nothing about a move, because the provider has nothing to do.
  *
  * Every member writes both, because a leader of release 0.9.0 does not.
@@ -32,6 +33,9 @@ uint64_t fsd_clients_machine(const struct fsd *fs);
 /* Notes that the clients reach member `id`, if the cluster has ever had a claim. Returns as fsd_setting_set(). [any thread that may
  * wait] */
 int fsd_clients_place(struct fsd *fs, uint64_t id);
+
+/* Updates a value of "unclaimed" by the fact `claim` of member `leader`, which may be NULL. Member `home` has the clients. */
+void fsd_clients_note_claim(json_t *unclaimed, const json_t *claim, uint64_t leader, uint64_t home);
 
 /* The current value of "unclaimed", as a new object. It includes what the leader's fact is about to change. */
 json_t *fsd_clients_unclaimed(const struct fsd *fs, const struct rlog_status *status);
