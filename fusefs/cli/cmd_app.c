@@ -67,8 +67,11 @@ static int await_start(const char *mountpoint, uint64_t timeout_ms)
 {
 	const enum fsd_arrival arrival = fsd_arrival_await(mountpoint, false, timeout_ms);
 
-	if (arrival == FSD_ARRIVAL_RUNS)
+	if (arrival == FSD_ARRIVAL_RUNS) {
 		puts("the application runs");
+		fflush(stdout);
+		fsd_arrival_await_claim(mountpoint, NULL, timeout_ms);
+	}
 	if (arrival == FSD_ARRIVAL_UNSUPERVISED)
 		fsd_complain(
 			"warning: the application stays down until you start its 'dqlitefs run' on every node");

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include "address/address.h"
 #include "cli/command.h"
+#include "client/arrival.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/members.h"
@@ -51,6 +52,8 @@ int fsd_cmd_transfer(int argc, char **argv)
 		return FSD_EXIT_FAILED;
 	if (to && !(member = fsd_members_ask(mount.source, to, &status)))
 		return FSD_EXIT_FAILED;
+	if (!status)
+		status = fsd_client_ask(mount.source, fsd_client_brief_status());
 	fsd_address_outlast_login();
 	/* An operator who names both the node and the time may have moved the clients' address by hand. */
 	is_forced = to && has_keep && keep_ms && has_claim_failed(status);
@@ -63,14 +66,15 @@ int fsd_cmd_transfer(int argc, char **argv)
 							 member, "force", is_forced));
 	if (!answer)
 		return FSD_EXIT_FAILED;
-	if (!status)
-		status = fsd_client_ask(mount.source, fsd_client_brief_status());
 	leader = json_object_get(answer, "leader");
 	if (json_is_object(leader))
 		printf("leader %s at %s\n", fsd_client_text(leader, "node", node),
 		       FSD_MEMBER_SHOWN(status, leader));
 	else
 		printf("handed over; the leader is not known yet: see 'dqlitefs status'\n");
+	fflush(stdout);
+	if (json_is_object(leader) && fsd_member_facts(status, fsd_at(status, "leader"), "claim"))
+		fsd_arrival_await_claim(path, leader, FSD_ARRIVAL_TIMEOUT_MS);
 	json_decref(answer);
 	return 0;
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 #include "client/client.h"
+#include "client/members.h"
 #include "conditions/inquiry.h"
 #include "conditions/prospects.h"
 #include "node/instance.h"
@@ -13,6 +14,7 @@
 #define EXPLAIN_MS 3000
 /* A report can be this old. And without a health check, even an application that ends at once runs for a moment. */
 #define STEADY_MS FSD_APP_REPORT_MS
+#define CLAIM_BEGINS_MS 5000 /* after a move */
 #define FAILURES_MAX 2 /* on each node */
 
 struct summary {
@@ -170,4 +172,36 @@ enum fsd_arrival fsd_arrival_await(const char *mountpoint, bool elsewhere, uint6
 
 	fsd_query_close(&q);
 	return arrival;
+}
+
+void fsd_arrival_await_claim(const char *mountpoint, const json_t *moved_to, uint64_t timeout_ms)
+{
+	const uint64_t begin_ms = rlog_clock_ms();
+	char cause[FSD_SHOWN_SIZE] = "has not succeeded";
+	json_auto_t *first = NULL;
+	struct fsd_query q;
+
+	for (bool waits = !fsd_query_open(&q, mountpoint); waits; usleep(LOOK_US)) {
+		json_auto_t *status = fsd_query_ask(&q, fsd_client_brief_status());
+		const json_t *node, *claim;
+
+		first = first ? first : json_incref(status);
+		node = moved_to ? moved_to : fsd_at(first, "leader");
+		claim = fsd_member_facts(status, node, "claim");
+		if (fsd_flag_at(claim, "succeeded") ||
+		    fsd_flag_at(fsd_entry_about(fsd_at(status, "application"), node),
+				"has_clients") ||
+		    (!moved_to && !fsd_member_facts(first, node, "claim")))
+			break;
+		if (fsd_string_at(claim, "last_failure"))
+			fsd_client_text(claim, "last_failure", cause);
+		waits = !fsd_string_at(claim, "failure") &&
+			rlog_clock_ms() < begin_ms + (claim ? timeout_ms : CLAIM_BEGINS_MS);
+		if (!waits)
+			fsd_complain(
+				"warning: clients have not followed: the --claim command %s on %s, so the application may move again; see: dqlitefs status %s",
+				cause, FSD_MEMBER_SHOWN(first, node),
+				FSD_DIRECTORY_WORD(q.mount.mountpoint));
+	}
+	fsd_query_close(&q);
 }

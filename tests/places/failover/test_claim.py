@@ -5,6 +5,7 @@ import shlex
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import debian
 import former
@@ -409,12 +410,28 @@ def test_transfer_with_keep_follows_an_address_that_was_moved_by_hand(first, mac
     assert is_served(first) and not first.pid()
 
 
-def test_transfer_with_keep_is_an_ordinary_move_until_a_claim_has_failed(first, machines, provider):
+def test_app_exec_and_the_strict_check_say_that_clients_have_not_followed(first, machines, provider):
     standby = form_served(first, machines)
+    provider.refused = {2}
+    with ThreadPoolExecutor() as pool:
+        said = pool.submit(standby.machine.sh, f"dqlitefs app exec {first.quoted} -- true 2>&1")
+        wait("a call has failed", lambda: claim_of(standby).get("last_failure"))
+        assert "[claim-failed]" in standby.machine.run(f"dqlitefs status {first.quoted} --check=strict").out
+        assert "clients have not followed: the --claim command exited with 22" in said.result()
+    wait("it is back with the clients", lambda: is_served(first) and claim_of(first).get("succeeded"))
+    refusal = standby.machine.run(f"dqlitefs transfer {first.quoted} --to m3")
+    refused(refusal, f"'dqlitefs drill {first.quoted}' moves the application to another")
+    first.machine.sh(f"dqlitefs drill {first.quoted}")
+    assert provider.server == 3 and "10.0.0.2" in conditions(first)["standby-failed"]
+    assert "warning" not in first.machine.sh(f"dqlitefs transfer {first.quoted} --to m1 2>&1") and provider.server == 1
+
+
+def test_transfer_with_keep_is_an_ordinary_move_until_a_claim_has_failed(first, machines, provider):
+    form_served(first, machines)
     transfer = f"dqlitefs transfer {first.quoted} --to m2 --keep 1"
     provider.refused = {2}
-    assert "by hand" not in first.machine.sh(f"{transfer} 2>&1")
-    wait("its claim fails", lambda: claim_of(standby).get("last_failure"))
+    said = first.machine.sh(f"{transfer} 2>&1")
+    assert "by hand" not in said and "clients have not followed: the --claim command exited with 22" in said, said
     wait("it is back with the clients", lambda: is_served(first))
     assert "only if you have moved the address by hand" in first.machine.sh(f"{transfer} 2>&1")
 
