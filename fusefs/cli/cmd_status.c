@@ -29,7 +29,7 @@ static int watch(struct fsd_query *q, bool as_json)
 		if (as_json)
 			print_json(status, 0);
 		else
-			fsd_status_print(status);
+			fsd_status_print(status, q->mount.mountpoint);
 		json_decref(status);
 		if (!on_terminal && !as_json)
 			putchar('\n');
@@ -49,7 +49,7 @@ static int print_once(struct fsd_query *q, bool as_json)
 	if (as_json)
 		print_json(status, 2);
 	else
-		fsd_status_print(status);
+		fsd_status_print(status, q->mount.mountpoint);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
 }
 

@@ -6,7 +6,7 @@
 #include "client/conditions.h"
 
 /* Prints a judged status for people. */
-void fsd_status_print(json_t *status);
+void fsd_status_print(json_t *status, const char *mountpoint);
 
 /* The node's judged status, which is partial if the node hangs. NULL after an error message. */
 json_t *fsd_status_ask(struct fsd_query *q, bool is_brief);

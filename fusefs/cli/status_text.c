@@ -5,6 +5,7 @@
 #include "client/health.h"
 #include "client/members.h"
 #include "conditions/takeover.h"
+#include "node/instance.h"
 #include "node/json.h"
 
 /* ---- delegations -------------------------------------------------------------------------------- */
@@ -517,7 +518,7 @@ static void print_last_run(const json_t *machine)
 		printf("; no run there is recorded");
 }
 
-static void print_tour(json_t *tour)
+static void print_tour(json_t *tour, const char *mountpoint)
 {
 	char text[FSD_SHOWN_SIZE];
 
@@ -529,7 +530,8 @@ static void print_tour(json_t *tour)
 		printf("tour     %s %s ago", fsd_flag_at(tour, "last.passed") ? "passed" : "failed",
 		       fsd_age_text(fsd_number_at(tour, "last.at"), text));
 	else
-		printf("tour     none yet ('dqlitefs drill --all' tries every standby)");
+		printf("tour     none yet ('dqlitefs drill %s --all' tries every standby)",
+		       fsd_shown(FSD_DIRECTORY_WORD(mountpoint), text));
 	if (!fsd_flag_at(tour, "under_way") && fsd_says_at(tour, "last.name", "stays"))
 		printf(", but the URL's name did NOT follow the application");
 	if (fsd_text_at(tour, "schedule")[0])
@@ -556,7 +558,7 @@ static void print_url(json_t *url)
 	       fsd_client_text(url, "cause", cause));
 }
 
-static void print_application(json_t *status)
+static void print_application(json_t *status, const char *mountpoint)
 {
 	const json_t *nodes = json_object_get(status, "application");
 	char state[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
@@ -580,7 +582,7 @@ static void print_application(json_t *status)
 		putchar('\n');
 	}
 	print_url(fsd_at(status, "url"));
-	print_tour(fsd_at(status, "tour"));
+	print_tour(fsd_at(status, "tour"), mountpoint);
 }
 
 /* Prints "failover ready", or names the standbys that could not take over. One is enough, but "ready" would contradict the rest. */
@@ -617,14 +619,14 @@ static void print_conditions(json_t *status)
 		fsd_condition_print(status, entry);
 }
 
-void fsd_status_print(json_t *status)
+void fsd_status_print(json_t *status, const char *mountpoint)
 {
 	if (!json_object_get(status, "members")) { /* a partial status may have nothing else */
 		print_conditions(status);
 		return;
 	}
 	print_node(status);
-	print_application(status);
+	print_application(status, mountpoint);
 	print_processes(json_object_get(status, "restart"), "restart",
 			"still uses a previous mount");
 	print_revoked(json_object_get(status, "revoked"));

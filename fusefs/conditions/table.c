@@ -592,7 +592,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "the command that brings clients to the leader fails",
 	 .remedy =
 		 "check the provider and the token, or give 'dqlitefs setup' another --claim; the leader keeps trying, and logs the command's output; "
-		 "if you have moved the address by hand, follow it with 'dqlitefs transfer --to NODE --keep SECONDS'",
+		 "if you have moved the address by hand, follow it with 'dqlitefs transfer {dir} --to NODE --keep 1'",
 	 .command = "journalctl -n 50 -u dqlitefs-run@{instance}"},
 	{.name = "url-down",
 	 .find = fsd_find_url_down,

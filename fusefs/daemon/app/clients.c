@@ -275,7 +275,7 @@ json_t *fsd_clients_refusal(const struct fsd *fs, const struct rlog_status *stat
 	return json_sprintf(
 		"the --claim command %s on the leader, so clients would not follow a move: check the "
 		"provider and the token; to move without the clients, run there: dqlitefs drain %s --force; "
-		"if you have moved the address by hand, follow it with: dqlitefs transfer %s --to NODE --keep SECONDS",
+		"if you have moved the address by hand, follow it with: dqlitefs transfer %s --to NODE --keep 1",
 		failure ? failure : "has failed", json_string_value(directory),
 		json_string_value(directory));
 }
@@ -290,17 +290,18 @@ json_t *fsd_clients_doubt(const struct fsd *fs, const struct rlog_status *status
 	for (const struct rlog_member *m = status->members;
 	     json_object_size(all) && m < status->members + status->member_count; m++) {
 		json_auto_t *id = fsd_hex_json(8, m->id);
+		const char *directory = FSD_DIRECTORY_WORD(fs->mountpoint);
 
 		if (!fsd_at(all, json_string_value(id)) || (!is_home && m->id != to) ||
 		    !fsd_clients_are_claimed(status))
 			continue;
 		snprintf(
 			text, sizeof(text),
-			"the --claim command failed on %s when that last led, so clients would not follow a "
-			"move: check the provider and the token there, and prove the repair with 'dqlitefs drill "
-			"%.300s --all'; to move without the clients, use 'drain --force' or 'transfer --to NODE "
-			"--keep SECONDS'",
-			m->address, FSD_DIRECTORY_WORD(fs->mountpoint));
+			"the --claim command failed on %s when that last led, so clients may not follow a move: "
+			"check the provider and the token there, and prove the repair with 'dqlitefs drill %.300s "
+			"--all'; if only that machine is at fault, 'dqlitefs drill %.300s' moves the application to "
+			"another; to move without the clients, run on the leader: dqlitefs drain %.300s --force",
+			m->address, directory, directory, directory);
 		return fsd_bytes_json(text);
 	}
 	return NULL;

@@ -398,11 +398,13 @@ def test_transfer_with_keep_follows_an_address_that_was_moved_by_hand(first, mac
     provider.state = "fails"
     provider.assign(2)
     wait("the failure lasts", lambda: "claim-failed" in conditions(standby))
-    assert "--to NODE --keep SECONDS" in standby.machine.run(f"dqlitefs status {first.quoted}").out
+    remedy = f"dqlitefs transfer {first.quoted} --to NODE --keep 1"
+    said = standby.machine.run(f"dqlitefs status {first.quoted}").out
+    assert remedy in said and f"'dqlitefs drill {first.quoted} --all' tries" in said, said
     transfer = f"dqlitefs transfer {first.quoted} --to m2"
     for options in "", "--keep 0":
-        refused(standby.machine.run(f"{transfer} {options}"), "--to NODE --keep SECONDS")
-    standby.machine.sh(f"{transfer} --keep 1")
+        refused(standby.machine.run(f"{transfer} {options}"), remedy)
+    standby.machine.sh(remedy.replace("NODE", "m2"))
     wait("it is with the clients", lambda: is_served(first))
     node = standby.status()["node"]
     wait("its claim fails too", lambda: standby.status()["facts"][node]["claim"].get("failure"))

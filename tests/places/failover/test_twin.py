@@ -372,7 +372,7 @@ class History:
     def drain_without_provider(self):
         self._await_spare_node(self.serving)
         with self._without_provider():
-            if "clients would not follow" not in self.serving.run("dqlitefs drain").err:
+            if "not follow a move" not in self.serving.run("dqlitefs drain").err:
                 self._find("the drain was not refused")
 
     def reboot_without_provider(self):
