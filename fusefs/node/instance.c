@@ -45,7 +45,9 @@ const char *fsd_directory_name(const char *path, char name[PATH_MAX])
 	    snprintf(name, PATH_MAX, FSD_UNITS_ETC "/setup/%s.json", FSD_UNITS_INSTANCE(path)) <
 		    PATH_MAX)
 		record = json_load_file(name, 0, NULL);
-	all = fsd_says_at(record, "stage", "moved") ? fsd_text_at(record, "directories") : "";
+	all = fsd_text_at(record, "directories");
+	if (fsd_says_at(record, "stage", "planned") || fsd_says_at(record, "stage", "moving"))
+		all = "";
 	snprintf(name, PATH_MAX, "%.*s", (int)strcspn(all, "\n"), all);
 	return name[0] ? name : path;
 }

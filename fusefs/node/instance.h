@@ -19,7 +19,7 @@ const char *fsd_units_instance(const char *path, char out[FSD_UNITS_INSTANCE_SIZ
  * out of memory. */
 char *fsd_units_word(const char *kind, const char *path);
 
-/* The mount point as its operator knows it. A common one gives way to the first of its directories, if setup has finished and its
+/* The mount point as its operator knows it. A common one gives way to the first of its directories, once setup has moved them, if its
  * record is readable. Returns `name` or `path`. The macro's result lasts until the end of the block. */
 #define FSD_DIRECTORY_NAME(path) fsd_directory_name(path, (char[PATH_MAX]){0})
 const char *fsd_directory_name(const char *path, char name[PATH_MAX]);

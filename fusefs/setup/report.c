@@ -11,6 +11,7 @@
 #include "conditions/uses.h"
 #include "node/reach.h"
 #include "setup/base/files.h"
+#include "setup/base/machine.h"
 #include "setup/base/result.h"
 #include "setup/base/warnings.h"
 #include "setup/binds/state.h"
@@ -313,8 +314,11 @@ const char *fsd_report_ways_out(const struct fsd_job *job)
 	case FSD_STAGE_EXPORTING:
 		if (job->request->undoes)
 			return fsd_setup_text(
-				"The undo has deleted no data, but the application may be stopped here.\n"
+				"The undo has deleted no data%s.\n"
 				"Remove the cause above, and repeat it. To keep the setup instead:  %s\n",
+				fsd_machine_unit_is_on(fsd_service_unit(job, FSD_UNIT_RUN))
+					? ""
+					: ", but the application may be stopped here",
 				setup);
 		return fsd_setup_text(
 			"Nothing is lost%s.\nTo finish the setup:  %s\nTo undo it:           %s --undo\n"

@@ -10,6 +10,7 @@
 #include "address/address.h"
 #include "client/cli.h"
 #include "client/client.h"
+#include "node/instance.h"
 #include "node/paths.h"
 #include "scope.h"
 #include "setup/base/interrupt.h"
@@ -93,7 +94,7 @@ static bool may_build(struct fsd_job *job)
 		       fsd_setup_fail(
 			       "this machine has left the cluster of %s: join it again with "
 			       "--join, or run '%s --undo --force' before you start a new one",
-			       job->mountpoint, setup);
+			       FSD_DIRECTORY_NAME(job->mountpoint), setup);
 	return job->stage <= FSD_STAGE_MOVED ||
 	       fsd_setup_fail("an undo has not finished: run '%s --undo' first", setup);
 }

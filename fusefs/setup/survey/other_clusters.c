@@ -5,6 +5,7 @@
 #include <glob.h>
 #include <string.h>
 #include "node/addr.h"
+#include "node/instance.h"
 #include "node/paths.h"
 #include "setup/data/places.h"
 #include "setup/units/application.h"
@@ -79,7 +80,7 @@ static bool check_application(const struct fsd_job *job, const struct fsd_plan *
 		if (has_left(other))
 			return fsd_setup_fail(
 				"an undone setup still keeps %s from starting on this machine. To end that, run on it: dqlitefs setup %s --undo --force",
-				name, fsd_setup_word(other->of[FSD_PLAN_DIRECTORY]));
+				name, FSD_DIRECTORY_WORD(other->of[FSD_PLAN_DIRECTORY]));
 		return fsd_setup_fail(
 			"%s is already set up with %s, and can follow only one cluster: add a directory to that setup with --directory, or undo it first",
 			name, other->of[FSD_PLAN_DIRECTORY]);

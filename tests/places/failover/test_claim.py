@@ -194,6 +194,12 @@ def test_planned_move_is_refused_as_soon_as_the_provider_fails(first, machines, 
     for app, command in (first, "drain"), (first, "transfer"), (standby, "transfer --to m2"), (standby, "drill"):
         refused(app.machine.run(f"dqlitefs {command} {first.quoted}"), "clients would not follow")
         assert first.pid() == pid and is_served(first) and "drained" not in conditions(first)
+    undo = first.setup("--undo")
+    refused(undo, "clients would not follow")
+    assert "may be stopped" not in undo.out + undo.err and first.pid() == pid, undo
+    provider.state = "works"
+    first.must()
+    provider.state = "fails"
     first.machine.sh(f"dqlitefs drain {first.quoted} --force")
     assert not first.pid()
     advice = f"dqlitefs status {first.quoted}"

@@ -84,6 +84,10 @@ def test_messages_name_the_users_directories_once(app, machines):
     for verb in "status", "status --check=cluster", "drain":
         result = app.machine.run(f"dqlitefs {verb}")
         assert app.name in result.out + result.err and "dqlitefs.mounts" not in result.out + result.err, result
+    for _ in range(2):
+        said = other.must("--undo")
+        assert f"dqlitefs setup {app.quoted} --undo --force" in said and "dqlitefs.mounts/" not in said, said
+    assert "may start here again" in other.must("--undo --force")
 
 
 def move_to(app):
