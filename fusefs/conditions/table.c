@@ -631,7 +631,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .summary = "a standby lacks something that the application needs",
 	 .remedy =
 		 "add what is missing there, and 'dqlitefs run' notices that by itself; its log has the details; "
-		 "copy files in /etc with 'dqlitefs app sync' on the leader, and install packages through 'dqlitefs app exec'",
+		 "copy files in /etc with 'dqlitefs app sync {dir}' on the leader, and install packages through 'dqlitefs app exec'",
 	 .command = "journalctl -n 20 -u dqlitefs-run@{instance}"},
 	{.name = "leader-unfit",
 	 .find = fsd_find_leader_unfit,

@@ -13,6 +13,7 @@
 #include "conditions/inquiry.h"
 #include "mount/mountinfo.h"
 #include "node/instance.h"
+#include "node/paths.h"
 #include "node/values.h"
 #include "raftlog.h"
 #include "scope.h"
@@ -84,10 +85,17 @@ static int need_claim_program(struct fsd_workload *w)
 {
 	json_auto_t *record = fsd_units_record(w->mountpoint);
 	const char *command = fsd_string_at(record, "claim");
+	const int rv = command ? need_program_of(w, "program of --claim",
+						 FSD_STRV("/bin/sh", "-c", command))
+			       : 0;
 
-	return command ? need_program_of(w, "program of --claim",
-					 FSD_STRV("/bin/sh", "-c", command))
-		       : 0;
+	if (!rv || !fsd_path_within(command, "/etc") || fsd_path_within(command, FSD_UNITS_ETC))
+		return rv;
+	/* Such a script counts as configuration, so its repair needs no outage. */
+	return fsd_step_fail(
+		w, rv,
+		"the program of --claim %.*s is missing or not executable: run 'dqlitefs app sync %s' on a machine that has it",
+		(int)strcspn(command, " \t\n;|&"), command, FSD_DIRECTORY_WORD(w->mountpoint));
 }
 
 static void note_undecided(struct fsd_workload *w, struct fsd_prover_board *board)

@@ -137,6 +137,7 @@ def test_tour_follows_a_routed_address_and_finds_a_machine_that_cannot_claim_it(
         assert first.status()["facts"][standby.status()["node"]]["application"]["version"], "an upgrade needs it"
         if condition == "standby-unfit":
             assert "Not every standby is ready" in (said := first.must()) and "app sync" in said, said
+            assert f"'dqlitefs app sync {first.quoted}'" in conditions(first)[condition]
     wait("its proof passes", lambda: "standby-unfit" not in conditions(first))
     failed = tour(first)
     assert failed["result"] == "failed" and "the --claim command exited with 22" in json.dumps(failed), failed
