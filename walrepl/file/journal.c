@@ -146,21 +146,33 @@ static int journal_write(const struct wrep_write *w)
 	return wrep_space_asked(replica, rc);
 }
 
+/* Has a write zeroed the header? Then the journal's transaction has ended, and a journal_size_limit may still cut the file. */
+static bool is_zeroed(const struct wrep_file *f) REQUIRES(f->db->lock)
+{
+	static const uint8_t zero[WREP_JOURNAL_HEADER_BYTES];
+	uint8_t head[sizeof zero];
+
+	return rlog_read_some(f->fd, head, sizeof head, 0) == sizeof head &&
+	       !memcmp(head, zero, sizeof head);
+}
+
 static int journal_truncate(const struct wrep_write *w)
 {
 	const struct wrep_commit how = {.trigger = WREP_TRIGGER_TRUNCATE, .journal.size = w->off};
 	struct wrep_file *f = w->file;
 	struct wrep_db *db = f->db;
+	bool is_gone;
 	int rc = 0;
 
 	pthread_mutex_lock(&db->lock);
-	if (wrep_file_is_unlinked(f) || f->lost)
-		rc = -EIO; /* it may be a commit */
+	is_gone = wrep_file_is_unlinked(f) || f->lost;
+	if (is_gone)
+		rc = w->off && is_zeroed(f) ? 0 : -EIO; /* it may be a commit */
 	else if (w->off < WREP_JOURNAL_MAGIC_BYTES)
 		rc = end_journal(db, &how, w->op);
 	else
 		rc = wrep_journal_admit_cut(db, w->off);
-	if (!rc)
+	if (!rc && !is_gone)
 		rc = wrep_journal_cut(f, w->off);
 	wrep_txn_unlock(db);
 	return rc;
