@@ -71,6 +71,11 @@ void rlog_stay_awake(struct rlog *l, unsigned for_ms)
 
 void rlog_post(struct rlog *l, uint64_t id, const struct rlog_note *note)
 {
+	rlog_post_naming(l, id, note, 0);
+}
+
+void rlog_post_naming(struct rlog *l, uint64_t id, const struct rlog_note *note, uint64_t index)
+{
 	struct rlog_posted *p;
 
 	assert(note->len <= RLOG_NOTE_MAX);
@@ -79,6 +84,7 @@ void rlog_post(struct rlog *l, uint64_t id, const struct rlog_note *note)
 	p = malloc(sizeof *p);
 	if (p != NULL) {
 		p->id = id;
+		p->index = index;
 		p->note.len = note->len;
 		memcpy(p->note.bytes, note->bytes, note->len);
 		p->next = atomic_load_explicit(&l->inbox.posted, memory_order_relaxed);

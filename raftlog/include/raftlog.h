@@ -365,6 +365,9 @@ int rlog_tell(struct rlog *log, uint64_t id, const struct rlog_note *note);
  * are lost. `id` may be this node: then `told` runs later on the loop, and the note is lost only if the loop ends. The
  * note is copied. [any thread, also from the callbacks, under any lock] */
 void rlog_post(struct rlog *log, uint64_t id, const struct rlog_note *note);
+/* Like rlog_post(), for a note that makes its receiver wait for entry `index` (0: for none). A leader then tells that member
+ * as soon as the entry is committed, instead of with the next heartbeat. */
+void rlog_post_naming(struct rlog *log, uint64_t id, const struct rlog_note *note, uint64_t index);
 
 /* What a change of the members would leave. */
 struct rlog_quorum {

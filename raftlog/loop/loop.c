@@ -266,6 +266,8 @@ static void take_notes(struct rlog *l)
 	}
 	for (p = in_order; p != NULL; p = next) {
 		next = p->next;
+		if (p->id != l->self.id && p->index != 0)
+			rlog_server_named(l->server, p->id, p->index);
 		if (p->id != l->self.id)
 			rlog_server_tell(l->server, p->id, &p->note);
 		else if (l->cb.told != NULL && rlog_server_failure(l->server) == NULL)

@@ -20,7 +20,7 @@
 /* A note of rlog_post(), in the inbox. Only `note.len` of the note's bytes are valid. */
 struct rlog_posted {
 	struct rlog_posted *next;
-	uint64_t id;
+	uint64_t id, index; /* as for rlog_post_naming() */
 	struct rlog_note note;
 };
 

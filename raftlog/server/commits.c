@@ -1,8 +1,8 @@
 /* Telling members at once that an entry is committed.
  *
  * A follower normally learns the commit index from the next AppendEntries, which may be a heartbeat away. That is too
- * late for the origin of a forwarded entry, and for every member if the entry is urgent. These get a COMMITTED message,
- * which has no answer. Entries that nobody waits for cost no message.
+ * late for the origin of a forwarded entry, for the receiver of a note that names the entry, and for every member if the
+ * entry is urgent. These get a COMMITTED message, which has no answer. Entries that nobody waits for cost no message.
  *
  * With up to three voters, the leader and one other voter are a majority. The leader then also tells that voter how much
  * it has stored itself, without waiting for any acknowledgement. The voter commits what both have stored, provided that
@@ -44,6 +44,14 @@ void rlog_server_await_commit(struct rlog_server *s, uint64_t id, uint64_t index
 		rlog_server_thrift_exempt(s, p);
 		rlog_server_send_held(s, p);
 	}
+}
+
+void rlog_server_named(struct rlog_server *s, uint64_t id, uint64_t index)
+{
+	if (!rlog_server_leads(s))
+		return;
+	rlog_server_await_commit(s, id, index);
+	s->requests.has_news = true; /* the turn that would tell the member may be over */
 }
 
 uint64_t rlog_server_read_index(const struct rlog_server *s)

@@ -205,7 +205,7 @@ struct rlog_server {
 		struct queue in_flight; /* given to Raft: terms never fall along the queue */
 		uint64_t arrived;	/* the `order` of the latest request */
 		uint64_t submitted;	/* entries of this node that it appended as the leader */
-		bool has_news;		/* a delivery may have freed requests that wait */
+		bool has_news;		/* a delivery or a note has left work for a turn */
 	} requests;
 
 	/* forward.c: as the origin, and as the leader */

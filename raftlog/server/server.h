@@ -136,6 +136,8 @@ void rlog_server_stand_by(struct rlog_server *s, bool stands_by);
 
 /* Sends a note to node `id`. Returns as rlog_tell(). */
 int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note *note);
+/* Reports that a note makes member `id` wait for entry `index`: see rlog_post_naming(). Only a leader heeds it. */
+void rlog_server_named(struct rlog_server *s, uint64_t id, uint64_t index);
 
 /* Begin to hand leadership to `id` (0: the most up-to-date voter). 0, -EALREADY (not the leader),
  * -ENOENT (no such other voter), -EBUSY (a transfer is on its way), -EHOSTUNREACH (it does not answer). It

@@ -70,6 +70,7 @@ WRAPPED(rlog_forward);
 WRAPPED(rlog_sync);
 WRAPPED(rlog_is_synced);
 WRAPPED(rlog_post);
+WRAPPED(rlog_post_naming);
 
 unsigned __wrap_rlog_format_needed(struct rlog *log)
 {
@@ -132,6 +133,12 @@ void __wrap_rlog_post(struct rlog *log, uint64_t id, const struct rlog_note *not
 		pthread_cond_signal(&notes_changed);
 	}
 	pthread_mutex_unlock(&door);
+}
+
+void __wrap_rlog_post_naming(struct rlog *log, uint64_t id, const struct rlog_note *note,
+			     uint64_t index)
+{
+	__wrap_rlog_post(log, id, note);
 }
 
 static struct posted *next_note(void)

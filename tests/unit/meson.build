@@ -196,7 +196,7 @@ extra_sources = {
 # Calls that the rig of a replica, or a test, takes from what is beneath, to stand in its place.
 raftlog_is_rig = ['-Wl,--wrap=rlog_open,--wrap=rlog_stop,--wrap=rlog_free,--wrap=rlog_submit,--wrap=rlog_resume',
   '-Wl,--wrap=rlog_status,--wrap=rlog_snapshot,--wrap=rlog_contacts,--wrap=rlog_members_index,--wrap=rlog_post',
-  '-Wl,--wrap=rlog_format_needed,--wrap=rlog_format_level,--wrap=rlog_format_of,--wrap=rlog_forward',
+  '-Wl,--wrap=rlog_format_needed,--wrap=rlog_format_level,--wrap=rlog_format_of,--wrap=rlog_forward,--wrap=rlog_post_naming',
   '-Wl,--wrap=rlog_sync,--wrap=rlog_is_synced,--wrap=rlog_may_have_successor,--wrap=rlog_locate,--wrap=rlog_read']
 wrapped = {
   'test_fusefs_admission': ['-Wl,--wrap=fuse_req_ctx,--wrap=fuse_reply_err,--wrap=wrep_applier_tid',

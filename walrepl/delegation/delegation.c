@@ -80,10 +80,13 @@ static void leave(const struct wrep *w, struct wrep_delegations *d) RELEASES(d->
 
 static void post(void *ctx, uint64_t to, const struct wrep_message *m)
 {
+	/* An open and a granted writer wait until their node has delivered the verdict's index. */
+	const bool is_awaited = m->kind == WREP_MSG_VERDICT &&
+				(m->flags & (WREP_VERDICT_OPENED | WREP_VERDICT_GRANTED));
 	struct rlog_note note;
 
 	wrep_message_encode(m, &note);
-	rlog_post(((struct wrep *)ctx)->log, to, &note);
+	rlog_post_naming(((struct wrep *)ctx)->log, to, &note, is_awaited ? m->index : 0);
 }
 
 /* No other thread knows the delegations yet. */
