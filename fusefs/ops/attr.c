@@ -176,8 +176,9 @@ static bool try_answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_h
 	if (!rv && inode->file && !st.st_nlink &&
 	    wrep_file_is_superseded(inode->file, fuse_req_ctx(req)->pid))
 		rv = -ESTALE;
-	/* The kernel is to look up the name that it keeps of a -journal that has gone. */
-	if (!rv && is_covered && is_journal(inode) && !st.st_nlink && !by_handle)
+	/* The kernel is to look up the name that it keeps of a -journal that has gone. Its writer's fstat(2) looks the same. */
+	if (!rv && is_covered && is_journal(inode) && !st.st_nlink && !by_handle &&
+	    !wrep_file_is_journal_of(inode->file, fuse_req_ctx(req)->pid))
 		rv = -ESTALE;
 	if (rv && inode && !fsd_is_internal(fs, req)) {
 		const pid_t tid = fuse_req_ctx(req)->pid;

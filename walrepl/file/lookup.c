@@ -181,6 +181,13 @@ static bool may_be_database(struct wrep_db *db, const struct wrep_file *f, bool 
 	return *is_empty || is_database(db);
 }
 
+bool wrep_file_is_journal_of(struct wrep_file *f, pid_t tid)
+{
+	f = wrep_file_now(f);
+	LOCK_SCOPE(f->db->lock);
+	return f->db->extra->journal.file == f && f->db->extra->journal.tid == tid;
+}
+
 bool wrep_file_is_superseded(struct wrep_file *f, pid_t tid)
 {
 	bool is, was_empty, is_empty, seeks_wal;

@@ -371,6 +371,8 @@ enum wrep_validity wrep_file_validity(struct wrep_file *f);
  * with `f`, for whose side files it would take the other one's. Only of databases, and of empty files, which may become
  * such. Leaves a line. */
 bool wrep_file_is_superseded(struct wrep_file *f, pid_t tid);
+/* Has thread `tid` opened the -journal `f` for writing, as the last one, and not closed it since? */
+bool wrep_file_is_journal_of(struct wrep_file *f, pid_t tid);
 
 /* What a new file, or directory, is to be. */
 struct wrep_new_file {

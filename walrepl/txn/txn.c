@@ -130,13 +130,19 @@ void wrep_txn_join(struct wrep_db *db, const struct wrep_op *op)
 
 void wrep_txn_note_journal(struct wrep_db *db, pid_t tid, bool wrote_header)
 {
-	wrep_db_extra(db)->journal =
-		(struct wrep_journal_use){.tid = tid, .is_open = true, .announces = wrote_header};
+	wrep_db_extra(db)->journal = (struct wrep_journal_use){.file = db->files[WREP_JOURNAL],
+							       .tid = tid,
+							       .is_open = true,
+							       .announces = wrote_header};
 }
 
 void wrep_txn_note_journal_closed(const struct wrep_file *f, const struct wrep_handle *handle)
 {
-	if (f->db->files[WREP_JOURNAL] == f && (!handle || wrep_handle_may_write(handle)))
+	if (handle && !wrep_handle_may_write(handle))
+		return;
+	if (f->db->extra->journal.file == f)
+		wrep_db_extra(f->db)->journal.file = NULL;
+	if (f->db->files[WREP_JOURNAL] == f)
 		wrep_db_extra(f->db)->journal.is_open = false;
 }
 

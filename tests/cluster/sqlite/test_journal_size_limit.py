@@ -7,28 +7,32 @@ import subprocess
 import pytest
 
 from harness import PYTHON, run, sql, until
+from name_cache import wait_cached
 
 KILLED = """import signal, sqlite3, sys
 c = sqlite3.connect(sys.argv[1], timeout=20, isolation_level=None)
-c.executescript("PRAGMA cache_size=10; BEGIN IMMEDIATE; UPDATE t SET x = randomblob(300000)")
+c.executescript("PRAGMA journal_mode=PERSIST; PRAGMA cache_size=10; BEGIN IMMEDIATE; UPDATE t SET x = randomblob(300000)")
 signal.raise_signal(signal.SIGKILL)
 """
-# It stops before it cuts the journal to the limit.
+# It stops when it has zeroed the header of the journal. SQLite then asks for the size, and cuts the file to the limit.
 READER = """import ctypes, signal, sqlite3, sys
-from ctypes import c_char_p, c_int, c_long, c_void_p
-@ctypes.CFUNCTYPE(c_int, c_int, c_long)
-def truncate(fd, size):
-    if size == int(sys.argv[2]):
+from ctypes import c_char_p, c_int, c_long, c_size_t, c_ssize_t, c_void_p
+@ctypes.CFUNCTYPE(c_ssize_t, c_int, c_void_p, c_size_t, c_long)
+def write(fd, data, size, offset):
+    written = ctypes.CDLL(None).pwrite(fd, c_void_p(data), c_size_t(size), c_long(offset))
+    if size == 28:
         signal.raise_signal(signal.SIGSTOP)
-    return ctypes.CDLL(None).ftruncate(fd, c_long(size))
+    return written
 find = ctypes.CDLL("libsqlite3.so.0").sqlite3_vfs_find
 find.restype = ctypes.POINTER(c_void_p)
-ctypes.CFUNCTYPE(c_int, c_void_p, c_char_p, c_void_p)(find(None)[18])(find(None), b"ftruncate", truncate)
+for name in b"pwrite", b"pwrite64":
+    ctypes.CFUNCTYPE(c_int, c_void_p, c_char_p, c_void_p)(find(None)[18])(find(None), name, write)
 c = sqlite3.connect(sys.argv[1], timeout=20, isolation_level=None)
 c.executescript(f"PRAGMA journal_mode=PERSIST; PRAGMA journal_size_limit={sys.argv[2]}")
 print(flush=True)
 input()
-print(c.execute("SELECT x = zeroblob(300000) FROM t").fetchall())
+for _ in range(2):
+    print(c.execute("SELECT x = zeroblob(300000) FROM t").fetchall())
 """
 
 
@@ -40,10 +44,12 @@ def test_reader_cuts_a_journal_that_is_removed_after_its_rollback(shared_cluster
                               stdout=subprocess.PIPE, text=True)
     workspace.children.append(reader)
     assert reader.stdout.readline() == "\n"
+    sql(node, db, "PRAGMA journal_mode=TRUNCATE; PRAGMA user_version=1;", busy_ms=20000)
+    wait_cached(node.path(f"{db}-journal").stat)  # the kernel keeps the name of an empty one
     assert run([PYTHON, "-c", KILLED, node.path(db)]).code == -signal.SIGKILL
     print(file=reader.stdin, flush=True)
     assert os.WIFSTOPPED(os.waitpid(reader.pid, os.WUNTRACED)[1])
     sql(other, db, "BEGIN IMMEDIATE; COMMIT;", busy_ms=20000)
     until("the journal is gone", lambda: not (node.data / f"{db}-journal").exists())
     reader.send_signal(signal.SIGCONT)
-    assert reader.communicate(timeout=20)[0] == "[(1,)]\n"
+    assert reader.communicate(timeout=20)[0] == "[(1,)]\n" * 2
