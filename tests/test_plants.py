@@ -124,6 +124,11 @@ def test_fault_may_leave_the_beginning_of_a_copy_into_a_new_file(seed):
     assert status == 0, output
 
 
+def test_power_may_fail_while_a_removed_backing_file_is_written_again():
+    status, output = simulate("--seed", 4294967436)
+    assert status == 0, output
+
+
 @pytest.mark.parametrize("seed", [32000667, 33000472])
 def test_power_may_fail_while_a_log_stores_its_format_level(seed):
     result = subprocess.run([LOG_SIMULATOR, "--seed", str(seed)], capture_output=True, text=True)

@@ -303,6 +303,9 @@ static int give_name(struct wrep_db *db, enum wrep_kind kind)
 	rc = fstat(f->fd, &st) < 0 ? -errno : wrep_ask_room(data_fd, (uint64_t)st.st_blocks * 512);
 	if (rc)
 		return rc;
+	/* A restart would otherwise take an unfinished copy, with its mode and owner, for the file. */
+	if (wrep_damage_mark_set(db->w, db->id) == -EIO)
+		return -EIO;
 	fd = openat(data_fd, f->name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	if (fd < 0)
 		return -errno;
@@ -365,11 +368,16 @@ int wrep_salvage_discard(struct wrep_db *db)
 	return ftruncate(unlinked_fd, 0) < 0 ? -errno : 0; /* revoked handles keep it open */
 }
 
+static bool needs_no_repair(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return !db->local.damaged && !db->local.lost && !wrep_db_is_kept(db);
+}
+
 static bool is_sound(struct wrep_db *db)
 {
 	LOCK_SCOPE(db->lock);
 
-	return !db->local.damaged && !db->local.lost && !wrep_db_is_kept(db);
+	return needs_no_repair(db);
 }
 
 static bool is_cut(struct wrep_db *db)
@@ -391,6 +399,10 @@ static void run_watch(struct wrep *w, struct wrep_work *work)
 {
 	const int rc = is_sound(work->db) ? wrep_salvage_names(work->db) : 0;
 
+	pthread_mutex_lock(&work->db->lock);
+	if (rc > 0 && needs_no_repair(work->db))
+		wrep_damage_mark_remove(w, work->db->id);
+	pthread_mutex_unlock(&work->db->lock);
 	if (rc > 0)
 		wrep_damagef(w, true,
 			     "an open file was removed from the data directory, and is written "

@@ -29,8 +29,8 @@ int wrep_salvage_empty_wal(struct wrep_db *db);
 /* Uses the file that lies under the name of a missing one, if there is any. Its pages are still to be checked. 0 or -errno. */
 int wrep_salvage_adopt(struct wrep_db *db);
 
-/* Puts the open file and its -wal back into the data directory, if their names are gone. Handles stay valid. Returns how many
- * files it has put back; -ENOSPC: there is no room for a copy; -errno. */
+/* Puts the open file and its -wal back into the data directory, if their names are gone. Handles stay valid. A copy sets the damage
+ * mark, which the caller removes. Returns how many files it has put back; -ENOSPC: there is no room for a copy; -errno. */
 int wrep_salvage_names(struct wrep_db *db);
 
 /* Frees the space of an open file that has no name, and no room for a copy. Isolates it, and puts an empty substitute in its

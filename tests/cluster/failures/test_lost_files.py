@@ -614,6 +614,24 @@ def test_commit_of_a_lost_file_outlasts_a_crash_after_its_replayed_rename(worksp
     wait_rows(node, "21|78001", "new.db")
 
 
+def test_crash_while_an_open_file_is_written_again_keeps_its_mode_and_owner(trio, tmp_path_factory):
+    node = trio.followers()[0]
+    node.stop()
+    killer = f"LD_PRELOAD={preloaded(tmp_path_factory, 'kill_at')}"
+    node.prefix = ["env", killer, "KILL_CALL=fchown", f"KILL_SUFFIX={FILES[0]}", "KILL_WHEN=before", "KILL_N=1"]
+    node.start()
+    opened = os.open(node.path(FILES[0]), os.O_RDONLY)
+    (node.data / FILES[0]).unlink()
+    until("the copy lacks only its attributes", lambda: not node.running)
+    with contextlib.suppress(OSError):
+        os.close(opened)
+    node.kill9()
+    node.prefix = []
+    node.start()
+    wait_content(node, FILES[0])
+    assert attributes(node.path(FILES[0])) == (0o750, 12, 34)
+
+
 def test_removal_of_a_lost_file_removes_its_substitute(workspace):
     node, _ = start_without_database(workspace, "log")
     assert substitutes(node)

@@ -1,7 +1,7 @@
 /* A preloaded library that kills its process at a chosen system call, to hit instants that no
  * timer hits. Settings (environment):
  *
- *   KILL_CALL    open, openat, pwrite, ftruncate, unlink, fdatasync, unlinkat; "state": whatever changes a node's
+ *   KILL_CALL    fchown, open, openat, pwrite, ftruncate, unlink, fdatasync, unlinkat; "state": whatever changes a node's
  *                state directory: the last five and write, pwritev2, mkdir, rmdir, rename, renameat, renameat2,
  *                fsync
  *   KILL_SUFFIX  only calls on files whose path ends so; a pattern, as of fnmatch()
@@ -205,6 +205,8 @@ WRAP(ssize_t, pwritev64v2, fd_is_state(fd),
      (int fd, const struct iovec *iov, int count, off64_t off, int flags), fd, iov, count, off,
      flags)
 WRAP(int, fsync, fd_is_state(fd), (int fd), fd)
+WRAP(int, fchown, is_chosen("fchown") && fd_matches(fd), (int fd, uid_t owner, gid_t group), fd,
+     owner, group)
 WRAP(int, mkdir, is_state(), (const char *path, mode_t mode), path, mode)
 WRAP(int, rmdir, is_state(), (const char *path), path)
 WRAP(int, rename, is_state(), (const char *from, const char *to), from, to)
