@@ -129,6 +129,11 @@ def test_power_may_fail_while_a_removed_backing_file_is_written_again():
     assert status == 0, output
 
 
+def test_setting_with_an_unknown_outcome_may_commit_after_the_faults():
+    status, output = simulate("--seed", 4294967330)
+    assert status == 0, output
+
+
 @pytest.mark.parametrize("seed", [32000667, 33000472])
 def test_power_may_fail_while_a_log_stores_its_format_level(seed):
     result = subprocess.run([LOG_SIMULATOR, "--seed", str(seed)], capture_output=True, text=True)

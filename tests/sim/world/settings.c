@@ -187,15 +187,16 @@ static const char *told_value(const struct sim_node *node, unsigned name)
 	return value_in(host->life == node->life ? host->revision_of[name] : 0, name);
 }
 
-static void read_last_values(struct sim_node *node, void *unused)
+static void read_last_values(struct sim_node *node, void *last)
 {
 	for (unsigned i = 0; i < NAMES; i++)
-		read_setting("at the end, the node", node->wrep, i, revision_count - 1);
+		read_setting("at the end, the node", node->wrep, i, ((size_t *)last)[i]);
 }
 
 void sim_settings_check(struct sim_node *node)
 {
 	const uint64_t until = sim_now() + AGREEMENT_NS;
+	size_t last[NAMES]; /* a change with an unknown outcome may still commit during the check */
 
 	if (!revisions)
 		return;
@@ -203,9 +204,10 @@ void sim_settings_check(struct sim_node *node)
 		while (sim_now() < until &&
 		       strcmp(told_value(node, i), value_in(revision_count - 1, i)) != 0)
 			sim_sleep(LOOK_NS);
-		explain("at the end, a host", i, told_value(node, i), revision_count - 1);
+		last[i] = revision_count - 1;
+		explain("at the end, a host", i, told_value(node, i), last[i]);
 	}
-	while (!sim_node_visit(node, read_last_values, NULL))
+	while (!sim_node_visit(node, read_last_values, last))
 		sim_sleep(LOOK_NS);
 }
 
