@@ -93,6 +93,7 @@ static int copy(const char *path, struct bytes content, bool *written, struct co
 	};
 	const int fd =
 		sys_open(path, O_CREAT | O_TRUNC | (sim_one_in(4) ? O_RDWR : O_WRONLY), 0644);
+	bool is_emptied = false;
 	int rv, closed;
 
 	if (written)
@@ -101,13 +102,19 @@ static int copy(const char *path, struct bytes content, bool *written, struct co
 		return fd;
 	process_defer_kill(span); /* a killed copier could not clean up */
 	if (span)
-		*span = (struct copy_span){process_node()->life, SIM_NEVER, SIM_NEVER, sim_now(),
-					   sys_file_id(fd), COPY_RUNS};
+		*span = (struct copy_span){.life = process_node()->life,
+					   .first_at = SIM_NEVER,
+					   .last_at = SIM_NEVER,
+					   .opened_ns = sim_now(),
+					   .file_id = sys_file_id(fd)};
 	rv = write_pieces(fd, content, 0, span);
 	if (written)
 		*written = !rv;
-	if (rv && span && sys_ftruncate(fd, 0))
-		span->end = COPY_FAILED;
+	if (rv && span) {
+		change_begin(&span->emptying);
+		is_emptied = !sys_ftruncate(fd, 0);
+		span->end = is_emptied ? COPY_RUNS : COPY_FAILED;
+	}
 	if (span)
 		span->last_at = history_now();
 	process_defer_kill(false);
@@ -116,6 +123,8 @@ static int copy(const char *path, struct bytes content, bool *written, struct co
 	if (!rv && sim_one_in(3))
 		rv = sys_fsync(fd);
 	closed = sys_close(fd);
+	if (is_emptied && !closed)
+		change_acknowledge(&span->emptying);
 	if (span && span->end == COPY_RUNS)
 		span->end = closed ? COPY_FAILED : COPY_SETTLED;
 	return rv ? rv : closed;

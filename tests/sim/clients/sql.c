@@ -139,7 +139,7 @@ bool filling_is_abandoned(const struct filling *f)
 
 /* A new file is a regular file until the copy is complete (docs/reference/sqlite.md). On the copier's node, a connection can read a
  * part during the copy if it has opened the empty file. On any node, it can read a committed part, unless it was opened when that
- * node had to show the whole copy or something later. The call in question began after `since`. */
+ * node had to show the whole copy, its emptying or something later. The call in question began after `since`. */
 static bool may_read_part(const struct connection *c, const struct filling *f, uint64_t since)
 {
 	const struct sim_node *node = process_node();
@@ -148,7 +148,8 @@ static bool may_read_part(const struct connection *c, const struct filling *f, u
 		return since < f->span.last_at &&
 		       (c->opened_at < f->span.first_at || has_committed_part(f));
 	return has_committed_part(f) && generation_may_show(f->generation, c->opened_at) &&
-	       !change_is_due(&f->generation->change, c->opened_at);
+	       !change_is_due(&f->generation->change, c->opened_at) &&
+	       !change_is_due(&f->span.emptying, c->opened_at);
 }
 
 static bool meets_unfinished_copy(struct connection *c, uint64_t since)

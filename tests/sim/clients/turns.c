@@ -58,12 +58,13 @@ static uint64_t sick_wait_max_ns(void)
 	return sim_sickness()->timeouts * MAX(sim_election_ns(), TIMEOUT_MIN_NS);
 }
 
-/* Does another node than the sick one catch up, at any time from `since` on? */
+/* Does another node than the sick one catch up, at any time from `since` on? A lag that the sickness may have caused does not
+ * count. */
 static bool another_catches_up(uint64_t since)
 {
 	for (unsigned i = 0; i < sim_node_count; i++)
 		if (&sim_nodes[i] != sim_sickness()->node &&
-		    sim_witness_late_at(&sim_nodes[i]) > since)
+		    sim_witness_late_at(&sim_nodes[i], sim_sickness()->since) > since)
 			return true;
 	return false;
 }

@@ -6,6 +6,7 @@
 #ifndef TESTS_SIM_CLIENTS_WORKLOADS_H
 #define TESTS_SIM_CLIENTS_WORKLOADS_H
 
+#include "clients/freshness.h"
 #include "clients/sys.h"
 
 /* walrepl streams a transaction of more bytes while it is written. */
@@ -87,6 +88,7 @@ struct copy_span {
 	uint64_t file_id;   /* as of the last write; 0: it has none yet */
 	/* COPY_SETTLED: the whole copy is committed, or the emptying after a failed write. */
 	enum { COPY_RUNS, COPY_SETTLED, COPY_FAILED } end;
+	struct change emptying;
 };
 
 /* As copy_file(), but after a failed write it empties the file. A new file would keep the part, as on a local disk. Keeps `*span`

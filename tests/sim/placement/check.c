@@ -94,8 +94,6 @@ void check_handover(struct cluster *c, const struct member *from, const struct m
 
 	if (c->now_ms < c->calm_ms || !is_healthy(from) || to == c->reached)
 		return;
-	if (c->reached && from != c->reached && from->run.claim == FSD_CLAIM_FAILS)
-		return; /* it serves nobody; check_claim_turn() limits these moves */
 	if (from == c->reached && to->lost_claim_ms > c->calm_ms &&
 	    c->now_ms < to->lost_claim_ms + ROUND_MS)
 		find(c, from, "a failing claim moves the application in circles");

@@ -245,7 +245,10 @@ static void decide(struct cluster *c, struct member *m)
 
 		if (action.reason == FSD_LEAVE_NO_CLIENTS && m->run.claim == FSD_CLAIM_FAILS)
 			m->lost_claim_ms = c->now_ms;
-		check_handover(c, m, to);
+		/* A machine that serves nobody may pass the turn on. check_claim_turn() limits that. */
+		if (action.reason != FSD_LEAVE_NO_CLAIM || !c->reached || m == c->reached ||
+		    m->run.claim != FSD_CLAIM_FAILS)
+			check_handover(c, m, to);
 		fsd_placement_moved(&m->daemon.placement, to->id,
 				    daemon_move(c, m, to, action.is_forced), c->now_ms);
 		if (action.reason == FSD_LEAVE_NO_CLAIM && c->leader == to)

@@ -43,7 +43,10 @@ static bool has_left;
 
 static struct {
 	struct rlog_callbacks product;
-	uint64_t delivered, late_at;
+	uint64_t delivered;
+	uint64_t late_at;     /* it last delivered an entry an election timeout after another node */
+	uint64_t lags_since;  /* when the first of those entries in a row was first delivered */
+	bool is_late;
 	bool may_jump; /* to behind a snapshot */
 } of_node[SIM_NODES_MAX];
 
@@ -99,9 +102,20 @@ uint64_t sim_witness_last(void)
 	return last_index;
 }
 
-uint64_t sim_witness_late_at(const struct sim_node *node)
+uint64_t sim_witness_late_at(const struct sim_node *node, uint64_t lag_before)
 {
-	return of_node[node->index].late_at;
+	return of_node[node->index].lags_since < lag_before ? of_node[node->index].late_at : 0;
+}
+
+static void note_lag(unsigned node, uint64_t first_at)
+{
+	const bool is_late = sim_now() > first_at + sim_election_ns();
+
+	if (is_late && !of_node[node].is_late)
+		of_node[node].lags_since = first_at;
+	if (is_late)
+		of_node[node].late_at = sim_now();
+	of_node[node].is_late = is_late;
 }
 
 void sim_witness_leave(void)
@@ -176,8 +190,7 @@ static int on_deliver(void *ctx, uint64_t index, uint64_t term, struct rlog_buf 
 		sim_trace("entry %" PRIu64 " is not taken yet", index);
 		return rv;
 	}
-	if (sim_now() > entries[index].first_at + sim_election_ns())
-		of_node[node].late_at = sim_now();
+	note_lag(node, entries[index].first_at);
 	of_node[node].delivered = index;
 	of_node[node].may_jump = false;
 	sim_settings_delivered(ctx, index);
