@@ -134,6 +134,16 @@ def test_setting_with_an_unknown_outcome_may_commit_after_the_faults():
     assert status == 0, output
 
 
+def test_read_beside_a_waiting_truncation_may_go_on_with_zeros():
+    status, output = simulate("--seed", 4294968400)
+    assert status == 0, output
+
+
+def test_node_that_catches_up_counts_as_a_second_sick_one():
+    status, output = simulate("--seed", 4294967953)
+    assert status == 0, output
+
+
 @pytest.mark.parametrize("seed", [32000667, 33000472])
 def test_power_may_fail_while_a_log_stores_its_format_level(seed):
     result = subprocess.run([LOG_SIMULATOR, "--seed", str(seed)], capture_output=True, text=True)

@@ -509,6 +509,14 @@ static bool ends_before_write(const struct step *s, const struct posix_version *
 	       writer->node == s->call->node && overlaps(s, writer);
 }
 
+/* Has `v`, or a version before it, had the size that the read found? */
+static bool had_size(struct step *s, const struct posix_version *v)
+{
+	while (v->age && v->content.size != s->call->content.size)
+		v = version_at(s, v->previous);
+	return v->content.size == s->call->content.size;
+}
+
 static bool matches_versions(struct step *s, bool only_size)
 {
 	const struct posix_content *seen = &s->call->content;
@@ -538,9 +546,11 @@ static bool matches_versions(struct step *s, bool only_size)
 		if (v->age <= s->progress->oldest_age)
 			break;
 	}
+	/* With an outdated size, a read ends early, or goes on with zeros. */
 	if (!has_size && !only_size &&
 	    (may_end_early ||
-	     (seen->size < newest_size && (is_beside_write(s, false) || is_beside_resizing(s)) &&
+	     ((seen->size < newest_size || had_size(s, v)) &&
+	      (is_beside_write(s, false) || is_beside_resizing(s)) &&
 	      inode_at(s, s->progress->at[0])->changed_on & ~(1U << s->call->node))))
 		has_size = excuse(s, DIFFERENCE(WAITING_WRITE));
 	if (only_size || !has_size)
