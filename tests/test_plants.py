@@ -111,6 +111,13 @@ def test_write_succeeds_if_a_removal_overtakes_its_commit():
     assert status == 0, output
 
 
+def test_no_connection_reads_the_frames_of_a_commit_that_a_rename_has_overtaken():
+    cluster = "nodes=3 mode=0 cluster-locks=1 tiebreaker=0 settings=0 gentle=0 sick=0 faults=0 seconds=5"
+    work = "others=0 databases=1 database-count=3 modes=1 replace=1 reorders=1 lock-styles=1"
+    status, output = simulate("--seed", 4294967337, *(f"--set={setting}" for setting in f"{cluster} {work}".split()))
+    assert status == 0, output
+
+
 def test_stale_node_may_refuse_a_writer():
     status, output = simulate("--seed", 30961693)  # its open runs beside a removal
     assert status == 0, output

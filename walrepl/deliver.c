@@ -315,8 +315,12 @@ static void deliver_end_own(struct wrep_commit *c, int result)
 	wrep_commit_detach(db);
 	if (c->mode == WREP_COMMIT_WAL)
 		wrep_capture_refused(db->capture);
-	if (c->mode == WREP_COMMIT_WAL && !result)
+	if (c->mode == WREP_COMMIT_WAL && !result) {
 		wrep_missed_forget(db);
+		/* SQLite will publish frames that the -wal lacks, and may read them before the revocation. */
+		if (db->files[WREP_WAL])
+			db->files[WREP_WAL]->lost = true;
+	}
 	wrep_db_settled(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_commit_end(c, result);

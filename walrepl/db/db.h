@@ -52,7 +52,8 @@ struct wrep_file {
 	/* db->lock: the backing file, open while the database is held (db/files.c), else perhaps -1 */
 	int fd;
 	/* Guarded by the database's lock: another incarnation has taken its place, maybe under another name, and
-	 * who has this one open gets ESTALE. `lost`: a -journal, or a removed database, whose pages were thrown away. */
+	 * who has this one open gets ESTALE. `lost`: a -journal, or a removed database, whose pages were thrown away; or a
+	 * -wal that lacks an acknowledged commit, which a rename has overtaken. */
 	bool revoked : 1, lost : 1;
 	/* The same lock, of a side file (db/sides.h): an application has opened it for writing; a program has seen its name; it was
 	 * hidden while it had content. */

@@ -76,7 +76,8 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	 * disk cannot read (`n`) is a damaged page like any other: another node has it. */
 	pthread_mutex_lock(&db->lock);
 	retired = db->life == WREP_RETIRED || f->revoked || wrep_file_is_incomplete(db) ||
-		  (f->kind == WREP_DB && (db->local.half_applied || f->lost));
+		  (f->kind == WREP_DB && db->local.half_applied) ||
+		  (f->kind != WREP_JOURNAL && f->lost);
 	damaged = db->local.damaged;
 	pthread_mutex_unlock(&db->lock);
 	if (retired)
