@@ -125,7 +125,7 @@ def test_stale_node_may_refuse_a_writer():
     assert status == 0, output
 
 
-@pytest.mark.parametrize("seed", [4294968262, 4294968622], ids=["crash", "handover"])
+@pytest.mark.parametrize("seed", [4294968262, 4294968622, 4294969287], ids=["crash", "handover", "readable"])
 def test_fault_may_leave_the_beginning_of_a_copy_into_a_new_file(seed):
     status, output = simulate("--seed", seed)
     assert status == 0, output

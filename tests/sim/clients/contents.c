@@ -110,6 +110,8 @@ static int copy(const char *path, struct bytes content, bool *written, struct co
 	rv = write_pieces(fd, content, 0, span);
 	if (written)
 		*written = !rv;
+	if (span)
+		span->is_whole = !rv;
 	if (rv && span) {
 		change_begin(&span->emptying);
 		is_emptied = !sys_ftruncate(fd, 0);

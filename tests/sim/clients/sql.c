@@ -164,6 +164,16 @@ static bool meets_unfinished_copy(struct connection *c, uint64_t since)
 	return c->has_met_copy;
 }
 
+/* The first pages of a part can be sound. To read them proves nothing about the copy. */
+static bool has_read_part_of(struct connection *c, unsigned i, const struct generation *g,
+			     uint64_t since)
+{
+	for (const struct filling *f = c->databases[i]->last_filling; f; f = f->older)
+		if (f->generation == g && !f->span.is_whole && may_read_part(c, f, since))
+			return meets_unfinished_copy(c, since);
+	return false;
+}
+
 static int judge(struct connection *c, const char *sql, int rc)
 {
 	const uint64_t since = c->returned_at;
@@ -451,6 +461,8 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 	if (!first || !v || v->generation != first->generation || v->generation->timeline != t)
 		sim_finding("%s on node %u mixes databases: it has version %s, which began as %s",
 			    t->path, process_node()->index, id.text, first_id.text);
+	if (has_read_part_of(c, i, v->generation, began_at))
+		return SQLITE_IOERR;
 	generation_seen(v->generation, c->opened_at);
 	/* An exclusive connection looks at the file only once. */
 	if (c->is_exclusive || c->opened_at < c->databases[i]->unspoiled_at[process_node()->index])

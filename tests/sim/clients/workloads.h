@@ -88,6 +88,7 @@ struct copy_span {
 	uint64_t file_id;   /* as of the last write; 0: it has none yet */
 	/* COPY_SETTLED: the whole copy is committed, or the emptying after a failed write. */
 	enum { COPY_RUNS, COPY_SETTLED, COPY_FAILED } end;
+	bool is_whole; /* all writes have succeeded */
 	struct change emptying;
 };
 
