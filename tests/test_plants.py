@@ -118,6 +118,11 @@ def test_no_connection_reads_the_frames_of_a_commit_that_a_rename_has_overtaken(
     assert status == 0, output
 
 
+def test_drop_after_an_ended_program_waits_for_no_write_that_waits_for_the_applier():
+    status, output = simulate("--seed", 154)
+    assert status == 0, output
+
+
 def test_stale_node_may_refuse_a_writer():
     status, output = simulate("--seed", 30961693)  # its open runs beside a removal
     assert status == 0, output

@@ -22,6 +22,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 #include "txn/lost.h"
 #include "txn/retry.h"
@@ -404,9 +405,18 @@ void wrep_txn_abort_plain(struct wrep_db *db)
 		discard(&(struct abort_work){.work.db = db});
 }
 
+static bool has_writer(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->pending || db->txn.kind;
+}
+
+/* The next write of a living writer may wait for the applier with its page locked, so no drop must wait for that page. */
 static void run_unsent(struct wrep *w, struct wrep_work *work)
 {
-	wrep_db_invalidate(work->db, WREP_DB, 0, 0);
+	if (!has_writer(work->db))
+		wrep_db_invalidate(work->db, WREP_DB, 0, 0);
 	tell((struct abort_work *)work, 0);
 	wrep_waits_look(w);
 }
