@@ -136,6 +136,11 @@ def test_fault_may_leave_the_beginning_of_a_copy_into_a_new_file(seed):
     assert status == 0, output
 
 
+def test_no_connection_rolls_back_a_commit_that_a_rename_has_overtaken():
+    status, output = simulate("--seed", 4294971884)
+    assert status == 0, output
+
+
 def test_power_may_fail_while_a_removed_backing_file_is_written_again():
     status, output = simulate("--seed", 4294967436)
     assert status == 0, output

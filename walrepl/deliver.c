@@ -321,6 +321,10 @@ static void deliver_end_own(struct wrep_commit *c, int result)
 		if (db->files[WREP_WAL])
 			db->files[WREP_WAL]->lost = true;
 	}
+	/* The -journal stays hot, and a rollback before the revocation would show the previous version. */
+	if (c->mode == WREP_COMMIT_ROLLBACK && !result && db->files[WREP_JOURNAL] &&
+	    db->files[WREP_DB])
+		db->files[WREP_DB]->lost = true;
 	wrep_db_settled(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_commit_end(c, result);

@@ -53,7 +53,7 @@ struct wrep_file {
 	int fd;
 	/* Guarded by the database's lock: another incarnation has taken its place, maybe under another name, and
 	 * who has this one open gets ESTALE. `lost`: a -journal, or a removed database, whose pages were thrown away; or a
-	 * -wal that lacks an acknowledged commit, which a rename has overtaken. */
+	 * -wal or database that lacks an acknowledged commit, which a rename has overtaken. */
 	bool revoked : 1, lost : 1;
 	/* The same lock, of a side file (db/sides.h): an application has opened it for writing; a program has seen its name; it was
 	 * hidden while it had content. */
