@@ -15,7 +15,7 @@
 /* A report can be this old. And without a health check, even an application that ends at once runs for a moment. */
 #define STEADY_MS FSD_APP_REPORT_MS
 #define CLAIM_BEGINS_MS 5000 /* after a move */
-#define FAILURES_MAX 2 /* on each node */
+#define FAILURES_MAX 2	     /* on each node */
 
 struct summary {
 	/* How many nodes have a supervisor; run the application, or have not failed too often yet; and run it. */

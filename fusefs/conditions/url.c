@@ -53,7 +53,8 @@ void fsd_find_claim_failed(struct fsd_inquiry *q)
 	const json_t *own = fsd_entry_about(fsd_at(q->status, "application"), leader);
 	const char *failure =
 		fsd_string_at(fsd_member_facts(q->status, leader, "claim"),
-			      json_is_false(fsd_at(own, "has_clients")) ? "last_failure" : "failure");
+			      json_is_false(fsd_at(own, "has_clients")) ? "last_failure"
+									: "failure");
 	json_t *entry = failure ? fsd_found(q, leader, "the --claim command %s on the leader %s",
 					    failure, fsd_text_at(leader, "address"))
 				: NULL;

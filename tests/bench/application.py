@@ -1,6 +1,7 @@
 """The parts of scripts/bench --costs about whole workloads, on the leader of three nodes with the options of `setup`.
 
-`application` and `cold_scan` compare ordinary workloads with the disk. `cliffs` changes one circumstance that must cost little.
+`application` and `cold_scan` compare ordinary workloads with the disk. `cliffs` changes one circumstance that must
+cost little.
 """
 
 from collections.abc import Sequence
@@ -89,9 +90,11 @@ def cold_reads(stage: Stage) -> None:
     for _ in stage.runs:
         run = measure(stage, {at: (it, ["cold_reads", megabytes, reads, it.backing]) for at, it in places.items()}, 5)
         for other in (name for name in places if name != THREE):
-            words, figures = f"16 readers, 1 ms for a read: time against {other}", [run.get(at, "time") for at in (THREE, other)]
+            words = f"16 readers, 1 ms for a read: time against {other}"
+            figures = [run.get(at, "time") for at in (THREE, other)]
             stage.sheet.compare(words, *figures, "us", at_most=2 if other == DISK else 1)
-            words, figures = f"a commit beside them: time against {other}", [run.get(at, "commit") for at in (THREE, other)]
+            words = f"a commit beside them: time against {other}"
+            figures = [run.get(at, "commit") for at in (THREE, other)]
             stage.sheet.compare(words, *figures, "us", at_most=None if other == DISK else 1)
 
 
@@ -111,7 +114,8 @@ def cliffs(stage: Stage) -> None:
             run = measure(stage, {it: (leader, ["site", megabytes, requests, mode, sizes[it]]) for it in sizes}, 5)
             words = f"Rails' mmap_size, {mode.upper()}: CPU against none"
             stage.sheet.compare(words, run.get("with", "cpu"), run.get("without", "cpu"), "us", at_most=1.15)
-        record_read_again(stage, "a scan after auto_vacuum has shrunk the file", leader, ["scan_after_shrinking", megabytes])
+        words = "a scan after auto_vacuum has shrunk the file"
+        record_read_again(stage, words, leader, ["scan_after_shrinking", megabytes])
         run = measure(stage, {it: (leader, ["server", requests // 2, it]) for it in ("5000", "0")}, 5)
         words = "5,000 idle sockets: the daemon's CPU against none"
         stage.sheet.compare(words, run.get("5000", "daemon"), run.get("0", "daemon"), "us", at_most=1.1)

@@ -1,7 +1,7 @@
 """The part of scripts/bench --costs about a database that fits into memory once, but not twice.
 
-The kernel caches a database for the mount, and again for its backing file. The leader's daemon and the application share
-a control group with a memory limit. The disk gets the same limit, and both are measured without one too.
+The kernel caches a database for the mount, and again for its backing file. The leader's daemon and the application
+share a control group with a memory limit. The disk gets the same limit, and both are measured without one too.
 """
 
 from application import start

@@ -26,7 +26,7 @@ def place_of(node: Node, prefix: Sequence[str] = ()) -> Place:
 
 
 def spent_by(daemon: int | None) -> dict[str, float]:
-    """Waits until the daemon is idle. Returns its processor time in us, and the bytes that its system calls have read."""
+    """Waits until the daemon is idle. Returns its processor time in us, and the bytes that it has read."""
     if daemon is None:
         return {"daemon": 0, "read": 0}
     for _ in range(200):
@@ -54,8 +54,8 @@ def take_turn(stage: Stage, place: Place, session: Session) -> dict[str, float]:
 def by_turns(stage: Stage, sides: dict[str, tuple[Place, Sequence[object]]], turns: int) -> Run:
     """`sides` has a place and the arguments of workloads.py for each name. Every other turn has the reverse order.
 
-    The figures are medians: "time", "cpu" (the application and the daemon) and "daemon" in us, "read" in bytes, and those
-    of the workload.
+    The figures are medians: "time", "cpu" (the application and the daemon) and "daemon" in us, "read" in bytes, and
+    those of the workload.
     """
     sessions = {
         name: Session(stage.workspace, *words, program="workloads.py", prefix=place.prefix)
@@ -68,5 +68,7 @@ def by_turns(stage: Stage, sides: dict[str, tuple[Place, Sequence[object]]], tur
     for session in sessions.values():
         session.process.communicate(timeout=60)
         assert session.process.returncode == 0, "a workload has failed"
-    medians = {name: {key: statistics.median(each[key] for each in its) for key in its[0]} for name, its in found.items()}
+    medians = {
+        name: {key: statistics.median(each[key] for each in its) for key in its[0]} for name, its in found.items()
+    }
     return figures_of("workload", medians)

@@ -80,7 +80,8 @@ def speedtest1(path: str, program: str, mode: str, size: str) -> Steps:
     while True:
         remove(path)
         yield None
-        subprocess.run([program, "--journal", mode, "--size", size, "--testset", "main", path], check=True, stdout=subprocess.DEVNULL)
+        command = [program, "--journal", mode, "--size", size, "--testset", "main", path]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
         yield None
 
 

@@ -41,8 +41,8 @@ struct wrep_acknowledged {
 /* The last use of the -journal. */
 struct wrep_journal_use {
 	const struct wrep_file *file; /* until its close, even if it is removed; only compared */
-	pid_t tid;    /* opened it for writing, or wrote its header */
-	bool is_open; /* and no writable descriptor has been closed since */
+	pid_t tid;		      /* opened it for writing, or wrote its header */
+	bool is_open;		      /* and no writable descriptor has been closed since */
 	/* It wrote the header, and no page that differs since: see is_commit() in txn/commit.c. */
 	bool announces;
 };

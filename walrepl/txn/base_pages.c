@@ -61,7 +61,8 @@ static bool is_damaged_at(struct wrep_db *db, uint64_t off) REQUIRES(db->lock)
 {
 	uint8_t byte;
 
-	return !read_bytes(db, false, &byte, 1, off) && !db->w->up->base_is_sound(db, &byte, 1, off);
+	return !read_bytes(db, false, &byte, 1, off) &&
+	       !db->w->up->base_is_sound(db, &byte, 1, off);
 }
 
 bool wrep_base_is_damaged(struct wrep_db *db, uint64_t off)

@@ -84,10 +84,12 @@ void fsd_clients_note_claim(json_t *unclaimed, const json_t *claim, uint64_t lea
 		json_object_del(unclaimed, "home");
 	json_object_del(unclaimed, own);
 	json_object_foreach_safe(unclaimed, next, node, mark)
+	{
 		if (json_is_true(mark) && ends_outage)
 			json_object_del(unclaimed, node);
 		else if (json_is_true(mark))
 			json_object_set_new(unclaimed, node, json_string("alone"));
+	}
 }
 
 json_t *fsd_clients_unclaimed(const struct fsd *fs, const struct rlog_status *status)

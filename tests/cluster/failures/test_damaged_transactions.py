@@ -1,4 +1,4 @@
-"""The disk damages what an open transaction has written: its -journal, its frames, or its spilled pages. No node gets the damage."""
+"""The disk damages an open transaction's -journal, frames or spilled pages. No node gets the damage."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""A connection that rolls a hot journal back has no RESERVED lock, so the node can remove the journal once it is zeroed."""
+"""A connection that rolls a hot journal back has no RESERVED lock, so the node can remove the zeroed journal."""
 
 import os
 import signal
@@ -11,7 +11,8 @@ from name_cache import wait_cached
 
 KILLED = """import signal, sqlite3, sys
 c = sqlite3.connect(sys.argv[1], timeout=20, isolation_level=None)
-c.executescript("PRAGMA journal_mode=PERSIST; PRAGMA cache_size=10; BEGIN IMMEDIATE; UPDATE t SET x = randomblob(300000)")
+c.executescript("PRAGMA journal_mode=PERSIST; PRAGMA cache_size=10")
+c.executescript("BEGIN IMMEDIATE; UPDATE t SET x = randomblob(300000)")
 signal.raise_signal(signal.SIGKILL)
 """
 # It stops when it has zeroed the header of the journal. SQLite then asks for the size, and cuts the file to the limit.

@@ -115,7 +115,8 @@ static bool is_revoked_by_delay(struct connection *c)
 
 			if ((d == u->databases[0] || d == u->databases[1]) &&
 			    d->modes != 1u << JOURNAL_WAL && has_moved(c, i)) {
-				sim_count("known limit: a long transaction cost its node's handles");
+				sim_count(
+					"known limit: a long transaction cost its node's handles");
 				return true;
 			}
 		}
@@ -125,8 +126,9 @@ static bool is_revoked_by_delay(struct connection *c)
 
 static bool has_committed_part(const struct filling *f)
 {
-	return f->span.life && sim_has_regular_commit(f->span.file_id, f->generation->timeline->path,
-						      f->span.opened_ns);
+	return f->span.life &&
+	       sim_has_regular_commit(f->span.file_id, f->generation->timeline->path,
+				      f->span.opened_ns);
 }
 
 bool filling_is_abandoned(const struct filling *f)

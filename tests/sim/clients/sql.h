@@ -58,10 +58,10 @@ struct connection {
 	uint64_t linger_ns; /* a transaction may stay open for so long */
 
 	struct sqlite3 *db;
-	bool is_read_only; /* opened with SQLITE_OPEN_READONLY */
+	bool is_read_only;	       /* opened with SQLITE_OPEN_READONLY */
 	uint64_t opened_at, opened_ns; /* by history_now() and by sim_now() */
-	bool has_met_copy;    /* SQLite's cache may have pages of an unfinished copy */
-	uint64_t returned_at; /* of its previous call of SQLite */
+	bool has_met_copy;	       /* SQLite's cache may have pages of an unfinished copy */
+	uint64_t returned_at;	       /* of its previous call of SQLite */
 	/* The results of the last transaction, in the first database; or NULL. */
 	struct version *seen, *written;
 	struct version *committed[2]; /* its last commit to each database; or NULL */

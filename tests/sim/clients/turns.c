@@ -75,7 +75,8 @@ static void check_wait(const char *what, uint64_t began_at, uint64_t extra_ns,
 		       const struct use uses[])
 {
 	const struct sim_sickness *s = sim_sickness();
-	const uint64_t bound_ns = (1 + another_catches_up(began_at)) * sick_wait_max_ns() + extra_ns;
+	const uint64_t bound_ns =
+		(1 + another_catches_up(began_at)) * sick_wait_max_ns() + extra_ns;
 	uint64_t since = began_at > s->since ? began_at : s->since;
 	const struct use *use;
 

@@ -44,8 +44,8 @@ static bool has_left;
 static struct {
 	struct rlog_callbacks product;
 	uint64_t delivered;
-	uint64_t late_at;     /* it last delivered an entry an election timeout after another node */
-	uint64_t lags_since;  /* when the first of those entries in a row was first delivered */
+	uint64_t late_at;    /* it last delivered an entry an election timeout after another node */
+	uint64_t lags_since; /* when the first of those entries in a row was first delivered */
 	bool is_late;
 	bool may_jump; /* to behind a snapshot */
 } of_node[SIM_NODES_MAX];
