@@ -194,12 +194,15 @@ void wrep_unseen_release(struct wrep_db *db, struct wrep_handle *handle)
 /* ---- fstat --------------------------------------------------------------------------------------- */
 
 /* May an fstat have to wait for an unjournaled transaction? SQLite asks for the size before it closes a database, and before a
- * transaction's first read, and the kernel has forgotten it at the last write. So no reader gets a dead writer's pages. */
+ * transaction's first read, and the kernel has forgotten it at the last write. So no reader gets a dead writer's pages.
+ * Nor does a second transaction begin beside an abort's drop: its write would wait for the applier with a page locked. */
 
 static bool may_wait(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return !db->w->config.cluster_locks && !wrep_db_is_plain(db) &&
-	       (db->txn.kind == WREP_TXN_UNJOURNALED || db->sender.aborts);
+	const bool may_end_unseen =
+		!db->w->config.cluster_locks && db->txn.kind == WREP_TXN_UNJOURNALED;
+
+	return !wrep_db_is_plain(db) && (may_end_unseen || db->sender.aborts);
 }
 
 bool wrep_stat_may_wait(struct wrep_file *f)

@@ -340,6 +340,42 @@ def test_unsent_write_of_a_killed_writer_without_a_journal_leaves_the_mappings(s
     race.check()
 
 
+@pytest.mark.parametrize("locks", ["node", "cluster"])
+def test_writers_without_a_journal_go_on_after_the_drop_for_a_killed_program(stage_with, db, locks):
+    """A held read stops the applier's drop. If one writer could leave a commit to the applier meanwhile, the next would
+    wait for that with a new page locked, and the drop would wait for the page."""
+    stage = stage_with("--locks=cluster") if locks == "cluster" else stage_with()
+    path = stage.node.path(db)
+
+    def sql(role, *statements):
+        return stage.actor(role)(call("sql", path, *statements))
+
+    def begin(role, *statements):
+        actor = stage.actor(role)
+        actor.begin(call("sql", path, *statements))
+        until(f"the {role} writer ends or waits", lambda: actor.has_ended(0.2) or sleepers(actor.pid, rb"request_wait"))
+
+    tables = "CREATE TABLE t(x)", "CREATE TABLE padding(x)", "INSERT INTO padding VALUES(zeroblob(400000))"
+    sql("first", "PRAGMA page_size=1024", *tables)
+    while sql("first", "PRAGMA page_count")[0][0] % 4:
+        sql("first", "INSERT INTO padding VALUES(zeroblob(900))")
+    for role in "first", "second", "victim":
+        sql(role, "PRAGMA journal_mode=MEMORY", "PRAGMA synchronous=OFF", "SELECT * FROM t")
+    sql("victim", "PRAGMA synchronous=FULL", "INSERT INTO t VALUES(1)")
+    stage.actor("watcher")(call("evict", path))
+    read = f"len(os.pread({call('fd', path)}, 1, {20 * PAGE}))"
+    with stage.held(stage.actor("reader"), read, READ, path, byte=20 * PAGE):
+        stage.kill("victim")
+        until("the drop waits for the read", stage.waits, pause=QUICKLY)
+        begin("first", "INSERT INTO t VALUES(2)")
+        begin("second", "PRAGMA cache_size=1", "INSERT INTO t VALUES(zeroblob(100000))")
+    stage.finish()
+    sql("third", "INSERT INTO t VALUES(3)")
+    rows = call("sql", stage.other.path(db), "SELECT count(*), sum(length(x)) FROM t")
+    assert stage.actor("remote")(rows) == [(4, 100003)]
+    stage.check_cache(path)
+
+
 @pytest.mark.soak(unless=["last_write-drop_of_pages", "page_write-repair", "close-kill", "file_write-remote_commit"])
 @pytest.mark.parametrize("event", EVENTS)
 @pytest.mark.parametrize("held", REQUESTS)
