@@ -146,6 +146,22 @@ static void request_is_held_up_through_the_lanes_between(void **state)
 	end(q);
 }
 
+static void own_commit_is_held_up_through_a_barrier(void **state)
+{
+	static const struct wrep_work_ops own = {
+		.name = "own", .release = release, .is_own_commit = true};
+	struct wrep_queue *q = new_queue();
+	const struct toy *a = push(q, 1, 7, 0);
+	struct toy *commit = new_toy(3, &own);
+
+	push(q, 2, ALL, 0);
+	assert_false(wrep_queue_holds_up_request(q, &a->work));
+	wrep_work_is_about(&commit->work, 8);
+	wrep_queue_push(q, &commit->work);
+	assert_true(wrep_queue_holds_up_request(q, &a->work));
+	end(q);
+}
+
 static void lane_keeps_its_order(void **state)
 {
 	struct wrep_queue *q = new_queue();
@@ -884,6 +900,7 @@ int main(void)
 		cmocka_unit_test(lanes_do_not_wait_for_each_other),
 		cmocka_unit_test(barrier_waits_for_its_lanes_and_holds_them),
 		cmocka_unit_test(request_is_held_up_through_the_lanes_between),
+		cmocka_unit_test(own_commit_is_held_up_through_a_barrier),
 		cmocka_unit_test(lane_named_twice_counts_once),
 		cmocka_unit_test(work_about_all_waits_for_all_and_holds_all),
 		cmocka_unit_test(lanes_go_in_the_order_of_the_pushes),

@@ -280,6 +280,7 @@ static const struct wrep_work_ops install_ops = {
 	.run = run_install,
 	.release = release_install,
 	.finish_on_close = true,
+	.is_own_commit = true,
 };
 
 void wrep_install_queue(struct wrep_commit *c, struct wrep_spool *spool)
@@ -317,4 +318,5 @@ const struct wrep_work_ops wrep_install_multi_ops = {
 	.run = run_multi,
 	.release = wrep_multi_release,
 	.finish_on_close = true,
+	.is_own_commit = true,
 };

@@ -807,7 +807,7 @@ struct wrep_work *wrep_queue_starving(struct wrep_queue *q)
 
 static bool is_request(const struct wrep_work *work)
 {
-	return work->is_awaited;
+	return work->is_awaited || work->ops->is_own_commit;
 }
 
 static bool is_about_names(const struct wrep_work *work)
@@ -900,7 +900,8 @@ bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *w
 	bool found;
 
 	pthread_mutex_lock(&q->lock);
-	found = q->awaited_count && holds_up(q, work, is_request);
+	/* Only a barrier makes a commit of this node wait for another database. */
+	found = (q->awaited_count || !TAILQ_EMPTY(&q->barriers)) && holds_up(q, work, is_request);
 	pthread_mutex_unlock(&q->lock);
 	return found;
 }

@@ -79,6 +79,7 @@ struct wrep_work_ops {
 	/* It does what the log says, or counts on all of that being done: not while a fetch is due. */
 	bool follows_log;
 	bool finish_on_close; /* it is done even when the node stops */
+	bool is_own_commit;   /* an application here waits for it */
 	bool is_no_progress;  /* it does not count for wrep_queue_done_count() */
 };
 
@@ -218,7 +219,7 @@ struct wrep_work *wrep_queue_starving(struct wrep_queue *q);
 bool wrep_queue_delay_lock(struct wrep_queue *q, struct wrep_work *work);
 /* Has everything before it in that lane been done? It is about it. */
 bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, uint64_t lane);
-/* Does one that `is_awaited` stand behind this work, in its lanes or in those of others that it holds back? */
+/* Does one that `is_awaited` or `is_own_commit` stand behind this work, in its lanes or in those of others that it holds back? */
 bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *work);
 /* Does a work about names stand behind the first work of lane `id`, directly or through other lanes? */
 bool wrep_queue_holds_up_names(struct wrep_queue *q, uint64_t id);
