@@ -146,6 +146,11 @@ def test_power_may_fail_while_a_removed_backing_file_is_written_again():
     assert status == 0, output
 
 
+def test_restart_does_not_set_a_time_that_a_later_commit_has_replaced():
+    status, output = simulate("--seed", 4294973778)
+    assert status == 0, output
+
+
 def test_setting_with_an_unknown_outcome_may_commit_after_the_faults():
     status, output = simulate("--seed", 4294967330)
     assert status == 0, output
