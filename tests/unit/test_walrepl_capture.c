@@ -1767,6 +1767,32 @@ static void commit_frame_over_the_page_that_was_just_replaced_awaits_its_checksu
 	write_commit(frame_at(1), frame_at(1) + 24, 1);
 }
 
+/* The header of the first frame comes last. The page that follows it replaces the frame's page, and appends nothing. */
+static void page_replaced_right_after_its_late_header_leaves_checksums_for_later(void **state)
+{
+	uint8_t header[24];
+
+	(void)state;
+	synth_header(false, 1);
+	write_uncommitted(0, 32, 0);
+	synth_frame(1, 0, 'a');
+	synth_frame(2, 0, 'b');
+	write_uncommitted(frame_at(0) + 24, frame_at(2), 0);
+	write_uncommitted(frame_at(0), frame_at(0) + 24, 0);
+	synth_header(false, 1);
+	synth_frame(1, 0, 'c');
+	synth_frame(2, 0, 'b');
+	synth_frame(3, 3, 'd');
+	write_uncommitted(frame_at(0) + 24, frame_at(1), 0);
+	memcpy(header, s.bytes + frame_at(2), sizeof(header));
+	strip_checksum(2);
+	assert_int_equal(write_frame(2, false), 0);
+	memcpy(s.bytes + frame_at(2), header, sizeof(header));
+	for (uint32_t i = 0; i < 2; i++)
+		write_uncommitted(frame_at(i), frame_at(i) + 24, 0);
+	write_commit(frame_at(2), frame_at(2) + 24, 2);
+}
+
 /* An engine may commit by changing only the header of its last frame, or only the checksums that it has left out. */
 static void header_or_checksum_alone_completes_the_last_frame(void **state)
 {
@@ -2003,6 +2029,7 @@ int main(void)
 		synth_test(appended_frames_are_told_from_those_of_another_transaction),
 		synth_test(rolled_back_page_does_not_count_for_a_commit_header),
 		synth_test(page_replaced_before_a_rollback_promises_no_checksums),
+		synth_test(page_replaced_right_after_its_late_header_leaves_checksums_for_later),
 		synth_test(commit_frame_over_the_page_that_was_just_replaced_awaits_its_checksum),
 		synth_test(header_or_checksum_alone_completes_the_last_frame),
 		synth_test(transaction_may_begin_where_a_refused_one_ended),

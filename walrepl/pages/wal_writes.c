@@ -208,8 +208,11 @@ static void follow_appends(struct wrep_wal_writes *ws, uint32_t frame, unsigned 
 
 	if (ws->unpaired != frame + 1 || ws->unpaired_is_page == is_page ||
 	    (!is_page && !is_new && ws->is_header_first)) {
+		/* A header that finishes a frame is followed by no page of its own. */
+		const bool finishes = !is_page && (before & BOTH) == PAGE;
+
 		ws->overwritten = lowest_overwritten(ws);
-		ws->unpaired = frame + 1;
+		ws->unpaired = finishes ? 0 : frame + 1;
 		ws->unpaired_is_page = is_page;
 		return;
 	}
