@@ -127,21 +127,43 @@ void request_check_health(struct mount *m)
 			    health.last_damage);
 }
 
-bool sys_reader_keeps_stale(void)
+static bool has_reader_that_delays(struct wrep *w)
 {
-	struct wrep *w = process_self()->mount->wrep;
-	struct wrep_reads_status reads;
 	struct wrep_files_status files;
 	struct wrep_db_status *all;
 	bool is_held = false;
 	size_t count;
 
-	wrep_reads_status(w, &reads);
-	if (!reads.staleness || wrep_databases(w, &all, &count, &files))
+	if (wrep_databases(w, &all, &count, &files))
 		return false;
 	for (size_t i = 0; i < count; i++)
 		is_held |= !strcmp(all[i].mode, "delete") && all[i].behind && all[i].held_by[0];
 	free(all);
+	return is_held;
+}
+
+static bool is_stale_for_reader(struct mount *m)
+{
+	struct wrep_reads_status reads;
+
+	wrep_reads_status(m->wrep, &reads);
+	if (reads.staleness && has_reader_that_delays(m->wrep))
+		m->reader_period = reads.stale_periods;
+	return reads.staleness && m->reader_period == reads.stale_periods;
+}
+
+void note_refused_read(struct mount *m)
+{
+	if (sim_node_is_undisturbed(m->node))
+		process_self()->was_refused_for_reader = is_stale_for_reader(m);
+}
+
+bool sys_reader_keeps_stale(void)
+{
+	struct process *self = process_self();
+	const bool is_held = self->was_refused_for_reader || is_stale_for_reader(self->mount);
+
+	self->was_refused_for_reader = false;
 	if (is_held)
 		sim_count("known limit: a reader with a rollback journal kept a strict node stale");
 	return is_held;

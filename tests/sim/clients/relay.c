@@ -9,6 +9,7 @@
 
 static struct database baton;
 static const struct process *runner; /* whose turn it is; or NULL */
+static bool is_write_undecided;	     /* its runner has died or failed, and it may still commit */
 
 static void await_turn(void)
 {
@@ -46,10 +47,14 @@ static int take_turn(struct connection *c)
 	const bool writes = !rc && !sim_one_in(4);
 	const struct version *unseen = writes ? unseen_commit() : NULL;
 	const uint64_t began_at = history_now();
+	const bool may_be_overtaken = writes && is_write_undecided;
 
+	is_write_undecided |= writes;
 	if (!rc)
 		rc = writes ? connection_write(c) : connection_read(c, false);
-	if (rc == SQLITE_BUSY && was_undisturbed && !sim_has_sickness())
+	if (writes && (!rc || rc == SQLITE_BUSY))
+		is_write_undecided = false;
+	if (rc == SQLITE_BUSY && was_undisturbed && !may_be_overtaken && !sim_has_sickness())
 		judge_refusal(unseen, began_at);
 	if (!rc)
 		sim_count("transactions in turn without a busy timeout");

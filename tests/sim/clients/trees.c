@@ -80,7 +80,10 @@ static int observe(const char *path, struct entry *out)
 	}
 	out->kind = S_ISDIR(st.st_mode) ? KIND_DIR : KIND_FILE;
 	out->mode = st.st_mode & 07777;
-	if (sys_getxattr(path, XATTR, text) == sizeof(out->xattr))
+	rv = (int)sys_getxattr(path, XATTR, text);
+	if (rv < 0 && rv != -ENODATA)
+		return rv;
+	if (rv == sizeof(out->xattr))
 		memcpy(&out->xattr, text, sizeof(out->xattr));
 	return out->kind == KIND_FILE ? read_file(path, &out->content) : 0;
 }
