@@ -470,8 +470,9 @@ static void run_setattr(struct wrep *w, struct wrep_work *work)
 	int rc = wrep_entry_decode(c->work.buf, &e);
 
 	pthread_mutex_lock(&db->lock);
-	/* After a restart the file can have a later commit, whose time must stay. */
-	if (!rc && e.type == WREP_ENTRY_SETATTR && db->state.plain && db->local.index > work->index)
+	/* After a restart a regular or empty file can have a later commit, whose time must stay. */
+	if (!rc && e.type == WREP_ENTRY_SETATTR && db->local.index > work->index &&
+	    (db->state.plain || !db->state.sum.page_count))
 		e.setattr.mtime_omit = true;
 	if (!rc)
 		rc = db->life == WREP_RETIRED || !db->files[WREP_DB] ? -ENOENT
