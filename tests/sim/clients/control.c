@@ -142,28 +142,24 @@ static bool has_reader_that_delays(struct wrep *w)
 	return is_held;
 }
 
-static bool is_stale_for_reader(struct mount *m)
+void note_stale_for_reader(struct mount *m)
 {
 	struct wrep_reads_status reads;
 
+	if (!sim_node_is_undisturbed(m->node))
+		return;
 	wrep_reads_status(m->wrep, &reads);
 	if (reads.staleness && has_reader_that_delays(m->wrep))
-		m->reader_period = reads.stale_periods;
-	return reads.staleness && m->reader_period == reads.stale_periods;
-}
-
-void note_refused_read(struct mount *m)
-{
-	if (sim_node_is_undisturbed(m->node))
-		process_self()->was_refused_for_reader = is_stale_for_reader(m);
+		m->reader_excuses_until_ns = sim_now() + SIM_S;
 }
 
 bool sys_reader_keeps_stale(void)
 {
-	struct process *self = process_self();
-	const bool is_held = self->was_refused_for_reader || is_stale_for_reader(self->mount);
+	struct mount *m = process_self()->mount;
 
-	self->was_refused_for_reader = false;
+	note_stale_for_reader(m);
+	const bool is_held = sim_now() < m->reader_excuses_until_ns;
+
 	if (is_held)
 		sim_count("known limit: a reader with a rollback journal kept a strict node stale");
 	return is_held;

@@ -93,9 +93,8 @@ struct process {
 	unsigned threads;
 	bool is_killed, has_ended, has_had_threads;
 	bool defers_kill, has_pending_kill;
-	bool was_refused_for_reader; /* its last strict read: see note_refused_read() */
-	uint64_t walked_stale_at;    /* see process_walked_stale_at() */
-	uint64_t directory_wait_ns;  /* see sys_directory_wait_ns() */
+	uint64_t walked_stale_at;		    /* see process_walked_stale_at() */
+	uint64_t directory_wait_ns;		    /* see sys_directory_wait_ns() */
 	unsigned kill_odds, stall_odds, upset_odds; /* one step in so many; 0: none */
 	bool vfs_mutex;
 	struct open_file *fds[PROCESS_FDS];
@@ -142,7 +141,7 @@ struct mount {
 	uint64_t recalls;
 	LIST_HEAD(, kept_name) names;
 
-	uint64_t reader_period; /* the last stale period in which a reader kept the node stale */
+	uint64_t reader_excuses_until_ns; /* see sys_reader_keeps_stale() */
 
 	uint64_t spare_owner; /* of the open file that was freed last; or 0 */
 };
@@ -236,9 +235,9 @@ int request_flock(struct open_file *f, int operation);
 int request_lock(struct open_file *f, struct wrep_lock_request *call);
 /* As wrep_wait_fresh(). Unless `if_stale` is WREP_AGAIN, it is the result in place of a wait. */
 int request_fresh(struct mount *m, int if_stale);
-/* Notes whether a reader has caused the stale period in which a strict read is refused. The refusal itself can free that
- * reader, which may wait for the caller's lock on a directory. */
-void note_refused_read(struct mount *m);
+/* Notes whether a reader keeps the node stale. A refused strict read can itself free that reader, which may wait for the
+ * caller's lock on a directory. */
+void note_stale_for_reader(struct mount *m);
 /* These two give up silently. */
 void request_catch_up(struct mount *m, const char *path);
 void request_catch_up_file(struct inode *inode);

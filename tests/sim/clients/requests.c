@@ -248,7 +248,7 @@ int request_fresh(struct mount *m, int if_stale)
 	} while (rv == WREP_AGAIN);
 	if (rv) {
 		sim_count("strict reads refused");
-		note_refused_read(m);
+		note_stale_for_reader(m);
 	}
 	return rv;
 }
