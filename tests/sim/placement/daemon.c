@@ -242,11 +242,13 @@ static void decide(struct cluster *c, struct member *m)
 	action = fsd_placement_step(&m->daemon.placement, &view, c->now_ms);
 	if (action.to && (action.reason != FSD_LEAVE_NO_CLAIM || c->plant != NO_TURN_TO_CLAIM)) {
 		struct member *to = &c->members[action.to - 1];
+		/* Before any claim has worked, a machine with all addresses may have got the clients by hand. */
+		const bool may_serve = c->reached ? m == c->reached : !m->lost_addresses;
 
 		if (action.reason == FSD_LEAVE_NO_CLIENTS && m->run.claim == FSD_CLAIM_FAILS)
 			m->lost_claim_ms = c->now_ms;
 		/* A machine that serves nobody may pass the turn on. check_claim_turn() limits that. */
-		if (action.reason != FSD_LEAVE_NO_CLAIM || !c->reached || m == c->reached ||
+		if (action.reason != FSD_LEAVE_NO_CLAIM || may_serve ||
 		    m->run.claim != FSD_CLAIM_FAILS)
 			check_handover(c, m, to);
 		fsd_placement_moved(&m->daemon.placement, to->id,
