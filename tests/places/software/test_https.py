@@ -171,8 +171,8 @@ def test_packaged_site_lives_through_daily_work_and_a_power_cut_after_each(direc
         curl, posted = site.authority.curl, []
         start_ntfy(site)
         site.follow(front, 1)
-        assert "checked: that it answers the URL" in site.follow("Try every machine")
         site.authority.point_at(ADDRESS)
+        assert "checked: that the URL answers by its name" in site.follow("Try every machine")
         machines[0].sh(f"dqlitefs setup {site.directory} --notify 'cat >>/root/alarms'")
         certificate = None
         for event in (Site.renew, edit_configuration, upgrade_application, update_systems, Site.renew):
