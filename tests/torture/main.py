@@ -335,6 +335,7 @@ def main():
     repeat += f" --plant {options.plant}" if options.plant else ""
     print(repeat)
     os.environ["DQLITEFS_LOCKS"] = options.locks  # for the harness, and for the clients
+    os.environ["DQLITEFS_TORTURE_SETUP"] = str(int(options.setup))
     findings, struck = [], Counter()
     with guarded_workspace() as workspace:
         try:

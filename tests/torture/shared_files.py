@@ -4,6 +4,7 @@ Three files only grow, each by another rule: O_APPEND, a lock file as git uses i
 --locks=cluster. Besides, the nodes race to create the same names with O_EXCL.
 """
 
+import errno
 import fcntl
 import os
 import stat
@@ -12,7 +13,7 @@ from contextlib import contextmanager, suppress
 
 import content
 from history import ACKNOWLEDGED, UNKNOWN, check_sequence
-from workload import Workload, has_cluster_locks, probe
+from workload import Workload, has_cluster_locks, is_like_setup, probe
 
 APPENDED, BRANCH, LOCKED = "appended", "branch", "locked"
 RECORD_BYTES = 64  # divides the page size, so the kernel never splits a write
@@ -98,7 +99,13 @@ class SharedFiles(Workload):
             with opened(self.root / name, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as fd:
                 attempt.facts["won"] = True
                 attempt.outcome = UNKNOWN
-                os.write(fd, content.record(attempt.id, RECORD_BYTES))
+                try:
+                    os.write(fd, content.record(attempt.id, RECORD_BYTES))
+                except OSError as error:
+                    # A former leader has created the file on its node alone: "New files" in differences.md.
+                    if is_like_setup() and error.errno == errno.EROFS:
+                        del attempt.facts["won"]
+                    raise
             attempt.outcome = ACKNOWLEDGED
 
     @classmethod

@@ -14,6 +14,11 @@ REFUSING_CODES = (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_FULL)
 CORRUPT_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CONSTRAINT)
 
 
+def is_like_setup():
+    """Are the nodes mounted with the options of `setup`, so that only the leader writes? main.py tells its clients."""
+    return os.environ.get("DQLITEFS_TORTURE_SETUP") == "1"
+
+
 def has_cluster_locks():
     """Are the nodes mounted with --locks=cluster and --reads=strict? main.py tells its clients so."""
     return os.environ.get("DQLITEFS_LOCKS") == "cluster"
