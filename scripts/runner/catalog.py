@@ -125,7 +125,7 @@ PLACES_BUILD = {
     "test_setup_upgrade_cuts": "old_package",
     "test_upgrade_by_hand": "old_package",
 }
-PLACES_ON_TWO_CORES = ("test_kernels", "test_mailman")
+PLACES_ON_TWO_CORES = ("test_kernels", "test_mailman", "test_selinux")
 
 # Parts of the names of the cases in tests/compat/cases.py whose results depend on locks.
 LOCK_CASES = ("busy", "checkpoint[PASSIVE", "checkpoint[TRUNCATE", "exclusive_locking", "snapshots", "wal_last_close")
