@@ -79,6 +79,7 @@ SECONDS = {
     "test_tls": 70,
     "test_tls_expiry": 25,
     "test_torture": 25,
+    "test_tour": 270,
     "test_unchanged": 45,
     "test_upgrade_under_load": 60,
     "test_verify": 35,
