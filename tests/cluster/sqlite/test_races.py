@@ -340,11 +340,11 @@ def test_unsent_write_of_a_killed_writer_without_a_journal_leaves_the_mappings(s
     race.check()
 
 
-@pytest.mark.parametrize("locks", ["node", "cluster"])
-def test_writers_without_a_journal_go_on_after_the_drop_for_a_killed_program(stage_with, db, locks):
+@pytest.mark.parametrize("options", ["", "--locks=cluster", "--mode=single", "--mode=all"])
+def test_writers_without_a_journal_go_on_after_the_drop_for_a_killed_program(stage_with, db, options):
     """A held read stops the applier's drop. If one writer could leave a commit to the applier meanwhile, the next would
     wait for that with a new page locked, and the drop would wait for the page."""
-    stage = stage_with("--locks=cluster") if locks == "cluster" else stage_with()
+    stage = stage_with(*options.split())
     path = stage.node.path(db)
 
     def sql(role, *statements):
