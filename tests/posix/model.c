@@ -1066,12 +1066,27 @@ static bool is_overwritten_elsewhere(const struct step *s, unsigned inode)
 	       (s->call->is_stale && replaces_content(s, newest) && !has_seen_commit(s, newest));
 }
 
+/* An open with O_TRUNC revokes its own program's descriptors of a database, also if it is then refused. */
+static void revoke_own(struct step *s, unsigned inode)
+{
+	const struct posix_call *calls = s->history->calls;
+
+	for (unsigned i = 0; calls + i < s->call; i++) {
+		struct posix_file *f = &s->state->files[s->script->roles[i].file];
+
+		if (calls[i].actor == s->call->actor && f->inode == inode)
+			f->may_be_revoked |= inode_at(s, inode)->has_held_database;
+	}
+}
+
 static bool open_found(struct step *s, unsigned inode)
 {
 	if (inode_at(s, inode)->type == DT_LNK)
 		return returns(s, ELOOP);
 	if (is_directory(s, inode))
 		return returns(s, EISDIR);
+	if (s->call->flags & O_TRUNC)
+		revoke_own(s, inode);
 	if ((s->call->flags & O_TRUNC) ? is_busy(s, inode) : is_being_copied(s, inode))
 		return returns(s, EBUSY);
 	if ((s->call->flags & O_TRUNC) && got(s, EROFS) && is_refused_change(s, inode))
@@ -1332,21 +1347,21 @@ static bool is_renamed_database(struct step *s)
 	return false;
 }
 
-/* Does a program open with O_TRUNC a database that it has open? That revokes its inode once (walrepl/apply/idle.h). */
+/* Does a program open with O_TRUNC a database that it has open? That revokes its inode once (walrepl/apply/idle.h).
+ * Linux tells the daemon of a close a moment late, so the program's previous call has closed nothing yet. */
 static bool overwrites_own_database(const struct step *s)
 {
 	const struct posix_call *calls = s->history->calls, *call = s->call;
-	int handles = 0;
+	int handles = 0, closing = 0;
 
 	if (call->verb != CALL_OPEN || !(call->flags & O_TRUNC) || !has_named_database(s))
 		return false;
 	for (const struct posix_call *c = calls; c < call; c++) {
 		if (c->actor != call->actor)
 			continue;
-		if (c->verb == CALL_OPEN && !c->error)
-			handles += !strcmp(c->path, call->path);
-		else if (c->verb == CALL_CLOSE)
-			handles -= !strcmp(calls[c->file].path, call->path);
+		handles -= closing;
+		handles += c->verb == CALL_OPEN && !c->error && !strcmp(c->path, call->path);
+		closing = c->verb == CALL_CLOSE && !strcmp(calls[c->file].path, call->path);
 	}
 	return handles > 0;
 }

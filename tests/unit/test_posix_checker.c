@@ -837,6 +837,35 @@ static void overwrite_of_an_own_open_database_may_fail_beside_one_other(void **s
 	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
 }
 
+static void own_database_counts_as_open_only_just_after_its_close(void **state)
+{
+	for (unsigned later_calls = 0; later_calls < 2; later_calls++) {
+		reset(NULL);
+		make("a", CALL_COPY, 'x');
+		ON(1, CALL_CLOSE, .file = opened(1, "a", O_RDONLY));
+		if (later_calls)
+			ON(1, CALL_MKDIR, .path = "b");
+		ON(1, CALL_OPEN, .path = "a", .flags = O_RDWR | O_TRUNC, .error = ESTALE);
+		beside(ON(0, CALL_UNLINK, .path = "a"));
+		assert_int_equal(is_explained(DIFFERENCES_WITHOUT_FAULTS), !later_calls);
+	}
+}
+
+static void refused_overwrite_may_revoke_only_its_own_descriptors(void **state)
+{
+	unsigned own, other, refused;
+
+	make("a", CALL_COPY, 'x');
+	own = opened(1, "a", O_RDWR);
+	other = opened(1, "a", O_RDWR);
+	history.calls[other].actor++;
+	refused = ON(1, CALL_OPEN, .path = "a", .flags = O_RDWR | O_TRUNC, .error = EBUSY);
+	ON(1, CALL_FLOCK, .file = own, .flags = LOCK_SH, .error = ESTALE);
+	assert_calmly_needs(REVOKED_DATABASE);
+	history.calls[refused].actor++;
+	assert_false(is_explained(DIFFERENCES_WITHOUT_FAULTS));
+}
+
 static void descriptor_may_be_revoked_by_an_overwrite_that_began_before_its_open(void **state)
 {
 	unsigned copier, file;
@@ -1326,6 +1355,8 @@ int main(void)
 		TEST(report_excuses_no_later_write_and_no_earlier_rename),
 		TEST(creation_may_fail_beside_two_new_links_but_not_one),
 		TEST(overwrite_of_an_own_open_database_may_fail_beside_one_other),
+		TEST(own_database_counts_as_open_only_just_after_its_close),
+		TEST(refused_overwrite_may_revoke_only_its_own_descriptors),
 		TEST(open_on_a_stale_node_may_fail_after_one_removal_and_beside_another),
 		TEST(descriptor_may_be_revoked_by_an_overwrite_that_began_before_its_open),
 		TEST(open_on_a_stale_node_may_fail_after_a_replacement_only_for_a_writer),
