@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include "backup/backup.h"
 #include "cli/app_exec.h"
 #include "cli/app_exec_all.h"
@@ -65,12 +66,14 @@ static bool tell_node(const char *mountpoint, json_t *request)
 /* Waits until the application runs, and returns the exit code. A missing `run` only warns: a script may start it afterwards. */
 static int await_start(const char *mountpoint, uint64_t timeout_ms)
 {
+	const uint64_t begin_ms = rlog_clock_ms();
 	const enum fsd_arrival arrival = fsd_arrival_await(mountpoint, false, timeout_ms);
+	const uint64_t waited_ms = rlog_clock_ms() - begin_ms;
 
 	if (arrival == FSD_ARRIVAL_RUNS) {
 		puts("the application runs");
 		fflush(stdout);
-		fsd_arrival_await_claim(mountpoint, NULL, timeout_ms);
+		fsd_arrival_await_claim(mountpoint, NULL, timeout_ms - MIN(waited_ms, timeout_ms));
 	}
 	if (arrival == FSD_ARRIVAL_UNSUPERVISED)
 		fsd_complain(
