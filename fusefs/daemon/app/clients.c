@@ -292,11 +292,12 @@ json_t *fsd_clients_doubt(const struct fsd *fs, const struct rlog_status *status
 	for (const struct rlog_member *m = status->members;
 	     json_object_size(all) && m < status->members + status->member_count; m++) {
 		json_auto_t *id = fsd_hex_json(8, m->id);
-		const char *directory = FSD_DIRECTORY_WORD(fs->mountpoint);
+		const char *directory;
 
 		if (!fsd_at(all, json_string_value(id)) || (!is_home && m->id != to) ||
 		    !fsd_clients_are_claimed(status))
 			continue;
+		directory = FSD_DIRECTORY_WORD(fs->mountpoint);
 		snprintf(
 			text, sizeof(text),
 			"the --claim command failed on %s when that last led, so clients may not follow a move: "
