@@ -23,3 +23,5 @@ def test_only_real_changes_fail(workspace, reads):
     until("the follower has the bit", lambda: follower.path("empty").stat().st_mode & 0o4000)
     for change in "chown 702 file", "chgrp 802 a", "chmod 600 busy.db", "touch a", "mkdir -p a/c", "chown 701 empty":
         assert "Read-only" in run(change.split(), cwd=follower.mnt).err, change
+    for exclusive in "mktemp -p .", "dd of=lock conv=excl count=0":  # neither writes a byte
+        assert "Read-only" in run(exclusive.split(), cwd=follower.mnt).err, exclusive
