@@ -41,7 +41,6 @@
 #define CLAIM_MS 5000 /* it is renewed each second */
 #define LEAD_MS 30000
 #define PROOF_MS 60000
-#define CALL_MS 3000
 #define EXIT_NOT_RUNNABLE 126
 #define EXIT_NOT_FOUND 127
 #define EXIT_SIGNALLED 128
@@ -537,7 +536,8 @@ static bool bring_clients_here(const struct exec *e)
 static bool would_clients_follow(struct exec *e)
 {
 	const json_t *leader = fsd_at(e->first, "leader");
-	const char *node = fsd_text_at(leader, "node");
+	json_auto_t *reply = NULL;
+	const char *refusal;
 
 	if (fsd_is_same_node(e->first, leader))
 		return true;
@@ -546,25 +546,17 @@ static bool would_clients_follow(struct exec *e)
 		       fsd_flag_at(fsd_entry_about(fsd_at(e->first, "application"), e->first),
 				   "has_clients") ||
 		       bring_clients_here(e);
-	for (;; usleep(LOOK_US)) {
-		json_t *request =
-			json_pack("{s:s, s:{s:s, s:s}, s:s, s:i}", "command", "call", "call",
-				  "name", "claim", "to", fsd_text_at(e->first, "node"), "only",
-				  node, "wait_ms", CALL_MS);
-		json_auto_t *answer = fsd_query_call(&e->query, request);
-		const json_t *reply = json_object_get(fsd_at(answer, "replies"), node);
-		const char *refusal = fsd_string_at(reply, "refusal");
-
-		if (refusal)
-			fsd_complain(
-				"'app exec' would move the application here, so run it on the leader, %s: %s",
-				FSD_MEMBER_SHOWN(e->first, leader), refusal);
-		else if (json_is_null(reply))
-			fsd_complain(
-				"the leader does not say whether clients would follow a move: try again");
-		if (!fsd_flag_at(reply, "is_pending"))
-			return answer && !refusal && !json_is_null(reply);
-	}
+	reply = fsd_client_try_claim(&e->query, fsd_text_at(leader, "node"),
+				     fsd_text_at(e->first, "node"));
+	refusal = fsd_string_at(reply, "refusal");
+	if (refusal)
+		fsd_complain(
+			"'app exec' would move the application here, so run it on the leader, %s: %s",
+			FSD_MEMBER_SHOWN(e->first, leader), refusal);
+	else if (json_is_null(reply))
+		fsd_complain(
+			"the leader does not say whether clients would follow a move: try again");
+	return json_is_object(reply) && !refusal;
 }
 
 /* Renews the fact "exec", and checks again for another `app exec`. Two that began at once have heard of each other by now. */

@@ -15,15 +15,33 @@
 static const struct fsd_duration_range keep_range = {.bare_unit_ms = FSD_SECOND_MS,
 						     .max_ms = FSD_DAY_MS};
 
-/* Does the leader's --claim command fail, or has a member's? Only then has an operator a reason to move the address by hand. */
-static bool has_claim_failed(const json_t *status)
+static bool leaders_trial_fails(const char *mountpoint, const json_t *status)
+{
+	json_auto_t *reply = NULL;
+	struct fsd_query q;
+
+	if (!fsd_query_open(&q, mountpoint))
+		reply = fsd_client_try_claim(&q, fsd_text_at(status, "leader.node"), NULL);
+	fsd_query_close(&q);
+	return fsd_string_at(reply, "refusal");
+}
+
+/* Does the leader's --claim command fail, or has that of `to`? Only then has an operator a reason to move the address there by hand.
+ * After another member's failure, the leader's may have succeeded only because the address was there, so it is called again. */
+static bool has_claim_failed(const char *mountpoint, const json_t *status, const char *to)
 {
 	const json_t *claim = fsd_member_facts(status, fsd_at(status, "leader"), "claim");
+	const json_t *reports = fsd_at(status, "application");
+	char error[FSD_ERRMSG_SIZE];
+	const json_t *target = fsd_entry_about(reports, fsd_members_find(status, to, error));
 
-	FSD_EACH(report, fsd_at(status, "application"))
-		if (fsd_string_at(report, "claim_failed"))
-			return true;
-	return fsd_string_at(claim, "last_failure") || fsd_string_at(claim, "failure");
+	if (fsd_string_at(target, "claim_failed") || fsd_string_at(claim, "last_failure") ||
+	    fsd_string_at(claim, "failure"))
+		return true;
+	FSD_EACH(report, reports)
+		if (claim && fsd_string_at(report, "claim_failed"))
+			return leaders_trial_fails(mountpoint, status);
+	return false;
 }
 
 int fsd_cmd_transfer(int argc, char **argv)
@@ -56,7 +74,8 @@ int fsd_cmd_transfer(int argc, char **argv)
 		status = fsd_client_ask(mount.source, fsd_client_brief_status());
 	fsd_address_outlast_login();
 	/* An operator who names both the node and the time may have moved the clients' address by hand. */
-	is_forced = to && has_keep && keep_ms && has_claim_failed(status);
+	is_forced = to && has_keep && keep_ms &&
+		    has_claim_failed(path, status, json_string_value(member));
 	if (is_forced)
 		fsd_complain(
 			"warning: a --claim command has failed, so clients may reach %s only if you have moved the address by hand",

@@ -148,7 +148,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_starts_publish(fs);
 	fsd_peer_calls_start(fs);
 	fsd_address_facts_start(fs);
-	fsd_application_start(fs, fsd_move);
+	fsd_application_start(fs, fsd_move, fsd_follow_pin);
 	fsd_archivers_start(fs);
 	fsd_disks_start(fs);
 	fsd_self_check_start(fs);

@@ -259,13 +259,17 @@ struct fsd_placement_action fsd_placement_step(struct fsd_placement *p,
 	const bool has_instance = own->state != FSD_APP_STANDBY && own->state != FSD_APP_FAILED;
 	const uint64_t wait_ms = v->self.is_tiebreaker ? TIEBREAKER_MS : FSD_APP_ABSENT_MS;
 	struct fsd_placement_action a = {.reason = why_stay(p, v, now_ms)};
+	const bool is_only_pinned = a.reason == FSD_STAY_HELD && now_ms >= p->tour.until_ms;
 	bool waits;
 
 	observe(p, v, now_ms);
-	if (a.reason == FSD_STAY_CONTENT) {
+	if (a.reason == FSD_STAY_CONTENT || is_only_pinned) {
 		const struct fsd_placement_view all = with_past_turns(p, v, now_ms);
+		const struct fsd_placement_action chosen = choose(p, &all, now_ms);
 
-		a = choose(p, &all, now_ms);
+		/* A pin does not keep the application from its clients. */
+		if (!is_only_pinned || chosen.reason == FSD_LEAVE_NO_CLIENTS)
+			a = chosen;
 	}
 	waits = a.reason == FSD_LEAVE_TIEBREAKER || a.reason == FSD_LEAVE_NO_RUN;
 	if (!has_lasted(&p->absent_since_ms, waits, wait_ms, now_ms) && waits)

@@ -151,6 +151,19 @@ static void application_returns_to_its_clients_unless_that_machine_is_drained(vo
 	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, SECOND);
 }
 
+static void pin_suspends_each_handover_but_the_return_to_the_clients(void **state)
+{
+	struct fsd_placement_view v = healthy();
+	struct fsd_placement p = {.pinned_until_ms = NOW + 1};
+
+	v.claim = FSD_CLAIM_FAILS;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).reason, FSD_STAY_HELD);
+	v.others[1].has_clients = true;
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).to, THIRD);
+	assert_true(fsd_placement_lease(&p, 7, THIRD, 100, NOW));
+	assert_int_equal(fsd_placement_step(&p, &v, NOW).reason, FSD_STAY_HELD);
+}
+
 /* The third member has the clients, and is lost. The second leads first. */
 static void each_member_gets_one_turn_to_claim_until_a_claim_works(void **state)
 {
@@ -360,6 +373,7 @@ int main(void)
 		cmocka_unit_test(turn_with_a_failing_part_outlasts_a_reboot_but_not_a_healthy_run),
 		cmocka_unit_test(served_application_stays_until_its_claim_works),
 		cmocka_unit_test(application_returns_to_its_clients_unless_that_machine_is_drained),
+		cmocka_unit_test(pin_suspends_each_handover_but_the_return_to_the_clients),
 		cmocka_unit_test(each_member_gets_one_turn_to_claim_until_a_claim_works),
 		cmocka_unit_test(standby_counts_no_turn_with_rare_failures_as_calm),
 		cmocka_unit_test(ten_minutes_without_a_failure_give_each_machine_a_new_turn),

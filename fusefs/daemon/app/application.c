@@ -48,6 +48,7 @@ struct source {
 
 static struct fsd_task task;
 static fsd_move_fn *planned_move;
+static fsd_pin_fn *pin_everywhere;
 static _Atomic bool is_expecting;			 /* the setting is on its way */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* no other lock is taken under it */
 static struct source supervisors[SOURCES_MAX] GUARDED_BY(lock);
@@ -454,6 +455,8 @@ static void hand_over(struct fsd *fs, const struct fsd_placement_action *action)
 	pthread_mutex_lock(&lock);
 	has_failed = fsd_placement_moved(&placement, action->to, rv, rlog_clock_ms());
 	pthread_mutex_unlock(&lock);
+	if (!rv && action->reason == FSD_LEAVE_NO_CLIENTS) /* a pin was meant for this node */
+		pin_everywhere(fs->daemon->follow, 0);
 	if (has_failed || rv == -EINPROGRESS)
 		fsd_task_schedule(&task, has_failed ? 0 : STOPPING_MS);
 	if (action->reason == FSD_LEAVE_TIEBREAKER) /* it also asks servers that still catch up */
@@ -504,9 +507,10 @@ static int tell_and_decide(void *arg)
 	return FSD_APP_REPORT_MS;
 }
 
-void fsd_application_start(struct fsd *fs, fsd_move_fn *move)
+void fsd_application_start(struct fsd *fs, fsd_move_fn *move, fsd_pin_fn *pin)
 {
 	planned_move = move;
+	pin_everywhere = pin;
 	fsd_clients_start(fs);
 	fsd_task_start(&task, FSD_ON_WORKER, tell_and_decide, fs, 0);
 }

@@ -25,8 +25,11 @@
 #include "mount/mount.h"
 #include "placement/leader.h"
 
+struct fsd_follow;
+typedef void fsd_pin_fn(struct fsd_follow *f, unsigned ms); /* as fsd_follow_pin() */
+
 /* Start and stop the task that watches the application. Stopping waits for a transfer under way. [main thread] */
-void fsd_application_start(struct fsd *fs, fsd_move_fn *move);
+void fsd_application_start(struct fsd *fs, fsd_move_fn *move, fsd_pin_fn *pin);
 void fsd_application_stop(void);
 
 /* Since when the application has run on the current leader, by rlog_clock_ms() and as far as this node knows; or 0. */

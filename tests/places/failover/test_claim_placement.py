@@ -6,7 +6,7 @@ import time
 import claiming
 import former
 import pytest
-from claiming import FRESH_SECONDS, PAGE, claim_of, conditions, form, form_served, is_served
+from claiming import FRESH_SECONDS, PAGE, claim_of, conditions, form, form_served, install_script, is_served
 from harness import until
 from provider import ADDRESS, ASSIGN
 from small_app import refused, wait
@@ -26,6 +26,20 @@ def lose_first_machine(first, standby):
     """Returns the number of the next leader."""
     first.machine.power_off()
     return wait("another machine leads", lambda: (number := leader_number(standby)) != 1 and number)
+
+
+def test_transfer_with_keep_follows_the_address_to_a_third_machine_after_a_failed_move(first, machines, provider):
+    """The leader's last call has succeeded, because the address was there already."""
+    form(first, machines, install_script(machines, "Hetzner Cloud"))
+    wait("a failover is ready", lambda: is_served(first) and first.status()["failover_ready"])
+    provider.state = "aborts"
+    refused(first.machine.run(f"dqlitefs drill {first.quoted} --to m2"), "the application returns to")
+    wait("it is back with the clients", lambda: is_served(first) and claim_of(first).get("succeeded"))
+    provider.assign(3)
+    time.sleep(FRESH_SECONDS)
+    assert "moved the address by hand" in first.machine.sh(f"dqlitefs transfer {first.quoted} --to m3 --keep 1 2>&1")
+    wait("it is with the clients", lambda: is_served(first))
+    assert leader_number(first) == 3
 
 
 def has_url_answered_since_the_move(app):
@@ -144,9 +158,11 @@ def test_transfer_with_keep_follows_an_address_that_was_moved_by_hand(first, mac
 
 def test_transfer_with_keep_is_an_ordinary_move_until_a_claim_has_failed(first, machines, provider):
     form_served(first, machines)
-    transfer = f"dqlitefs transfer {first.quoted} --to m2 --keep 1"
+    transfer = f"dqlitefs transfer {first.quoted} --to m2 --keep 3600"
     provider.refused = {2}
     said = first.machine.sh(f"{transfer} 2>&1")
     assert "by hand" not in said and "clients have not followed: the --claim command exited with 22" in said, said
-    wait("it is back with the clients", lambda: is_served(first))
+    wait("it is back with the clients", lambda: is_served(first) and claim_of(first).get("succeeded"))
+    assert not first.status()["follow_writer"]["pinned_ms"]
+    refused(first.machine.run(transfer.replace("--to m2", "--to m3")), "prove the repair")
     assert "only if you have moved the address by hand" in first.machine.sh(f"{transfer} 2>&1")
