@@ -7,6 +7,7 @@
 #define ROUND_MS 290000	  /* the longest rest, less the age of a report */
 #define CLAIM_TURNS_MAX 2 /* a turn that ends within seconds does not count */
 #define REST_MS 40000	  /* without a change; one history in 32 outlasts FSD_CALM_MS too */
+#define TURN_MS 5000	  /* at least, while a part fails */
 
 static void find(struct cluster *c, const struct member *m, const char *finding)
 {
@@ -91,13 +92,16 @@ void check_handover(struct cluster *c, const struct member *from, const struct m
 {
 	const bool is_for_part = from->part_fails && !from->is_drained && !from->has_failed_visit &&
 				 from->lost_addresses <= to->lost_addresses;
+	/* A leader that lacks an address may choose among all ranks, and machines that have given up for the part go last. */
+	const bool is_for_address = from->part_fails && to->lost_addresses < from->lost_addresses &&
+				    !is_banned(to) && !to->lacks_run;
 
 	if (c->now_ms < c->calm_ms || !is_healthy(from) || to == c->reached)
 		return;
 	if (from == c->reached && to->lost_claim_ms > c->calm_ms &&
 	    c->now_ms < to->lost_claim_ms + ROUND_MS)
 		find(c, from, "a failing claim moves the application in circles");
-	if (is_flawed(to) && (!from->part_fails || c->has_health_check))
+	if (is_flawed(to) && !is_for_address && (!from->part_fails || c->has_health_check))
 		find(c, from, "a healthy application moves to a machine that is not ready");
 	if (is_for_part && to->gave_up_part_ms && to->run.backoff.yielded_ms &&
 	    c->now_ms < to->gave_up_part_ms + ROUND_MS)
@@ -201,10 +205,21 @@ static bool has_rounds(struct cluster *c)
 	return part_fails && !c->has_health_check;
 }
 
+/* The pause between two turns of a round includes the hanging stop of a machine that cannot claim. */
+static uint64_t least_rest_ms(struct cluster *c)
+{
+	bool stop_hangs = false;
+
+	EACH_MEMBER(m, c)
+		stop_hangs |= m->behaviour == HANGS && c->has_provider && !can_claim(c, m);
+	return stop_hangs && has_rounds(c) ? TURN_MS : REST_MS;
+}
+
 bool check_outcome(struct cluster *c)
 {
 	const uint64_t deadline_ms = deadline_of(c),
-		       rest_ms = REST_MS + (draw(c, 32) || has_rounds(c) ? 0 : FSD_CALM_MS);
+		       rest_ms =
+			       least_rest_ms(c) + (draw(c, 32) || has_rounds(c) ? 0 : FSD_CALM_MS);
 	uint64_t steady_ms = c->now_ms;
 
 	trace(c, NULL, "* faults end");

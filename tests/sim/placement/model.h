@@ -36,7 +36,7 @@ struct run {
 	uint64_t proved_ms; /* when its first proof ends */
 	bool has_failed;    /* and has not run since */
 	enum fsd_claim_state claim;
-	uint64_t claim_due_ms, claim_failing_since_ms;
+	uint64_t claim_due_ms, claim_failing_since_ms, claim_works_since_ms;
 };
 
 /* A node's report, with the facts that travel beside it. */

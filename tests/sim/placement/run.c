@@ -30,6 +30,8 @@ bool run_claim(struct cluster *c, struct member *m)
 	c->is_claim_doubted &= !works || (c->reached == m && !m->is_unclaimed);
 	c->reached = works ? m : c->reached;
 	m->has_missed_clients |= !works;
+	if (r->claim != FSD_CLAIM_WORKS)
+		r->claim_works_since_ms = c->now_ms;
 	if (works || !r->claim_failing_since_ms)
 		r->claim_failing_since_ms = works ? 0 : c->now_ms;
 	r->claim = works						       ? FSD_CLAIM_WORKS
@@ -37,9 +39,11 @@ bool run_claim(struct cluster *c, struct member *m)
 									       : FSD_CLAIM_PENDING;
 	if (r->claim == FSD_CLAIM_FAILS && c->reached && c->reached != m)
 		m->is_unclaimed = c->is_claim_doubted = true;
-	if (works && m->is_unclaimed)
-		EACH_MEMBER(o, c)
+	if (works && m->is_unclaimed) /* an outage has ended, which excuses the others' failures */
+		EACH_MEMBER(o, c) {
 			o->is_unclaimed = false;
+			o->lost_claim_ms = 0;
+		}
 	r->claim_due_ms = c->now_ms + (works ? CLAIM_ROUTINE_MS : 1 + draw(c, CLAIM_RETRY_MS));
 	m->daemon.own.claim = r->claim;
 	return works;
@@ -57,7 +61,7 @@ static void keep_claiming(struct cluster *c, struct member *m)
 		run_claim(c, m);
 	}
 	if (m == c->reached && m == c->leader && r->claim == FSD_CLAIM_WORKS &&
-	    c->now_ms >= c->leader_since_ms + NOTICED_MS)
+	    c->now_ms >= r->claim_works_since_ms + NOTICED_MS)
 		EACH_MEMBER(o, c)
 			o->has_missed_clients = false;
 }
