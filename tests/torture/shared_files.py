@@ -4,7 +4,6 @@ Three files only grow, each by another rule: O_APPEND, a lock file as git uses i
 --locks=cluster. Besides, the nodes race to create the same names with O_EXCL.
 """
 
-import errno
 import fcntl
 import os
 import stat
@@ -19,6 +18,12 @@ APPENDED, BRANCH, LOCKED = "appended", "branch", "locked"
 RECORD_BYTES = 64  # divides the page size, so the kernel never splits a write
 RACE_SECONDS = 1  # each such period has one name to win
 RACE_WAIT_SECONDS = 0.25
+
+
+def has_won(operation):
+    """Where only the leader writes, a former leader may create the file on its node alone: "New files" in
+    differences.md. Its write or its close then fails."""
+    return "won" in operation.facts and (operation.outcome == ACKNOWLEDGED or not is_like_setup())
 
 
 @contextmanager
@@ -99,13 +104,7 @@ class SharedFiles(Workload):
             with opened(self.root / name, os.O_WRONLY | os.O_CREAT | os.O_EXCL) as fd:
                 attempt.facts["won"] = True
                 attempt.outcome = UNKNOWN
-                try:
-                    os.write(fd, content.record(attempt.id, RECORD_BYTES))
-                except OSError as error:
-                    # A former leader has created the file on its node alone: "New files" in differences.md.
-                    if is_like_setup() and error.errno == errno.EROFS:
-                        del attempt.facts["won"]
-                    raise
+                os.write(fd, content.record(attempt.id, RECORD_BYTES))
             attempt.outcome = ACKNOWLEDGED
 
     @classmethod
@@ -114,7 +113,7 @@ class SharedFiles(Workload):
             entry = tree.get(name, content.holding("file", []))
             if entry["problem"]:
                 yield f"{name} is {content.brief(entry)}"
-            winners = [str(operation) for operation in operations if "won" in operation.facts]
+            winners = [str(operation) for operation in operations if has_won(operation)]
             if len(winners) > 1:
                 yield f"{name} has several winners: {', '.join(winners)}"
             yield from check_sequence(name, operations, entry["ids"])
