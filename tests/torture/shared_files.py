@@ -4,6 +4,7 @@ Three files only grow, each by another rule: O_APPEND, a lock file as git uses i
 --locks=cluster. Besides, the nodes race to create the same names with O_EXCL.
 """
 
+import errno
 import fcntl
 import os
 import stat
@@ -22,8 +23,9 @@ RACE_WAIT_SECONDS = 0.25
 
 def has_won(operation):
     """Where only the leader writes, a former leader may create the file on its node alone: "New files" in
-    differences.md. Its write or its close then fails."""
-    return "won" in operation.facts and (operation.outcome == ACKNOWLEDGED or not is_like_setup())
+    differences.md. Its write or its close then gets EROFS."""
+    is_excused = is_like_setup() and operation.facts.get("error") == os.strerror(errno.EROFS)
+    return "won" in operation.facts and not is_excused
 
 
 @contextmanager

@@ -92,9 +92,10 @@ void check_handover(struct cluster *c, const struct member *from, const struct m
 {
 	const bool is_for_part = from->part_fails && !from->is_drained && !from->has_failed_visit &&
 				 from->lost_addresses <= to->lost_addresses;
-	/* A leader that lacks an address may choose among all ranks, and machines that have given up for the part go last. */
+	/* A leader that lacks an address may choose a doubtful machine, because those that have given up for the part go last. */
 	const bool is_for_address = from->part_fails && to->lost_addresses < from->lost_addresses &&
-				    !is_banned(to) && !to->lacks_run;
+				    !is_banned(to) && !to->lacks_run && !to->is_drained &&
+				    !to->is_unfit;
 
 	if (c->now_ms < c->calm_ms || !is_healthy(from) || to == c->reached)
 		return;
