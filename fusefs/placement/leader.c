@@ -267,7 +267,7 @@ struct fsd_placement_action fsd_placement_step(struct fsd_placement *p,
 		const struct fsd_placement_view all = with_past_turns(p, v, now_ms);
 		const struct fsd_placement_action chosen = choose(p, &all, now_ms);
 
-		/* A pin does not keep the application from its clients. */
+		/* The pin of `transfer --keep` does not keep the application from its clients. */
 		if (!is_only_pinned || chosen.reason == FSD_LEAVE_NO_CLIENTS)
 			a = chosen;
 	}

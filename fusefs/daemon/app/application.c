@@ -455,7 +455,7 @@ static void hand_over(struct fsd *fs, const struct fsd_placement_action *action)
 	pthread_mutex_lock(&lock);
 	has_failed = fsd_placement_moved(&placement, action->to, rv, rlog_clock_ms());
 	pthread_mutex_unlock(&lock);
-	if (!rv && action->reason == FSD_LEAVE_NO_CLIENTS) /* a pin was meant for this node */
+	if (!rv && action->reason == FSD_LEAVE_NO_CLIENTS) /* `transfer --keep` meant this node */
 		pin_everywhere(fs->daemon->follow, 0);
 	if (has_failed || rv == -EINPROGRESS)
 		fsd_task_schedule(&task, has_failed ? 0 : STOPPING_MS);
