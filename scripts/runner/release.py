@@ -110,8 +110,9 @@ class Release(Run):
         return True
 
     def arrange(self) -> None:
-        """Builds would starve the tests beside them. Wide suites come next, so that the machine empties only once."""
-        self.waiting.sort(key=lambda suite: (not suite.is_step, -suite.slots))
+        """Builds would starve the tests beside them. Simulators come next, so that a finding shows early.
+        Wide suites go before narrow ones, so that the machine seldom has to empty."""
+        self.waiting.sort(key=lambda suite: (not suite.is_step, suite.seeds == 1, -suite.slots))
 
     def start(self, suite: Suite, scratch: Path) -> None:
         if unmade := [need.name for need in suite.needs if need in self.unproven]:
