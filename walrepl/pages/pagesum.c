@@ -224,6 +224,23 @@ int wrep_sumfile_write(int state_fd, uint64_t id, struct wrep_pagesum *sum, pthr
 	return rc ? rc : fd;
 }
 
+int wrep_sumfile_write_all(int state_fd, uint64_t id, struct wrep_pagesum *sum)
+{
+	char name[NAME_SIZE];
+	int fd, rc;
+
+	file_name(name, id);
+	fd = rlog_open_own(state_fd, name, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW);
+	if (fd < 0)
+		return -errno;
+	rc = rlog_write_all(fd, sum->hash, (size_t)sum->page_count * sizeof *sum->hash, 0);
+	if (!rc)
+		return fd;
+	wrep_pagesum_mark_all(sum);
+	close(fd);
+	return rc;
+}
+
 int wrep_sumfile_sync(int fd, struct wrep_pagesum *sum, pthread_mutex_t *lock)
 {
 	int rc = 0;

@@ -73,7 +73,10 @@ void wrep_pagesum_close(struct wrep_pagesum *s);
  * while a block is copied only. Returns a descriptor for wrep_sumfile_sync(), or -errno: what could not be written is
  * still marked. */
 int wrep_sumfile_write(int state_fd, uint64_t id, struct wrep_pagesum *sum, pthread_mutex_t *lock);
-/* Syncs the hashes of wrep_sumfile_write(), and closes `fd`. 0 or -errno; a failed sync marks all hashes again. */
+/* Writes all hashes, with the lock that guards `sum` held. It clears no mark, because a wrep_sumfile_write() beside it may put an
+ * older block back. Returns a descriptor for wrep_sumfile_sync(), or -errno. */
+int wrep_sumfile_write_all(int state_fd, uint64_t id, struct wrep_pagesum *sum);
+/* Syncs the hashes that were written to `fd`, and closes it. 0 or -errno; a failed sync marks all hashes again. */
 int wrep_sumfile_sync(int fd, struct wrep_pagesum *sum, pthread_mutex_t *lock);
 /* The hashes of `page_count` pages, malloc'd; those that the file lacks are 0. 0, -ENOMEM, -errno. */
 int wrep_sumfile_load(int state_fd, uint64_t id, uint32_t page_count, uint64_t **out);

@@ -717,6 +717,21 @@ static int sync_file(struct wrep_db *db)
 	return rc;
 }
 
+/* Stores the hashes, or a restart before the next snapshot would find the repaired file damaged. A failure costs only that second
+ * repair, so a full disk does not prevent this one. */
+static void store_hashes(struct wrep_db *db)
+{
+	const int state_fd = db->w->config.state_fd;
+	int fd = -1;
+
+	pthread_mutex_lock(&db->lock);
+	if (db->life == WREP_LIVE && db->sync.sumfile == WREP_SUMFILE_MADE)
+		fd = wrep_sumfile_write_all(state_fd, db->id, &db->state.sum);
+	pthread_mutex_unlock(&db->lock);
+	if (fd >= 0 && !wrep_sumfile_sync(fd, &db->state.sum, &db->lock))
+		fsync(state_fd);
+}
+
 static bool has_name(struct wrep_db *db, struct stat *st)
 {
 	return fstatat(db->w->config.data_fd, db->name, st, AT_SYMLINK_NOFOLLOW) == 0;
@@ -824,6 +839,8 @@ static int mend_pinned(struct repair *r, bool is_lost)
 	}
 	if (!rc)
 		rc = sync_file(r->db);
+	if (!rc && r->needs_attributes) /* always set if the hashes were damaged */
+		store_hashes(r->db);
 	/* While all members lag, a file keeps its own attributes. A substitute has none, so it waits. */
 	if (!rc && r->needs_attributes && await_attributes(r) && is_lost && !has_name(r->db, &st))
 		rc = -EAGAIN;

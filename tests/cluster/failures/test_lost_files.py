@@ -325,6 +325,25 @@ def test_hashes_that_all_nodes_have_lost_come_from_the_files(trio):
         wait_rows(node)
 
 
+def test_repaired_hashes_survive_a_crash(trio):
+    node = trio.followers()[0]
+    node.stop()
+    for path in node.data.glob(".dqlitefs/sums-*"):
+        path.unlink()
+    snapshot = node.data / ".dqlitefs/raft/snapshot"
+    taken = snapshot.read_bytes()
+    node.start()
+    wait_verified(trio)
+    until("no mark is left", lambda: not list(node.data.glob(".dqlitefs/damaged-*")))
+    node.kill9()
+    assert snapshot.read_bytes() == taken, "a snapshot has stored the hashes"
+    before = node.log_text()
+    assert "damaged" in before
+    node.start()
+    wait_verified(trio)
+    assert "damaged" not in node.log_text().removeprefix(before)
+
+
 def test_append_to_an_emptied_file_cuts_no_other_copy(trio):
     leader = trio.leader()
     with open(leader.path(FILES[0]), "ab", buffering=0) as file:
