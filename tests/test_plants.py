@@ -172,6 +172,11 @@ def test_power_may_fail_while_a_log_stores_its_format_level(seed):
     assert result.returncode == 0, result
 
 
+def test_cluster_is_not_healthy_before_each_node_has_heard_its_leader():
+    result = subprocess.run([LOG_SIMULATOR, "--seed", "6847876417"], capture_output=True, text=True)
+    assert result.returncode == 0, result
+
+
 def test_higher_seeds_have_a_tiebreaker_and_settings():
     status, output = simulate("--first", 10_000_000, "--seeds", 20, "--counts", *BRIEF)
     assert status == 0, output

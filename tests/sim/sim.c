@@ -776,7 +776,7 @@ static bool has_its_voters(const struct sim *sim, const struct node *leader)
 	return voters == wanted && stand_ins == 0;
 }
 
-/* All are members, and vote or not as they should, and all have applied all there is, with nothing open. */
+/* All are members that know the leader, and vote or not as they should, and all have applied all there is, with nothing open. */
 static bool converged(struct sim *sim)
 {
 	struct node *leader = any_leader(sim);
@@ -787,12 +787,16 @@ static bool converged(struct sim *sim)
 	for (unsigned i = 0; i < sim->count; i++) {
 		const struct node *n = &sim->nodes[i];
 		const struct raft *r;
+		const char *address;
 
 		if (n->server == NULL || !n->caught_up || !owner_quiet(n) ||
 		    n->server->delivery.index < simcheck_last(sim->check) ||
 		    n->owner.chain != simcheck_chain(sim->check, simcheck_last(sim->check)))
 			return false;
 		r = &n->server->raft;
+		if (r->current_term != leader->server->raft.current_term ||
+		    rlog_server_leader(n->server, &address) != leader->number + 1)
+			return false;
 		if (r->configuration.n != sim->count || r->configuration_uncommitted_index != 0)
 			return false;
 		if (n->server->members.voters != leader->server->members.voters)
