@@ -177,6 +177,12 @@ def test_cluster_is_not_healthy_before_each_node_has_heard_its_leader():
     assert result.returncode == 0, result
 
 
+def test_new_address_is_listed_although_the_leader_has_found_it_among_its_peers():
+    """A repair dials the listed address."""
+    status, output = simulate("--seed", 8378408420, "--set", "cluster-locks=1")
+    assert status == 0, output
+
+
 def test_higher_seeds_have_a_tiebreaker_and_settings():
     status, output = simulate("--first", 10_000_000, "--seeds", 20, "--counts", *BRIEF)
     assert status == 0, output

@@ -224,18 +224,16 @@ static void log_refusal(struct rlog_net *net, const struct rlog_message *m, enum
 		      (unsigned long long)m->hello.from, m->hello.address);
 }
 
-/* Notes the address in a member's greeting, unless the member still answers at its old one. See also follow() in
- * links.c. */
+/* Notes the address in a member's greeting, if that counts. See also follow() in links.c. */
 static void take_address(struct rlog_net *net, const struct rlog_message *m)
 {
 	const struct rlog_net_owner *owner = &net->config.owner;
 
 	if (m->hello.cluster_id != net->config.self.cluster_id ||
-	    !rlog_net_is_member(net, m->hello.from) || m->hello.from == net->config.self.id ||
-	    rlog_net_connected(net, m->hello.from))
+	    !rlog_net_is_member(net, m->hello.from) || m->hello.from == net->config.self.id)
 		return;
-	rlog_links_listens(net, m->hello.from, m->hello.address);
-	owner->listens(owner->ctx, m->hello.from, m->hello.address);
+	if (rlog_links_greeted(net, m->hello.from, m->hello.address))
+		owner->listens(owner->ctx, m->hello.from, m->hello.address);
 }
 
 /* Returns another open connection of the member that says HELLO on `c`, or NULL. */

@@ -157,8 +157,9 @@ void rlog_links_set_members(struct rlog_net *net, const struct rlog_member *memb
 void rlog_links_ask_at(struct rlog_net *net, const char *const *addresses);
 /* Is `address` on a host that rlog_links_ask_at() has named, and that has been dialled? */
 bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage *address);
-/* Notes that node `id` listens at `address`, whatever the members' list says, and dials it there. */
-void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address);
+/* Notes that the greeting of node `id` names `address`, and dials it there unless it is connected. Returns whether that
+ * address counts: not while the node answers at its listed one, or is connected in both directions. */
+bool rlog_links_greeted(struct rlog_net *net, uint64_t id, const char *address);
 /* The address of the other member `id` in the members' list; empty if it is not known. */
 const char *rlog_links_address(const struct rlog_net *net, uint64_t id);
 /* Member `id` has reconnected, perhaps after a reboot. Checks the link to it, or dials it, at once. */

@@ -36,6 +36,16 @@
 #define BACKOFF_AT_ONCE_MS 5
 #define DIALS_BACK_MS 3000 /* a node that runs has answered a connection with its own by then */
 
+static struct rlog_link *link_find(const struct rlog_net *net, uint64_t id)
+{
+	struct rlog_link *link;
+
+	SLIST_FOREACH(link, &net->links, entry)
+		if (link->id == id && !link->dropped)
+			return link;
+	return NULL;
+}
+
 static const char *place_of(const struct rlog_link *link)
 {
 	return link->listens[0] != 0 ? link->listens : link->address;
@@ -164,6 +174,23 @@ static bool is_removed(struct rlog_conn *c, const struct rlog_message *m)
 	return true;
 }
 
+static void dial_again(struct rlog_link *link)
+{
+	if (link->conn != NULL)
+		rlog_conn_close(link->conn);
+	link->dial_ms = 0;
+	link->backoff_ms = BACKOFF_MIN_MS;
+}
+
+/* Dials the link's node at `address` from now on, whatever the members' list says. `link` may be NULL. */
+static void move_to(struct rlog_link *link, const char *address)
+{
+	if (link == NULL || strcmp(place_of(link), address) == 0)
+		return;
+	strcpy(link->listens, address);
+	dial_again(link);
+}
+
 /* Handles the welcome from an address of rlog_links_ask_at(): notes which node of this cluster listens there, and closes
  * `c`. */
 static void found(struct rlog_conn *c, const struct rlog_message *m)
@@ -172,7 +199,8 @@ static void found(struct rlog_conn *c, const struct rlog_message *m)
 
 	link->backoff_ms = BACKOFF_MAX_MS;
 	if (m->welcome.cluster_id == c->net->config.self.cluster_id) {
-		rlog_links_listens(c->net, m->welcome.from, link->address);
+		if (!rlog_net_connected(c->net, m->welcome.from))
+			move_to(link_find(c->net, m->welcome.from), link->address);
 		link->dropped = true;
 	}
 	rlog_conn_close(c);
@@ -430,16 +458,6 @@ static void dial(struct rlog_link *link)
 
 /* ---- links -------------------------------------------------------------------------------- */
 
-static struct rlog_link *link_find(const struct rlog_net *net, uint64_t id)
-{
-	struct rlog_link *link;
-
-	SLIST_FOREACH(link, &net->links, entry)
-		if (link->id == id && !link->dropped)
-			return link;
-	return NULL;
-}
-
 /* Adds a link, which the next tick dials. Returns NULL when out of memory, or if the address is too long. */
 static struct rlog_link *link_new(struct rlog_net *net, uint64_t id, const char *address)
 {
@@ -497,22 +515,21 @@ static void follow(struct rlog_link *link)
 	}
 }
 
-static void dial_again(struct rlog_link *link)
-{
-	if (link->conn != NULL)
-		rlog_conn_close(link->conn);
-	link->dial_ms = 0;
-	link->backoff_ms = BACKOFF_MIN_MS;
-}
-
-void rlog_links_listens(struct rlog_net *net, uint64_t id, const char *address)
+bool rlog_links_greeted(struct rlog_net *net, uint64_t id, const char *address)
 {
 	struct rlog_link *link = link_find(net, id);
+	const struct rlog_conn *c;
 
-	if (link == NULL || strcmp(place_of(link), address) == 0)
-		return;
-	strcpy(link->listens, address);
-	dial_again(link);
+	if (link == NULL || !link->up) {
+		move_to(link, address);
+		return true;
+	}
+	/* Also a closing one: with TLS, the greeting of a copy has just replaced the member's connection. */
+	LIST_FOREACH(c, &net->conns, entry)
+		if (c->state == CONN_MEMBER && c->from == id)
+			return false;
+	/* found() may have moved the link already, but only a greeting has the address that belongs in the list. */
+	return strcmp(place_of(link), link->address) != 0;
 }
 
 /* Follows the member's listed address. A changed one is newer than the address that the node reported. */
