@@ -183,6 +183,12 @@ def test_new_address_is_listed_although_the_leader_has_found_it_among_its_peers(
     assert status == 0, output
 
 
+def test_reader_leaves_its_journal_to_a_database_that_is_being_copied():
+    """Below format level 8, that journal is a local file."""
+    status, output = simulate("--seed", 5300000322)
+    assert status == 0, output
+
+
 def test_higher_seeds_have_a_tiebreaker_and_settings():
     status, output = simulate("--first", 10_000_000, "--seeds", 20, "--counts", *BRIEF)
     assert status == 0, output

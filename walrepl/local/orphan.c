@@ -440,7 +440,10 @@ int wrep_orphans_admit(struct wrep_db *db, int flags)
 		if (!one || is_played_late(one) ||
 		    (is_in(one, WREP_ORPHAN_PLAYED) && (flags & O_ACCMODE) == O_RDONLY))
 			continue;
-		/* SQLite itself removes the side files of an empty database. */
+		/* A database is empty until its copy is closed. A reader must not take the side file from that copy. */
+		if (is_pending(one) && !db->state.sum.page_count && (flags & O_ACCMODE) == O_RDONLY)
+			continue;
+		/* A writer is let in, because SQLite itself removes the side files of an empty database. */
 		if (is_pending(one) && db->state.sum.page_count &&
 		    (!is_in(one, WREP_ORPHAN_COPIED) || has_transaction(l, one, sides[i]))) {
 			wrep_logf(db->w, 'W',

@@ -15,8 +15,8 @@
  *
  * So at each of these closes, the replicated database becomes what SQLite would read from the files as they are, or the close
  * fails. No other commit lies between the copy of the database and that of its side file. A side
- * file that is played into nothing waits, and meanwhile nobody can open the database. It is therefore neither skipped nor
- * mixed with a database to which it does not belong. The daemon log names the remedy.
+ * file that is played into nothing waits, and meanwhile nobody can open the database, unless that is empty. It is therefore
+ * neither skipped nor mixed with a database to which it does not belong. The daemon log names the remedy.
  *
  * A played file with a transaction is *late* for the next copy of the database, and may belong to either copy.
  * It is played again into an equal copy. It is skipped for a copy that contains it, or that it cannot belong to. Any other
