@@ -50,12 +50,18 @@ def test_leader_that_lacks_an_address_may_give_a_doubtful_machine_its_turn_to_cl
     assert code == 0 and "lacks an address" in printed and "has a bad token" in printed, printed
 
 
+@pytest.mark.parametrize("history", [4901585583, 7666020856], ids=["doubtful", "drained"])
+def test_leader_that_lacks_an_address_prefers_a_ready_machine_that_has_had_its_turn(history):
+    code, printed = simulate("--first", str(history), "--trace")
+    assert code == 0 and "lacks an address" in printed and "has a failing part" in printed, printed
+
+
 @pytest.mark.parametrize(
     ("history", "fault"),
     [
-        (4901585583, "lacks an address"),  # so it moves to a doubtful machine, as the ready one has given up
         (5000015652, "has a bad token"),  # after a success of a claim that no standby has heard of
         (5000289276, "will hang"),  # on a machine that cannot claim, which shortens the next turn
+        (7666044196, "will hang"),  # and then gets the clients, so it has a turn after each machine that cannot claim
         (8000055312, "is drained"),  # and hands on to a machine whose failed claim an outage has excused
     ],
 )

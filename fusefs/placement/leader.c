@@ -238,11 +238,15 @@ static struct fsd_placement_action choose(const struct fsd_placement *p,
 {
 	const uint32_t trouble_s =
 		p->calm_ms ? (uint32_t)((now_ms - p->calm_ms + FSD_CALM_MS) / 1000) : UINT32_MAX;
+	const struct fsd_placement_view all = with_past_turns(p, v, now_ms);
 	const struct fsd_candidate *best = NULL;
 
 	for (enum fsd_placement_reason r = FSD_LEAVE_TIEBREAKER; r <= FSD_LEAVE_TOUR_DIED; r++) {
-		EACH_OTHER(c, v)
-			if (helps(p, v, r, c, trouble_s) && fsd_rank_can_lead(c) &&
+		/* A move for an address is no turn. Past turns would put a drained member before a ready one. */
+		const struct fsd_placement_view *by = r == FSD_LEAVE_NO_ADDRESS ? v : &all;
+
+		EACH_OTHER(c, by)
+			if (helps(p, by, r, c, trouble_s) && fsd_rank_can_lead(c) &&
 			    !is_avoided(p, c->id, now_ms) &&
 			    (!best || fsd_rank_precedes(c, best, trouble_s)))
 				best = c;
@@ -264,8 +268,7 @@ struct fsd_placement_action fsd_placement_step(struct fsd_placement *p,
 
 	observe(p, v, now_ms);
 	if (a.reason == FSD_STAY_CONTENT || is_only_pinned) {
-		const struct fsd_placement_view all = with_past_turns(p, v, now_ms);
-		const struct fsd_placement_action chosen = choose(p, &all, now_ms);
+		const struct fsd_placement_action chosen = choose(p, v, now_ms);
 
 		/* The pin of `transfer --keep` does not keep the application from its clients. */
 		if (!is_only_pinned || chosen.reason == FSD_LEAVE_NO_CLIENTS)

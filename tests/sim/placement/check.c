@@ -92,17 +92,13 @@ void check_handover(struct cluster *c, const struct member *from, const struct m
 {
 	const bool is_for_part = from->part_fails && !from->is_drained && !from->has_failed_visit &&
 				 from->lost_addresses <= to->lost_addresses;
-	/* A leader that lacks an address may choose a doubtful machine, because those that have given up for the part go last. */
-	const bool is_for_address = from->part_fails && to->lost_addresses < from->lost_addresses &&
-				    !is_banned(to) && !to->lacks_run && !to->is_drained &&
-				    !to->is_unfit;
 
 	if (c->now_ms < c->calm_ms || !is_healthy(from) || to == c->reached)
 		return;
 	if (from == c->reached && to->lost_claim_ms > c->calm_ms &&
 	    c->now_ms < to->lost_claim_ms + ROUND_MS)
 		find(c, from, "a failing claim moves the application in circles");
-	if (is_flawed(to) && !is_for_address && (!from->part_fails || c->has_health_check))
+	if (is_flawed(to) && (!from->part_fails || c->has_health_check))
 		find(c, from, "a healthy application moves to a machine that is not ready");
 	if (is_for_part && to->gave_up_part_ms && to->run.backoff.yielded_ms &&
 	    c->now_ms < to->gave_up_part_ms + ROUND_MS)
@@ -123,8 +119,11 @@ static uint64_t turn_ms(const struct member *m)
  * wait counts only up to its stated limit. */
 static uint64_t deadline_of(struct cluster *c)
 {
-	uint64_t waits_ms = c->now_ms, turns_ms = 0, longest_ms = 0;
+	uint64_t waits_ms = c->now_ms, turns_ms = 0, longest_ms = 0, clients_ms = 0;
 
+	EACH_MEMBER(m, c) /* the clients may yet follow any machine that can claim them */
+		if (m == c->reached || (can_claim(c, m) && is_server(m) && !is_banned(m)))
+			clients_ms = MAX(clients_ms, turn_ms(m));
 	EACH_MEMBER(m, c) {
 		const struct fsd_placement *p = &m->daemon.placement;
 
@@ -135,7 +134,7 @@ static uint64_t deadline_of(struct cluster *c)
 		longest_ms = MAX(longest_ms, turn_ms(m));
 		if (c->has_provider &&
 		    !can_claim(c, m)) /* its turn, and another one of the clients' machine */
-			turns_ms += SETTLE_MS + (c->reached ? turn_ms(c->reached) : 0);
+			turns_ms += SETTLE_MS + clients_ms;
 	}
 	return MIN(waits_ms, c->now_ms + FSD_STALL_MS) + longest_ms + turns_ms + SETTLE_MS;
 }
