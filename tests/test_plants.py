@@ -189,6 +189,11 @@ def test_reader_leaves_its_journal_to_a_database_that_is_being_copied():
     assert status == 0, output
 
 
+def test_reader_that_waits_for_a_locked_directory_may_cost_its_nodes_handles():
+    status, output = simulate("--seed", 4332432830, "--counts")
+    assert status == 0 and "a long transaction cost its node's handles" in output, output
+
+
 def test_higher_seeds_have_a_tiebreaker_and_settings():
     status, output = simulate("--first", 10_000_000, "--seeds", 20, "--counts", *BRIEF)
     assert status == 0, output

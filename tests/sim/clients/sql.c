@@ -67,54 +67,60 @@ static bool is_revoked_by_import(struct connection *c)
 	return access == 1 && has_moved(c, 0);
 }
 
-/* A transaction over two databases can hold one while it waits for the other. */
-struct double_use {
-	struct double_use *older;
+/* A transaction. It can hold one database while it waits for a second one, or for the lock of its journal's directory. */
+struct use {
+	struct use *older;
 	const struct process *process;
 	const struct sim_node *node;
 	const struct database *databases[2];
 	uint64_t began_ns, ended_ns;
+	uint64_t long_wait_ns; /* the sys_directory_wait_ns() at which it has waited long */
+	bool has_waited;       /* when it ended */
 };
 
-static struct double_use *last_double_use;
+static struct use *last_use;
 
-static struct double_use *begin_use(const struct connection *c)
+static struct use *begin_use(const struct connection *c)
 {
-	struct double_use *u = c->databases[1] ? sim_alloc(sizeof(*u)) : NULL;
+	struct use *u = sim_alloc(sizeof(*u));
 
-	if (!u)
-		return NULL;
-	*u = (struct double_use){.older = last_double_use,
-				 .process = process_self(),
-				 .node = process_node(),
-				 .databases = {c->databases[0], c->databases[1]},
-				 .began_ns = sim_now(),
-				 .ended_ns = SIM_NEVER};
-	return last_double_use = u;
+	*u = (struct use){.older = last_use,
+			  .process = process_self(),
+			  .node = process_node(),
+			  .databases = {c->databases[0], c->databases[1]},
+			  .began_ns = sim_now(),
+			  .ended_ns = SIM_NEVER,
+			  .long_wait_ns = sys_directory_wait_ns() + SHORTEST_READER_LIMIT_NS / 2};
+	return last_use = u;
 }
 
-static void end_use(struct double_use *u)
+static void end_use(struct use *u)
 {
-	if (u)
-		u->ended_ns = sim_now();
+	u->ended_ns = sim_now();
+	u->has_waited = sys_directory_wait_ns() >= u->long_wait_ns;
 }
 
 /* A transaction that delays the replication of a database for too long costs all handles of it on that node
- * (docs/reference/consistency.md). In a gentle run, only one over two databases can last so long. */
+ * (docs/reference/consistency.md). In a gentle run, only one over two databases can last so long, or one that waits for a directory
+ * which a slow commit with journal_mode=DELETE has locked (docs/reference/sqlite.md). */
 static bool is_revoked_by_delay(struct connection *c)
 {
-	for (const struct double_use *u = last_double_use; u; u = u->older) {
+	for (const struct use *u = last_use; u; u = u->older) {
 		const bool goes_on = u->ended_ns == SIM_NEVER;
 
 		if (u->node != process_node() || u->ended_ns < c->opened_ns ||
 		    (goes_on && !process_is_running(u->process)) ||
 		    (goes_on ? sim_now() : u->ended_ns) - u->began_ns < SHORTEST_READER_LIMIT_NS)
 			continue;
+		if (!u->databases[1] &&
+		    !(goes_on ? process_waits_for_directory(u->process, u->long_wait_ns)
+			      : u->has_waited))
+			continue;
 		for (unsigned i = 0; i < count_of(c); i++) {
 			const struct database *d = c->databases[i];
 
-			if ((d == u->databases[0] || d == u->databases[1]) &&
-			    d->modes != 1u << JOURNAL_WAL && has_moved(c, i)) {
+			if (d->modes != 1u << JOURNAL_WAL &&
+			    (d == u->databases[0] || d == u->databases[1]) && has_moved(c, i)) {
 				sim_count(
 					"known limit: a long transaction cost its node's handles");
 				return true;
@@ -492,7 +498,7 @@ static int check_integrity(struct connection *c, unsigned i)
 
 int connection_read(struct connection *c, bool is_thorough)
 {
-	struct double_use *use = begin_use(c);
+	struct use *use = begin_use(c);
 	struct version *seen[2] = {NULL};
 	int rc = run(c, "BEGIN");
 
@@ -715,7 +721,7 @@ int connection_write(struct connection *c)
 {
 	static const char *const kinds[] = {"IMMEDIATE", "IMMEDIATE", "DEFERRED", "EXCLUSIVE"};
 	const uint64_t began_at = history_now();
-	struct double_use *use = begin_use(c);
+	struct use *use = begin_use(c);
 	enum journal_mode modes[2] = {0};
 	struct version *v[2] = {NULL};
 	int rc = run(c, "BEGIN %s", ONE_OF(kinds));

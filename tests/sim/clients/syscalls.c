@@ -392,11 +392,21 @@ static int look_up(const struct place *at, struct inode **out, struct stat *st)
 
 static void lock_for_lookup(struct inode *directory, bool creates)
 {
+	struct process *p = process_self();
 	const uint64_t began_at = sim_now();
 
+	if (p)
+		p->directory_waiters++;
 	(creates ? inode_lock : inode_lock_shared)(directory);
-	if (process_self())
-		process_self()->directory_wait_ns += sim_now() - began_at;
+	if (p) {
+		p->directory_waiters--;
+		p->directory_wait_ns += sim_now() - began_at;
+	}
+}
+
+bool process_waits_for_directory(const struct process *p, uint64_t total_ns)
+{
+	return p->directory_waiters || p->directory_wait_ns >= total_ns;
 }
 
 uint64_t sys_directory_wait_ns(void)
