@@ -9,6 +9,7 @@ import os
 import shutil
 import signal
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 
 from debian import TOP
@@ -29,6 +30,10 @@ exec unshare --mount sh -ec '
     exec "$@"' - "$@"
 """
 
+ABORT = """mount -t fusectl fusectl /sys/fs/fuse/connections
+echo 1 >"/sys/fs/fuse/connections/$0/abort"
+"""
+
 
 def own_control_group():
     mount = run(["findmnt", "--first-only", "-n", "-t", "cgroup2", "-o", "TARGET"]).out.strip()
@@ -37,14 +42,35 @@ def own_control_group():
     return Path(mount + path)
 
 
-def members(group):
-    """Yields (control group, process ID) for `group` and all below it. Groups may vanish meanwhile."""
+def members(group, listing="cgroup.procs"):
+    """Yields (control group, ID in `listing`) for `group` and all below it. Groups may vanish meanwhile."""
     for directory, _, _ in os.walk(group):
         try:
-            yield from ((Path(directory), int(pid)) for pid in Path(directory, "cgroup.procs").read_text().split())
+            yield from ((Path(directory), int(pid)) for pid in Path(directory, listing).read_text().split())
         except OSError as error:
             if error.errno not in (errno.ENOENT, errno.ENODEV):
                 raise
+
+
+def awaited_connections(group):
+    """The FUSE connections of the mounts of each daemon in `group` that has a thread in a FUSE request."""
+    for _, thread in members(group, "cgroup.threads"):
+        proc = Path(f"/proc/{thread}")
+        with suppress(OSError):  # it has ended
+            if (proc / "wchan").read_text() == "request_wait_answer" and (proc / "exe").readlink().name == "dqlitefs":
+                mounts = [line for line in (proc / "mountinfo").read_text().splitlines() if " - fuse.dqlitefs " in line]
+                yield from (line.split()[2].removeprefix("0:") for line in mounts)
+
+
+def kill_group(group):
+    """Kills all processes of a container, as a power cut does. Returns whether they have ended.
+
+    A daemon that dies together with its guard can hang in a request to its own mount (docs/troubleshooting.md).
+    """
+    (group / "cgroup.kill").write_text("1")
+    for number in set(awaited_connections(group)):
+        run(["unshare", "--mount", "sh", "-c", ABORT, number])
+    return "populated 0" in (group / "cgroup.events").read_text()
 
 
 def install(usr, program=PROGRAM, packaging=TOP / "packaging"):
@@ -103,8 +129,7 @@ class Systemd:
         run(["chattr", "-R", "-f", "-i", self.root], PATIENCE)  # the nodes have protected their mount points
 
     def kill_all(self):
-        (self.group / "cgroup.kill").write_text("1")
-        return "populated 0" in (self.group / "cgroup.events").read_text()
+        return kill_group(self.group)
 
     def remove_groups(self, top):
         for path, _, _ in os.walk(top, topdown=False):

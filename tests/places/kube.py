@@ -18,7 +18,7 @@ from pathlib import Path
 
 import debian
 import pytest
-from booted import members, own_control_group
+from booted import kill_group, members, own_control_group
 from debian import output
 from harness import run, until
 
@@ -96,11 +96,7 @@ class Kubernetes:
         return self
 
     def __exit__(self, *_):
-        def is_empty():
-            (self.group / "cgroup.kill").write_text("1")
-            return "populated 0" in (self.group / "cgroup.events").read_text()
-
-        wait("the processes of Kubernetes have ended", is_empty)
+        wait("the processes of Kubernetes have ended", lambda: kill_group(self.group))
         self.process.communicate()
         for path, _, _ in os.walk(self.group, topdown=False):
             os.rmdir(path)
