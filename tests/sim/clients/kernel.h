@@ -95,7 +95,8 @@ struct process {
 	bool defers_kill, has_pending_kill;
 	uint64_t walked_stale_at;		    /* see process_walked_stale_at() */
 	uint64_t directory_wait_ns;		    /* see sys_directory_wait_ns() */
-	unsigned directory_waiters;		    /* its threads that wait so now */
+	unsigned directory_waiters;		    /* its threads that wait for a directory now */
+	uint64_t directory_waits_since_ns;	    /* while there are any */
 	unsigned kill_odds, stall_odds, upset_odds; /* one step in so many; 0: none */
 	bool vfs_mutex;
 	struct open_file *fds[PROCESS_FDS];
