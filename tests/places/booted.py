@@ -69,6 +69,7 @@ def kill_group(group):
     """
     (group / "cgroup.kill").write_text("1")
     for number in set(awaited_connections(group)):
+        print(f"a killed daemon hangs in its own mount: aborting FUSE connection {number}")
         run(["unshare", "--mount", "sh", "-c", ABORT, number])
     return "populated 0" in (group / "cgroup.events").read_text()
 
