@@ -122,7 +122,7 @@ int sys_committed(const char *path, struct wrep_committed *out);
 
 /* For how long the calling process's lookups and opens have waited for the lock of a directory, in all. Does not switch. */
 uint64_t sys_directory_wait_ns(void);
-/* Has the running process `p` waited `total_ns` for the locks of directories, with a wait under way? Does not switch. */
+/* Has the running process `p` waited `total_ns` for the locks of directories, counting any current wait? Does not switch. */
 bool process_waits_for_directory(const struct process *p, uint64_t total_ns);
 /* As wrep_quiesce() and wrep_quiesce_end(). */
 int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket);
