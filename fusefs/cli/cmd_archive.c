@@ -153,7 +153,7 @@ int fsd_cmd_archive(int argc, char **argv)
 
 	if (!parse(argc, argv, &g, &mountpoint))
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find_node(mountpoint, path, &mount))
+	if (fsd_client_hint_at_order(fsd_client_find_node(mountpoint, path, &mount), g.options.dir))
 		return FSD_EXIT_FAILED;
 	rv = fsd_path_resolve(g.options.dir, dir);
 	if (g.forgets)

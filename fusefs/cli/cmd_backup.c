@@ -46,7 +46,8 @@ int fsd_cmd_backup(int argc, char **argv)
 	if (!fsd_two_arguments(first, argv, "MOUNTPOINT and a FILE", arguments))
 		return FSD_EXIT_USAGE;
 	b.file = arguments[1];
-	if (fsd_client_find(arguments[0], b.mountpoint, &b.mount) ||
+	if (fsd_client_hint_at_order(fsd_client_find(arguments[0], b.mountpoint, &b.mount),
+				     b.file) ||
 	    fsd_client_wants_databases(&b.mount) || fsd_backup(&b, &done))
 		return FSD_EXIT_FAILED;
 	print_summary(&done);

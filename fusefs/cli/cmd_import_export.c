@@ -26,7 +26,8 @@ int fsd_cmd_export(int argc, char **argv)
 			"export writes a directory: for standard output, use 'dqlitefs backup'");
 		return FSD_EXIT_USAGE;
 	}
-	if (fsd_client_find(arguments[0], path, &mount) || fsd_client_wants_databases(&mount))
+	if (fsd_client_hint_at_order(fsd_client_find(arguments[0], path, &mount), arguments[1]) ||
+	    fsd_client_wants_databases(&mount))
 		return FSD_EXIT_FAILED;
 	fsd_warn_of_hidden_xattrs(mount.source);
 	return fsd_export(&mount, arguments[1], (struct fsd_part){.below = ""});
@@ -60,7 +61,8 @@ int fsd_cmd_import(int argc, char **argv)
 	if (fsd_next_option(argc, argv) != -1 ||
 	    !fsd_two_arguments(argc, argv, "DIR and a MOUNTPOINT", arguments))
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find(arguments[1], path, &mount) || fsd_access_check(&mount, "import"))
+	if (fsd_client_hint_at_order(fsd_client_find(arguments[1], path, &mount), arguments[0]) ||
+	    fsd_access_check(&mount, "import"))
 		return FSD_EXIT_FAILED;
 
 	const int code = fsd_import(arguments[0], &mount,

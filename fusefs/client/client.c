@@ -184,6 +184,17 @@ int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *ou
 	return fsd_client_find_or(mountpoint, NULL, path, out);
 }
 
+int fsd_client_hint_at_order(int found, const char *other)
+{
+	struct fsd_mountinfo mount;
+	char path[PATH_MAX];
+
+	if (found == -ENOENT && !fsd_layout_resolve(other, path) &&
+	    !fsd_mountinfo_at(path, &mount) && !strcmp(mount.fstype, FSD_FSTYPE))
+		fsd_complain("%s is a mount, so first check the order of the arguments", other);
+	return found;
+}
+
 int fsd_client_find_node(const char *mountpoint, char *path, struct fsd_mountinfo *out)
 {
 	AUTO_FREE char *unfinished = NULL, *start = NULL;

@@ -17,6 +17,10 @@ int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *ou
 int fsd_client_find_or(const char *mountpoint, const char *advice, char *path,
 		       struct fsd_mountinfo *out);
 
+/* Returns `found`, a result of fsd_client_find(). Adds a line if that found no mount, but the command's `other` path is one.
+ * The line has no command to copy, because the user may have meant the opposite one, such as `restore` for `backup`. */
+int fsd_client_hint_at_order(int found, const char *other);
+
 /* As fsd_client_find(), for a command that needs no mount. It also finds a running tiebreaker, by its mount point or by its data
  * directory. Then only `mountpoint` and `source` are set in `out`. */
 int fsd_client_find_node(const char *mountpoint, char *path, struct fsd_mountinfo *out);

@@ -250,6 +250,17 @@ def test_backup_is_not_taken_for_a_database(shared_node, workspace):
     assert sql_file(file, "SELECT count(*) FROM t") == "0"
 
 
+@pytest.mark.parametrize("command", ["backup", "export", "archive", "import"])
+def test_swapped_arguments_are_named(workspace, node, command):
+    empty = workspace.base / "empty"
+    empty.mkdir()
+    for other in (empty, workspace.base / "missing"):
+        words = (node.mnt, other) if command == "import" else (other, node.mnt)
+        fails(f"{node.mnt} is a mount, so first check the order of the arguments", command, *words)
+    assert "order of" not in fails("is not a dqlitefs mount", command, empty, empty).err
+    assert not list(empty.iterdir())
+
+
 def answer_as_a_release_without_holds(listener):
     with contextlib.suppress(OSError):
         while True:
