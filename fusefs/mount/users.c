@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 #include "mount/clone.h"
 #include "mount/guard.h"
@@ -17,12 +18,13 @@
 
 struct search {
 	unsigned device;
+	uint64_t inode; /* the only file that counts, or 0 */
 	struct fsd_users *users;
 };
 
 /* What one process has of the file system. */
 struct use {
-	unsigned device;
+	const struct search *search;
 	bool has_any, has_file, is_daemon;
 };
 
@@ -30,11 +32,13 @@ static void note_file(const struct fsd_open_file *file, void *arg)
 {
 	struct use *use = arg;
 
-	if (file->device != use->device)
+	if (file->device != use->search->device)
+		return;
+	use->is_daemon |= file->inode == FSD_BY_NUMBER_ID;
+	if (use->search->inode && file->inode != use->search->inode)
 		return;
 	use->has_any = true;
 	use->has_file |= !file->is_directory && !file->is_path;
-	use->is_daemon |= file->inode == FSD_BY_NUMBER_ID;
 }
 
 static bool look_at(int dir_fd, const char *name, struct statx *out)
@@ -98,7 +102,7 @@ static void finish(struct fsd_user_list *list)
 static int sort_process(const struct fsd_process *process, void *arg)
 {
 	struct search *s = arg;
-	struct use use = {.device = s->device};
+	struct use use = {.search = s};
 	bool is_contained = false;
 	struct statx root;
 
@@ -108,7 +112,7 @@ static int sort_process(const struct fsd_process *process, void *arg)
 	if (!use.has_file)
 		fsd_process_mappings(process, note_file, &use);
 	if (look_at(process->fd, "root", &root)) {
-		use.has_any |= !root.stx_dev_major && root.stx_dev_minor == s->device;
+		use.has_any |= !s->inode && !root.stx_dev_major && root.stx_dev_minor == s->device;
 		is_contained = !is_our_root(&root);
 	}
 	if (!use.has_any)
@@ -124,15 +128,25 @@ static int sort_process(const struct fsd_process *process, void *arg)
 	return 0;
 }
 
-void fsd_users_find(unsigned device, struct fsd_users *out)
+static void find(unsigned device, uint64_t inode, struct fsd_users *out)
 {
-	struct search s = {.device = device, .users = out};
+	struct search s = {.device = device, .inode = inode, .users = out};
 
 	*out = (struct fsd_users){0};
 	fsd_process_visit_all(sort_process, &s);
 	finish(&out->supervised);
 	finish(&out->others);
 	finish(&out->with_files);
+}
+
+void fsd_users_find(unsigned device, struct fsd_users *out)
+{
+	find(device, 0, out);
+}
+
+void fsd_users_of_file(const struct stat *file, struct fsd_users *out)
+{
+	find(minor(file->st_dev), file->st_ino, out);
 }
 
 /* Sets `*device` if the file is the directory that a daemon keeps open in its mount, which no mount table may list. */

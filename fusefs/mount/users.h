@@ -1,4 +1,4 @@
-/* Finds the processes that keep a node from stopping, and words that for an operator.
+/* Finds the processes that keep a node from stopping or a file from being replaced, and words that for an operator.
  *
  * A process is matched by the device of its files. So it is found through any bind mount, in any mount namespace, and also
  * after a lazy unmount. The daemon and its guard do not count. No file system is asked. [any thread, holding no lock]
@@ -8,6 +8,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <sys/stat.h>
 #include <sys/types.h>
 
 #define FSD_USERS_SIZE 1024
@@ -29,6 +30,9 @@ struct fsd_users {
 /* Lists the processes that use the file system with the minor number `device`. A process that /proc does not show is
  * missing. */
 void fsd_users_find(unsigned device, struct fsd_users *out);
+
+/* As fsd_users_find(), for the processes that have one `file` of a mount open. */
+void fsd_users_of_file(const struct stat *file, struct fsd_users *out);
 
 /* Writes why the daemon of an unmounted node still runs, and a safe remedy, into `out` (FSD_USERS_SIZE bytes suffice).
  * Returns whether it has found a process with open files. */

@@ -84,6 +84,8 @@ const char *fsd_restore_refusal(struct fsd_restore *r, const struct fsd_member *
 		usleep(BUSY_US);
 	if (rv == -EBUSY && r->is_early)
 		return NULL;
+	if (rv == -EBUSY && r->obstacles < FSD_RESTORE_SHOWN) /* a search of /proc is slow */
+		return fsd_sink_why_busy(r->mount.mountpoint, r->mount_fd, m->path);
 	return rv ? fsd_sink_why_not(rv, m->is_database) : NULL;
 }
 

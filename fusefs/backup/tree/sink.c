@@ -10,6 +10,9 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "copies.h"
+#include "mount/users.h"
+#include "node/escape.h"
+#include "node/instance.h"
 #include "scope.h"
 #include "whole.h"
 
@@ -44,6 +47,21 @@ const char *fsd_sink_why_not(int result, bool is_database)
 	default:
 		return strerror(-result);
 	}
+}
+
+const char *fsd_sink_why_busy(const char *mountpoint, int mount_fd, const char *path)
+{
+	static char text[FSD_USERS_SIZE + PATH_MAX];
+	struct fsd_users users = {0};
+	struct stat st;
+
+	if (!fstatat(mount_fd, path, &st, AT_SYMLINK_NOFOLLOW))
+		fsd_users_of_file(&st, &users);
+	snprintf(text, sizeof(text), "%s%s%s%s%s", fsd_sink_why_not(-EBUSY, true),
+		 users.others.count ? "; first stop " : "", users.others.names,
+		 users.supervised.count ? "; to stop the application, run: dqlitefs app stop " : "",
+		 users.supervised.count ? FSD_SHELL_WORD(FSD_DIRECTORY_NAME(mountpoint)) : "");
+	return text;
 }
 
 /* ---- metadata ------------------------------------------------------------------------------------ */

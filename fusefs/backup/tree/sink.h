@@ -68,6 +68,9 @@ bool fsd_sink_may_be_open(const char *data, const char *path);
 /* What the -errno of a mount means for a file that is stored there. */
 const char *fsd_sink_why_not(int result, bool is_database);
 
+/* As fsd_sink_why_not() for -EBUSY, with what to stop. `path` starts at `mount_fd`. Valid until the next call. */
+const char *fsd_sink_why_busy(const char *mountpoint, int mount_fd, const char *path);
+
 /* Removes `name` from the directory `dir_fd`, with everything beneath it on the same file system. Returns 0, also if it is
  * missing, or the first -errno. */
 int fsd_tree_remove(int dir_fd, const char *name);

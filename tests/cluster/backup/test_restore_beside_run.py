@@ -58,7 +58,8 @@ def test_only_an_accepted_restore_restarts_the_application(workspace, site):
     cut.write_bytes(site.backup.read_bytes()[:5000])
     fails("backup", "restore", cut, mnt, "--force")
     fails("use --force", "restore", site.backup, mnt)
-    fails("has it open", "restore", site.backup, site.leader.mnt, "--force", "--only", "a.db")
+    refusal = fails("has it open", "restore", site.backup, site.leader.mnt, "--force", "--only", "a.db").err
+    assert f"run: dqlitefs app stop {site.leader.mnt}\n" in refusal and "(pid" not in refusal, refusal
     (workspace.base / "empty").mkdir()
     for node in site.leader, site.follower:
         succeeds("import", workspace.base / "empty", node.mnt)

@@ -88,9 +88,10 @@ def test_what_the_daemon_would_refuse_is_found_first(workspace, node):
     node.path("large").write_bytes(b"x" * (3 << 20))
     succeeds("backup", node.mnt, file)
     sql(node, "a.db", "INSERT INTO t VALUES(1)")
-    with Connection(node, "z.db") as application:
+    with Connection(node, "z.db") as application, open(node.path("large"), "rb"):
         application.execute("SELECT * FROM t")
-        fails("z.db: an application has it open", "restore", file, node.mnt, "--force")
+        refusal = fails("z.db: an application has it open", "restore", file, node.mnt, "--force").err
+        assert re.findall(r"\(pid (\d+)\)", refusal) == [str(application.process.pid)], refusal
     for why, *options in (("--max-file", "--max-file", "1M"), ("--files=refuse", "--files=refuse")):
         node.stop()
         node.options = options

@@ -88,7 +88,8 @@ def test_exact_restore_removes_nothing_unless_it_can_finish(workspace, node):
     sql(node, "b.db", "CREATE TABLE t(x)")
     with Connection(node, "b.db") as connection:
         connection.execute("SELECT * FROM t")
-        fails("cannot remove b.db: an application has it open", "restore", file, node.mnt, "--exact")
+        refusal = fails("cannot remove b.db: an application has it open", "restore", file, node.mnt, "--exact").err
+        assert f"(pid {connection.process.pid})" in refusal
     node.path("name").unlink()
     write(node, "name/app.pid", "name/newer")
     fails("name/app.pid is a local file", "restore", file, node.mnt, "--exact")
