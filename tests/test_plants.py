@@ -183,6 +183,11 @@ def test_new_address_is_listed_although_the_leader_has_found_it_among_its_peers(
     assert status == 0, output
 
 
+def test_simulated_rename_locks_the_ancestor_first_although_its_directory_has_just_moved():
+    status, output = simulate("--seed", 5127693115)
+    assert status == 0, output
+
+
 def test_reader_leaves_its_journal_to_a_database_that_is_being_copied():
     """Below format level 8, that journal is a local file."""
     status, output = simulate("--seed", 5300000322)

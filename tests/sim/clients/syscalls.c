@@ -845,6 +845,18 @@ static int rename_refusal(const struct inode *moved, const struct inode *victim,
 	return 0;
 }
 
+/* Does `upper` contain the directory `lower` now, at any depth? The paths of a call do not tell: a rename may have moved either. */
+static bool is_above(const struct inode *upper, const struct inode *lower)
+{
+	if (!upper || upper->file || !lower->dir)
+		return false;
+	if (!upper->dir)
+		return true;
+	const char *prefix = wrep_dir_path(upper->dir), *path = wrep_dir_path(lower->dir);
+
+	return !strncmp(prefix, path, strlen(prefix)) && path[strlen(prefix)] == '/';
+}
+
 /* Both directories are locked. */
 static int rename_locked(const struct place *from, const struct place *to, unsigned flags)
 {
@@ -870,6 +882,9 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 		struct inode *second =
 			stays && victim && !victim->file && flags & RENAME_EXCHANGE ? NULL : victim;
 
+		/* No ancestor is locked after its descendant. The daemon refuses these renames. */
+		first = is_above(first, to->parent) ? NULL : first;
+		second = is_above(second, from->parent) ? NULL : second;
 		lock_two(first, second);
 		rv = request_rename(from, to, flags);
 		inode_forget_stat(moved);
@@ -881,16 +896,8 @@ static int rename_locked(const struct place *from, const struct place *to, unsig
 	return put(moved, rv);
 }
 
-/* Does the directory of the name `upper` contain that of `lower`, at any depth? */
-static bool is_above(const char *upper, const char *lower)
-{
-	const char *slash = strrchr(upper, '/');
-
-	return !slash || !strncmp(upper, lower, (size_t)(slash - upper) + 1);
-}
-
 /* As lock_rename(): one rename between directories at a time, and the ancestor first. */
-static void lock_parents(struct inode *from, struct inode *to, bool to_is_above)
+static void lock_parents(struct inode *from, struct inode *to)
 {
 	struct mount *m = from->mount;
 
@@ -901,6 +908,8 @@ static void lock_parents(struct inode *from, struct inode *to, bool to_is_above)
 	while (m->moves_a_name)
 		sim_wait(&m->moves_a_name, SIM_NEVER);
 	m->moves_a_name = true;
+	const bool to_is_above = is_above(to, from);
+
 	inode_lock(to_is_above ? to : from);
 	inode_lock(to_is_above ? from : to);
 }
@@ -923,7 +932,7 @@ static int rename_once(const char *from_path, const char *to_path, unsigned flag
 		return rv;
 	rv = place_of(to_path, &to);
 	if (!rv) {
-		lock_parents(from.parent, to.parent, is_above(to_path, from_path));
+		lock_parents(from.parent, to.parent);
 		rv = rename_locked(&from, &to, flags);
 		unlock_parents(from.parent, to.parent);
 		inode_put(to.parent);
