@@ -188,6 +188,11 @@ def test_simulated_rename_locks_the_ancestor_first_although_its_directory_has_ju
     assert status == 0, output
 
 
+def test_repair_leaves_alone_the_database_that_a_lost_one_has_replaced():
+    status, output = simulate("--seed", 5127693420, "--set", "cluster-locks=1")
+    assert status == 0, output
+
+
 def test_reader_leaves_its_journal_to_a_database_that_is_being_copied():
     """Below format level 8, that journal is a local file."""
     status, output = simulate("--seed", 5300000322)

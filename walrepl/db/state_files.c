@@ -24,12 +24,9 @@ void wrep_moved_name(char name[WREP_MOVED_SIZE], uint64_t id)
 	snprintf(name, WREP_MOVED_SIZE, MOVED_PREFIX "%" PRIu64, id);
 }
 
-/* 0, also if there is none; or -errno. */
 static int place(struct wrep *w, const char *moved, const char *name)
 {
-	if (renameat(w->config.state_fd, moved, w->config.data_fd, name) == 0 || errno == ENOENT)
-		return 0;
-	return -errno;
+	return renameat(w->config.state_fd, moved, w->config.data_fd, name) < 0 ? -errno : 0;
 }
 
 int wrep_moved_place(struct wrep *w, uint64_t id, const char *name, uint64_t index)
@@ -44,7 +41,10 @@ int wrep_moved_place(struct wrep *w, uint64_t id, const char *name, uint64_t ind
 		if (!rc)
 			rc = place(w, moved, name);
 	}
-	return rc;
+	/* A lost file replaces the other one too. Otherwise its repair would write into a file that programs still have open. */
+	if (rc == -ENOENT && index > w->restart.made_until)
+		unlinkat(w->config.data_fd, name, 0);
+	return rc == -ENOENT ? 0 : rc;
 }
 
 void wrep_moved_clear_place(struct wrep *w, uint64_t id, const char *name)

@@ -251,6 +251,27 @@ def test_loss_fails_verify_and_the_strict_check_until_it_is_repaired(workspace):
     wait_sound(cluster.nodes)
 
 
+@pytest.mark.parametrize("ending", ["", ".db"])
+def test_replaced_file_keeps_its_content_while_its_lost_successor_is_repaired(workspace, ending):
+    cluster = Cluster(workspace).start()
+    leader, old, new = cluster.wait_leader(), f"old{ending}", f"new{ending}"
+    for name in (old, new):
+        if ending:
+            sql(leader, name, f"CREATE TABLE t(a); INSERT INTO t VALUES('{name}')")
+        else:
+            leader.path(name).write_bytes(name.encode() * 5000)
+    cluster.wait_equal()
+    node = restart(cluster, Node.stop)  # so that no daemon has the files open
+    before, after = ((node.data / name).read_bytes() for name in (old, new))
+    with open(node.path(old), "rb", buffering=0) as reader:
+        (node.data / new).unlink()
+        cluster.followers()[0].path(new).rename(cluster.followers()[0].path(old))
+        until("the lost file is repaired", lambda: node.path(old).read_bytes() == after)
+        os.posix_fadvise(reader.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        assert reader.read() == before
+    wait_sound(cluster.nodes)
+
+
 def test_removed_daemon_log_begins_again(workspace):
     log = workspace.base / "daemon.log"
     Node(workspace, "n1", options=["--log", str(log)]).start()
