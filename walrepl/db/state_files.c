@@ -42,8 +42,9 @@ int wrep_moved_place(struct wrep *w, uint64_t id, const char *name, uint64_t ind
 			rc = place(w, moved, name);
 	}
 	/* A lost file replaces the other one too. Otherwise its repair would write into a file that programs still have open. */
-	if (rc == -ENOENT && index > w->restart.made_until)
-		unlinkat(w->config.data_fd, name, 0);
+	if (rc == -ENOENT && index > w->restart.made_until &&
+	    unlinkat(w->config.data_fd, name, 0) < 0 && errno != ENOTDIR && errno != EISDIR)
+		rc = -errno;
 	return rc == -ENOENT ? 0 : rc;
 }
 

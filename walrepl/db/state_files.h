@@ -10,7 +10,8 @@ struct wrep;
 #define WREP_MOVED_SIZE 40
 void wrep_moved_name(char name[WREP_MOVED_SIZE], uint64_t id);
 /* Where a database's file lies while it has no name: to where it belongs, as of entry `index`. 0, also if there is no
- * such file; or -errno. The file that had the name is then removed, unless `index` is 0 or a restart repeats the entry. */
+ * such file; or -errno. The file that has the name is removed even then, unless `index` is 0 or a restart may be repeating
+ * the entry: the name might then lead to the only copy. */
 int wrep_moved_place(struct wrep *w, uint64_t id, const char *name, uint64_t index);
 /* Removes the file `name` if moved-ID is there to take its place. ext4 writes a file out at once when its rename
  * replaces another, which is needless beside the Raft log. The caller keeps the removed file open for its readers. */

@@ -1,5 +1,6 @@
 """A cleaner or a virus scanner removes or empties files in the data directories of running nodes."""
 
+import errno
 import json
 import os
 import shutil
@@ -251,6 +252,15 @@ def test_loss_fails_verify_and_the_strict_check_until_it_is_repaired(workspace):
     wait_sound(cluster.nodes)
 
 
+def content(path):
+    """None while a repair refuses the file."""
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        assert error.errno in (errno.EBADMSG, errno.ESTALE), error
+        return None
+
+
 @pytest.mark.parametrize("ending", ["", ".db"])
 def test_replaced_file_keeps_its_content_while_its_lost_successor_is_repaired(workspace, ending):
     cluster = Cluster(workspace).start()
@@ -262,11 +272,12 @@ def test_replaced_file_keeps_its_content_while_its_lost_successor_is_repaired(wo
             leader.path(name).write_bytes(name.encode() * 5000)
     cluster.wait_equal()
     node = restart(cluster, Node.stop)  # so that no daemon has the files open
+    other = next(one for one in cluster.nodes if one is not node)
     before, after = ((node.data / name).read_bytes() for name in (old, new))
     with open(node.path(old), "rb", buffering=0) as reader:
         (node.data / new).unlink()
-        cluster.followers()[0].path(new).rename(cluster.followers()[0].path(old))
-        until("the lost file is repaired", lambda: node.path(old).read_bytes() == after)
+        other.path(new).rename(other.path(old))
+        until("the lost file is repaired", lambda: content(node.path(old)) == after)
         os.posix_fadvise(reader.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         assert reader.read() == before
     wait_sound(cluster.nodes)
