@@ -45,6 +45,11 @@ def test_stop_that_hangs_does_not_use_up_the_rest_after_a_failing_part():
     assert code == 0 and "has a failing part" in printed and "will hang" in printed, printed
 
 
+def test_bans_are_judged_after_the_election_that_replaces_a_cut_off_leader():
+    code, printed = simulate("--first", "7038100356", "--trace")
+    assert code == 0 and "is elected" in printed.partition("is not bound")[2], printed
+
+
 def test_leader_that_lacks_an_address_may_give_a_doubtful_machine_its_turn_to_claim():
     code, printed = simulate("--first", "7448561020", "--trace")
     assert code == 0 and "lacks an address" in printed and "has a bad token" in printed, printed

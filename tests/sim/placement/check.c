@@ -231,7 +231,9 @@ bool check_outcome(struct cluster *c)
 			steady_ms = MAX(steady_ms, MAX(m->daemon.placement.pinned_until_ms,
 						       m->daemon.placement.tour.until_ms));
 	}
-	while (!c->finding && c->now_ms < steady_ms + rest_ms) {
+	/* A rest can be shorter than an election, and the ranks are judged by current reports. */
+	while (!c->finding &&
+	       (c->now_ms < steady_ms + rest_ms || (!runs_once(c) && c->now_ms < c->calm_ms))) {
 		tick(c);
 		if ((runs_once(c) && !are_clients_waiting(c) && !could_other_claim(c)) ||
 		    !is_due(c))
