@@ -58,6 +58,12 @@ uint64_t wrep_probes_unrivalled_until_ms(const struct wrep_probes *p, struct wre
 	return best_ms ? best_ms + timeout_ms - timeout_ms / WREP_DRIFT_SHARE : 0;
 }
 
+bool wrep_probes_is_in_contact(const struct wrep_probes *p, struct wrep *w, uint64_t node)
+{
+	return node == w->node_id ||
+	       wrep_now_ms() <= echoed_ms(p, node) + wrep_delegation_session_ms(w);
+}
+
 bool wrep_probes_told(struct wrep_probes *p, struct wrep *w, const struct rlog_view *view,
 		      uint64_t from, const struct wrep_fresh_note *note)
 {

@@ -169,6 +169,28 @@ def test_reader_that_only_the_writer_cannot_reach_is_stale_before_the_commit_ret
         until("an event tells", lambda: kinds(there)[-1:] == ["fresh"])
 
 
+def test_writer_that_hears_the_leader_late_keeps_no_healthy_node_stale(cluster, db):
+    """A slow link towards the writer held up all confirmations, and the leader suspended every other node for it."""
+    fresh_nodes(cluster)
+    leader, healthy, slow = cluster.nodes
+    writer, reader = shared_counter(slow, healthy, db)
+    tc = ["tc", "-n", cluster.network.hub, "qdisc"]
+    with writer, reader:
+        fresh_nodes(cluster)
+        with unheard(cluster, healthy, slow):
+            writer.execute("UPDATE t SET n = 2")
+            assert not reads(healthy)["fresh"]
+            must(*tc, "add", "dev", "p2", "root", "tbf", "rate", "500kbit", "burst", "5000", "latency", "200ms")
+            try:
+                leader.path("ballast").write_bytes(os.urandom(8 << 20))  # over two minutes of that link
+                until("the healthy node is fresh", lambda: reads(healthy)["fresh"])
+                assert reads(slow)["late_nodes"] and slow.status()["leader"]
+                assert reader.value(VALUE) == 2
+            finally:
+                must(*tc, "del", "dev", "p2", "root")
+    fresh_nodes(cluster)
+
+
 def kinds(node):
     events = json.loads(get(node, "/events")[1])["events"]
     return [event["kind"] for event in events if event["kind"] in ("stale", "fresh")]
