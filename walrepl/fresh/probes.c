@@ -58,10 +58,11 @@ uint64_t wrep_probes_unrivalled_until_ms(const struct wrep_probes *p, struct wre
 	return best_ms ? best_ms + timeout_ms - timeout_ms / WREP_DRIFT_SHARE : 0;
 }
 
-bool wrep_probes_is_in_contact(const struct wrep_probes *p, struct wrep *w, uint64_t node)
+bool wrep_probes_is_overdue(const struct wrep_probes *p, struct wrep *w, uint64_t node)
 {
-	return node == w->node_id ||
-	       wrep_now_ms() <= echoed_ms(p, node) + wrep_delegation_session_ms(w);
+	const uint64_t probed_ms = echoed_ms(p, node);
+
+	return probed_ms && p->sent_ms > probed_ms + wrep_delegation_session_ms(w);
 }
 
 bool wrep_probes_told(struct wrep_probes *p, struct wrep *w, const struct rlog_view *view,

@@ -35,7 +35,7 @@ bool wrep_probes_told(struct wrep_probes *p, struct wrep *w, const struct rlog_v
 		      uint64_t from, const struct wrep_fresh_note *note);
 /* Until when this leader has no successor, unless it asks for one; 0: it cannot tell. */
 uint64_t wrep_probes_unrivalled_until_ms(const struct wrep_probes *p, struct wrep *w);
-/* Has `node` echoed a probe of the last election timeout? True for this node itself. */
-bool wrep_probes_is_in_contact(const struct wrep_probes *p, struct wrep *w, uint64_t node);
+/* Are the echoes of `node` more than an election timeout behind the probes? False until its first echo of the term. */
+bool wrep_probes_is_overdue(const struct wrep_probes *p, struct wrep *w, uint64_t node);
 
 #endif

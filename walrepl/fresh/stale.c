@@ -531,7 +531,7 @@ static void suspend(struct wrep_stale *s, uint64_t writer, const struct wrep_fre
 
 	disinherit_lost_writer(s);
 	/* A writer whose own link is this slow finds every reader late, and its waiver would expire on the way. */
-	if (!wrep_probes_is_in_contact(&s->probes, s->w, writer))
+	if (wrep_probes_is_overdue(&s->probes, s->w, writer))
 		return;
 	if ((note->flags & WREP_SUSPEND_IF_OUT) &&
 	    !wrep_lessor_is_out(&s->lessor, node, wrep_now_ms()))
