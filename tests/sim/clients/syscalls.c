@@ -458,6 +458,23 @@ static int open_inode(struct inode *inode, int flags, struct open_file **out)
 	return rv;
 }
 
+/* The daemon revokes all handles only on a removed node, which also refuses the kernel's second try with EIO
+ * (fusefs/monitor/watch.c). That try would otherwise meet the caller's own new file. */
+static int create(const struct place *at, int flags, mode_t mode, struct open_file **out)
+{
+	const struct mount *m = at->parent->mount;
+	const unsigned evictions_done = m->evictions_done;
+	int rv = request_create(at, flags, mode, out);
+
+	if (rv)
+		return rv;
+	rv = inode_stat((*out)->inode, true, &(struct stat){0});
+	if (rv)
+		file_put(*out);
+	return rv == -ESTALE && (flags & O_EXCL) && m->evictions_queued != evictions_done ? -EIO
+											  : rv;
+}
+
 static int open_once(const char *path, int flags, mode_t mode, struct open_file **out)
 {
 	struct inode *inode;
@@ -469,11 +486,8 @@ static int open_once(const char *path, int flags, mode_t mode, struct open_file 
 		return rv;
 	lock_for_lookup(at.parent, flags & O_CREAT);
 	rv = look_up(&at, &inode, &st);
-	if (rv == -ENOENT && (flags & O_CREAT)) {
-		rv = request_create(&at, flags, mode, out);
-		if (!rv && (rv = inode_stat((*out)->inode, true, &st)))
-			file_put(*out);
-	}
+	if (rv == -ENOENT && (flags & O_CREAT))
+		rv = create(&at, flags, mode, out);
 	inode_unlock(at.parent);
 	inode_put(at.parent);
 	if (inode && (flags & O_EXCL))
