@@ -204,6 +204,17 @@ def test_reader_that_waits_for_a_locked_directory_may_cost_its_nodes_handles():
     assert status == 0 and "a long transaction cost its node's handles" in output, output
 
 
+@pytest.mark.parametrize("seed", [4294976829, 7254465491])
+def test_simulated_eviction_refuses_the_second_try_of_an_exclusive_open_as_a_removed_node_does(seed):
+    status, output = simulate("--seed", seed)
+    assert status == 0, output
+
+
+def test_commit_may_be_refused_if_the_order_of_its_writes_varies_between_frames():
+    status, output = simulate("--seed", 5400000423, "--counts")
+    assert status == 0 and "the order of WAL writes varied between frames" in output, output
+
+
 def test_higher_seeds_have_a_tiebreaker_and_settings():
     status, output = simulate("--first", 10_000_000, "--seeds", 20, "--counts", *BRIEF)
     assert status == 0, output
