@@ -212,7 +212,8 @@ static int judge(struct connection *c, const char *sql, int rc)
 	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK &&
 	    c->databases[0]->row_bytes_max < HUGE_BYTES &&
 	    sim_node_is_undisturbed(process_node()) && !is_revoked_by_undoing(c) &&
-	    !is_revoked_by_import(c) && !is_revoked_by_delay(c) && !reordering_excuses_failure() &&
+	    !is_revoked_by_import(c) && !is_revoked_by_delay(c) &&
+	    !(sqlite3_system_errno(c->db) == EIO && reordering_excuses_failure()) &&
 	    !(c->may_seem_outdated && sqlite3_extended_errcode(c->db) == SQLITE_IOERR_WRITE))
 		expect_no_error(c->databases[0]->timeline.path, sqlite3_system_errno(c->db),
 				sqlite3_errmsg(c->db));
