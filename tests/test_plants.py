@@ -205,9 +205,9 @@ def test_reader_that_waits_for_a_locked_directory_may_cost_its_nodes_handles():
 
 
 @pytest.mark.parametrize("seed", [4294976829, 7254465491])
-def test_simulated_eviction_refuses_the_second_try_of_an_exclusive_open_as_a_removed_node_does(seed):
-    status, output = simulate("--seed", seed)
-    assert status == 0, output
+def test_exclusive_open_that_an_eviction_overtakes_may_fail_and_create_its_file(seed):
+    status, output = simulate("--seed", seed, "--counts")
+    assert status == 0 and "an eviction overtook an exclusive open" in output, output
 
 
 def test_commit_may_be_refused_if_the_order_of_its_writes_varies_between_frames():

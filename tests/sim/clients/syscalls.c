@@ -458,8 +458,8 @@ static int open_inode(struct inode *inode, int flags, struct open_file **out)
 	return rv;
 }
 
-/* The daemon revokes all handles only on a removed node, which also refuses the kernel's second try with EIO
- * (fusefs/monitor/watch.c). That try would otherwise meet the caller's own new file. */
+/* A node that is removed revokes all handles. If that overtakes an exclusive open, the kernel's second try meets the caller's own
+ * file, and gives EEXIST (docs/reference/consistency.md). The checkers get EIO instead, which tells them that the outcome is unknown. */
 static int create(const struct place *at, int flags, mode_t mode, struct open_file **out)
 {
 	const struct mount *m = at->parent->mount;
@@ -471,8 +471,10 @@ static int create(const struct place *at, int flags, mode_t mode, struct open_fi
 	rv = inode_stat((*out)->inode, true, &(struct stat){0});
 	if (rv)
 		file_put(*out);
-	return rv == -ESTALE && (flags & O_EXCL) && m->evictions_queued != evictions_done ? -EIO
-											  : rv;
+	if (rv != -ESTALE || !(flags & O_EXCL) || m->evictions_queued == evictions_done)
+		return rv;
+	sim_count("known limit: an eviction overtook an exclusive open");
+	return -EIO;
 }
 
 static int open_once(const char *path, int flags, mode_t mode, struct open_file **out)
