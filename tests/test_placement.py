@@ -66,6 +66,7 @@ def test_leader_that_lacks_an_address_prefers_a_ready_machine_that_has_had_its_t
     [
         (5000015652, "has a bad token"),  # after a success of a claim that no standby has heard of
         (5000289276, "will hang"),  # on a machine that cannot claim, which shortens the next turn
+        (7450260608, "will crash"),  # on the only machine that can claim, whose claims renew the others' turns
         (7666044196, "will hang"),  # and then gets the clients, so it has a turn after each machine that cannot claim
         (8000055312, "is drained"),  # and hands on to a machine whose failed claim an outage has excused
     ],

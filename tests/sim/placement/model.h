@@ -65,9 +65,9 @@ struct member {
 	bool has_bad_token;	 /* so only its own claims fail */
 	uint64_t lost_claim_ms;	 /* when it last began to hand over because of that; or 0 */
 	bool has_missed_clients; /* its claim has failed since clients were last served */
-	unsigned claim_turns; /* that it got because another claim failed, since the faults ended */
-	bool is_unclaimed;    /* by the setting of daemon/app/clients.h */
-	bool part_fails;      /* while the rest works */
+	unsigned claim_turns;	 /* for another's failed claim, since faults ended or one worked */
+	bool is_unclaimed;	 /* by the setting of daemon/app/clients.h */
+	bool part_fails;	 /* while the rest works */
 	unsigned lost_addresses; /* the floating addresses that it cannot hold */
 	uint64_t
 		gave_up_part_ms; /* when a failing part last made it hand over, by the memory of its `run`; or 0 */

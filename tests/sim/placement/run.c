@@ -39,6 +39,9 @@ bool run_claim(struct cluster *c, struct member *m)
 									       : FSD_CLAIM_PENDING;
 	if (r->claim == FSD_CLAIM_FAILS && c->reached && c->reached != m)
 		m->is_unclaimed = c->is_claim_doubted = true;
+	if (works) /* each member gets its turn again when the next claim fails */
+		EACH_MEMBER(o, c)
+			o->claim_turns = 0;
 	if (works && m->is_unclaimed) /* an outage has ended, which excuses the others' failures */
 		EACH_MEMBER(o, c) {
 			o->is_unclaimed = false;
