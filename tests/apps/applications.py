@@ -235,7 +235,7 @@ class BetterSqlite3(Application):
     """A program for Node that uses it by way of Knex, in WAL mode."""
 
     name = "better-sqlite3"
-    npm = ["better-sqlite3@12", "knex@3"]
+    npm = ["better-sqlite3@13", "knex@3"]
     databases = ["knex.sqlite"]
 
     CONNECT = """

@@ -83,7 +83,8 @@ def get_debian(place, names):
 
 def get_npm(place, names):
     # what is compiled takes node's headers from the machine where it has them
-    env = {"npm_config_nodedir": "/usr"} if os.path.exists("/usr/include/node/node.h") else {}
+    prefix = command("node", "-p", "path.resolve(process.execPath, '../..')").strip()
+    env = {"npm_config_nodedir": prefix} if os.path.exists(f"{prefix}/include/node/node.h") else {}
     command("npm", "install", "--no-audit", "--no-fund", "--prefix", place, *names, env=env)
     first = names[0].rpartition("@")[0] or names[0]
     return json.loads((place / "node_modules" / first / "package.json").read_text())["version"]

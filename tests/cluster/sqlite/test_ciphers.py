@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from archives import Archiver
-from ciphers import MULTIPLE_CIPHERS, PASSPHRASE, SQLCIPHER, Folder, files_with
+from ciphers import MULTIPLE_CIPHERS, PASSPHRASE, SQLCIPHER, WITH_LEGACY_WAL, Folder, files_with
 from copies import dqlitefs, fails, succeeds
 from encryption_messages import JOURNAL, assert_refused, passes_as_encrypted
 from fetching import Fetches, flood, outgrow
@@ -173,7 +173,7 @@ REFUSED = {
     "sqlcipher-early-write": (SQLCIPHER, [*SQLCIPHER.opening()[:-1], "PRAGMA user_version=1", WAL], JOURNAL),
     "mc": (MULTIPLE_CIPHERS, [KEY, WAL], HEADER),
     "mc-aes256cbc": (MULTIPLE_CIPHERS, ["PRAGMA cipher='aes256cbc'", KEY, WAL], HEADER),
-    "mc-legacy-wal": (*multiple_ciphers_with("mc_legacy_wal=1"), "mc_legacy_wal"),
+    "mc-legacy-wal": (WITH_LEGACY_WAL, ["PRAGMA mc_legacy_wal=1", *WITH_LEGACY_WAL.opening()], "mc_legacy_wal"),
     **{
         f"{library}-{mode}": (library, changed(library, "WAL", mode), JOURNAL)
         for library in (SQLCIPHER, MULTIPLE_CIPHERS)

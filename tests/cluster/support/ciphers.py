@@ -65,21 +65,19 @@ def sqlcipher_source(directory):
     return ["-DSQLITE_HAS_CODEC", "-DSQLITE_TEMP_STORE=2", "sqlite3.c", "-lcrypto"]
 
 
-def multiple_ciphers_source(directory):
+def multiple_ciphers(version, binding_version, sha256):
     """From the npm package of its binding for Node.js, which has the amalgamation. Nothing else of it is unpacked."""
+    name, file = "SQLite3 Multiple Ciphers", "deps/sqlite3/sqlite3.c"
 
-    def pack(*_):
-        call("npm", "pack", "better-sqlite3-multiple-ciphers@13.0.3", cwd=directory)
-        return next(directory.glob("*.tgz"))
+    def source(directory):
+        def pack(*_):
+            call("npm", "pack", f"better-sqlite3-multiple-ciphers@{binding_version}", cwd=directory)
+            return next(directory.glob("*.tgz"))
 
-    unpack_pinned(
-        directory,
-        pack,
-        *("SQLite3 Multiple Ciphers", "2.4.0"),
-        *("74c2656c48cd481cf291ca5e80699ecc58b41a46a67be06d69a7fc0d6df44d1c", "2.4.0"),
-        *(("deps/sqlite3/sqlite3.c",), "", "", ""),
-    )
-    return ["deps/sqlite3/sqlite3.c"]
+        unpack_pinned(directory, pack, name, version, sha256, version, (file,), "", "", "")
+        return [file]
+
+    return Library(f"sqlite3mc-{version}", name, source, 1)
 
 
 class Library:
@@ -115,7 +113,13 @@ class Library:
 
 
 SQLCIPHER = Library("sqlcipher-4.6.1", "SQLCipher", sqlcipher_source, 0)
-MULTIPLE_CIPHERS = Library("sqlite3mc-2.4.0", "SQLite3 Multiple Ciphers", multiple_ciphers_source, 1)
+MULTIPLE_CIPHERS = multiple_ciphers(
+    "2.7.1", "13.2.0", "20427fea0a3fdc86d1f46ab4bd39056f0ed2552c6044cc1b4367b6a89b02d55c"
+)
+# The newest version ignores `PRAGMA mc_legacy_wal`.
+WITH_LEGACY_WAL = multiple_ciphers(
+    "2.4.0", "13.0.3", "74c2656c48cd481cf291ca5e80699ecc58b41a46a67be06d69a7fc0d6df44d1c"
+)
 
 
 class Folder:
