@@ -4,7 +4,7 @@ project('dqlitefs', 'c',
   license: 'MIT',
   meson_version: '>= 1.0',
   default_options: [
-    'c_std=gnu17',
+    'c_std=gnu2x', # C23, by the name that meson 1.0 knows
     'warning_level=3',
     'b_ndebug=false', # asserts stay on in releases
     'b_pie=true',
@@ -13,10 +13,16 @@ project('dqlitefs', 'c',
   ])
 
 cc = meson.get_compiler('c')
+if not cc.version().version_compare(cc.get_id() == 'clang' ? '>= 22' : '>= 16')
+  error('dqlitefs needs GCC 16 or clang 22, and this is @0@ @1@. Name one in CC, and remove the build directory.'.format(
+    cc.get_id(), cc.version()))
+endif
 
 add_project_arguments(
   '-D_GNU_SOURCE',
   '-D_FILE_OFFSET_BITS=64',
+  # Without this, GCC's {0} clears only the first member of a union. clang clears all of it.
+  cc.get_supported_arguments('-fzero-init-padding-bits=unions'),
   language: 'c')
 
 # Also for sqlite3.c, which switches all warnings off for itself.
@@ -34,11 +40,14 @@ add_project_arguments(
   ),
   language: 'c')
 
-# clang 19 and newer check the lock annotations of raftlog/include/guarded.h in the three libraries.
+# clang checks the lock annotations of raftlog/include/guarded.h in the three libraries.
 lock_check = []
-if cc.get_id() == 'clang' and cc.version().version_compare('>= 19')
+if cc.get_id() == 'clang'
   lock_check = ['-Werror=thread-safety', '-Wno-thread-safety-attributes', # pthread_mutex_t has none
     '-include', meson.current_source_dir() / 'raftlog/include/guarded.h']
+  # Only clang reports ordinary C with these.
+  add_project_arguments('-Wno-format-nonliteral', '-Wno-missing-field-initializers', '-Wno-missing-format-attribute',
+    '-Wno-string-concatenation', language: 'c')
 endif
 
 threads = dependency('threads')
@@ -103,7 +112,7 @@ commit = custom_target('commit_id.h', input: 'scripts/commit', output: 'commit_i
 
 program = executable('dqlitefs', 'fusefs/main.c', commit,
   dependencies: fusefs,
-  link_args: '-Wl,-z,now',
+  link_args: ['-Wl,-z,now', '-Wl,--build-id'],
   install: true,
   install_dir: get_option('sbindir'))
 

@@ -12,6 +12,9 @@ on:
 permissions:
   contents: read
 
+env:
+  CC: clang-22 # Debian 12 has no GCC 16
+
 jobs:
   test:
     if: github.event_name != 'schedule'
@@ -21,7 +24,7 @@ jobs:
       image: debian:12
       options: --privileged --init # for /dev/fuse, mounts and network namespaces
     steps:
-      - run: apt-get update && apt-get install -y git ca-certificates
+      - run: apt-get update && apt-get install -y git ca-certificates clang-22
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the full static analysis takes the files that changed last
@@ -37,8 +40,11 @@ jobs:
       image: debian:12
       options: --privileged --init
     steps:
-      - run: apt-get update && apt-get install -y git ca-certificates
+      - run: apt-get update && apt-get install -y git ca-certificates clang-22
       - uses: actions/checkout@v4
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: .ci/release engines
 
   package:
@@ -47,7 +53,7 @@ jobs:
     runs-on: ubuntu-24.04
     container: debian:12 # a later one would make the program need a later glibc
     steps:
-      - run: apt-get update && apt-get install -y git ca-certificates
+      - run: apt-get update && apt-get install -y git ca-certificates clang-22
       - uses: actions/checkout@v4
       - run: ./scripts/package --release
       - uses: actions/upload-artifact@v4

@@ -28,6 +28,7 @@ static bool read_connection(pid_t pid, char host[INET6_ADDRSTRLEN])
 		return false;
 	while (!is_found && getdelim(&entry, &size, '\0', file) > 0)
 		is_found = sscanf(entry, "SSH_CONNECTION=%*s %*s %45s", host) == 1;
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 	(void)fclose(file);
 	return is_found;
 }

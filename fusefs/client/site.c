@@ -74,6 +74,7 @@ static bool is_in_hosts(const char *name)
 		for (const char *word; (word = strtok_r(NULL, BLANKS, &rest));)
 			is_found |= !strcasecmp(word, name);
 	}
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 	if (file)
 		fclose(file);
 	return is_found;

@@ -177,6 +177,7 @@ static int walk_mappings(const struct walk *w)
 	TAKE_FD(fd);
 	while (getline(&line, &room, maps) > 0)
 		note_mapping(w, line);
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 	fclose(maps);
 	return 0;
 }

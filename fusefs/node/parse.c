@@ -4,7 +4,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
-#include <stdbool.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -339,8 +339,7 @@ static int read_term(const char **text, struct term *t, const char **why)
 	if (!isdigit((unsigned char)at[*at == '.']))
 		return refuse(why, *at ? "a number is missing" : "it is empty");
 	for (; isdigit((unsigned char)*at); at++)
-		if (__builtin_mul_overflow(t->whole, 10, &t->whole) ||
-		    __builtin_add_overflow(t->whole, *at - '0', &t->whole))
+		if (ckd_mul(&t->whole, t->whole, 10) || ckd_add(&t->whole, t->whole, *at - '0'))
 			return refuse(why, "it is too large");
 	t->has_point = *at == '.';
 	for (at += t->has_point; isdigit((unsigned char)*at); at++) {
@@ -396,8 +395,8 @@ static int parse_size(const char *text, const char *suffix, uint64_t *bytes, con
 		return refuse(why, "other text follows the size");
 	if (factor == 1 && t.has_point)
 		return refuse(why, "a number with a point needs a unit: K, M, G or T");
-	if (__builtin_mul_overflow(t.whole, factor, &value) ||
-	    __builtin_add_overflow(value, (uint64_t)(t.fraction * (double)factor), &value))
+	if (ckd_mul(&value, t.whole, factor) ||
+	    ckd_add(&value, value, (uint64_t)(t.fraction * (double)factor)))
 		return refuse(why, "it is too large");
 	*bytes = value;
 	return 0;

@@ -13,7 +13,7 @@
  * scripts/test has clang compare that with the code (scripts/instrument). It sees a field that is used without
  * the lock, a lock that a function forgets on one of its ways out, or takes twice. It tells locks of one
  * struct's name and field apart by what they are reached through (jar->lock, other->lock) in a function's
- * words, and not in a field's. gcc, and clang before 19, which knows no struct fields of C, see nothing of it.
+ * words, and not in a field's. gcc sees nothing of it.
  *
  * Not checked: what a thread may do while it is the only one (to make a struct, to take it apart), which is to
  * be in a function of its own that says UNCHECKED, and why.
@@ -23,7 +23,7 @@
 
 #include <pthread.h>
 
-#if defined(__clang__) && __clang_major__ >= 19
+#ifdef __clang__
 #define GUARDED_ATTRIBUTE(words) __attribute__((words))
 #else
 #define GUARDED_ATTRIBUTE(words)
@@ -43,7 +43,7 @@
 
 #define UNCHECKED GUARDED_ATTRIBUTE(no_thread_safety_analysis)
 
-#if defined(__clang__) && __clang_major__ >= 19
+#ifdef __clang__
 int pthread_mutex_lock(pthread_mutex_t *mutex) ACQUIRES(*mutex);
 int pthread_mutex_unlock(pthread_mutex_t *mutex) RELEASES(*mutex);
 int pthread_mutex_trylock(pthread_mutex_t *mutex)

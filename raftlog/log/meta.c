@@ -49,7 +49,7 @@
 #define META_VERSION 1
 #define META_VERSION_FORMAT 2
 
-static const char meta_magic[8] = "dqfsmeta";
+[[gnu::nonstring]] static const char meta_magic[8] = "dqfsmeta";
 
 struct disk_meta {
 	uint64_t checksum;

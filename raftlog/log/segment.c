@@ -57,8 +57,8 @@
 #define SEGMENT_REPLACED 1
 #define SEGMENT_REUSED 2
 
-static const char segment_magic[8] = "dqfs-seg";
-static const char record_magic[4] = "rlgR";
+[[gnu::nonstring]] static const char segment_magic[8] = "dqfs-seg";
+[[gnu::nonstring]] static const char record_magic[4] = "rlgR";
 
 struct disk_header {
 	uint64_t checksum;

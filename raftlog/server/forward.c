@@ -273,7 +273,7 @@ static struct stream *stream_of(struct rlog_server *s, const struct guest *g)
 		rlog_server_transfer(s, 0, HAND_OVER_MS);
 		return NULL;
 	}
-	streams = realloc(streams, (s->guests.stream_count + 1) * sizeof *streams);
+	streams = realloc(s->guests.streams, (s->guests.stream_count + 1) * sizeof *streams);
 	if (streams == NULL)
 		return NULL;
 	s->guests.streams = streams;

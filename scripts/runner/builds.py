@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 TOP = Path(__file__).resolve().parents[2]
 RELEASE = TOP / "build"
-OLDEST_CLANG = 19  # the first that checks GUARDED_BY on the fields of a C struct
+OLDEST_CLANG = 22  # as meson.build requires
 
 
 class CannotBuild(Exception):
@@ -78,7 +78,7 @@ def options_of(build: Build) -> list[str]:
         "--buildtype=plain",
         "-Db_lundef=false",
         "-Dwarning_level=1",
-        f"-Dc_args={build.flags} {build.compiler_flags} -Wno-format-nonliteral",
+        f"-Dc_args={build.flags} {build.compiler_flags}",
         f"-Dc_link_args={build.flags} --ld-path={llvm_tool('ld.lld')}",
         f"-Dsqlite_library_dir={sqlite.parent}",
         f"-Dpkg_config_path={','.join(filter(None, search))}",

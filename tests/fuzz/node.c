@@ -53,6 +53,7 @@ static void stop(void)
 
 static void write_files(void)
 {
+	// NOLINTNEXTLINE(bugprone-command-processor): the command is a constant
 	MUST(system("cd \"$MOUNT\" && until echo text >notes; do sleep 0.1; done && "
 		    "for mode in wal delete; do sqlite3 $mode.db 'PRAGMA page_size=512' "
 		    "\"PRAGMA journal_mode=$mode\" 'CREATE TABLE t AS SELECT zeroblob(3000)' "

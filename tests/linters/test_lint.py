@@ -23,7 +23,7 @@ def tree(tmp_path):
         (tmp_path / folder).mkdir()
     for file in ("scripts/lint", ".clang-format", ".clang-tidy", ".flake8", ".mypy.ini"):
         shutil.copy(TOP / file, tmp_path / file)
-    entry = {"directory": str(tmp_path / "build"), "file": "../src/null.c", "command": "cc -std=gnu17"}
+    entry = {"directory": str(tmp_path / "build"), "file": "../src/null.c", "command": "cc -std=gnu2x"}
     (tmp_path / "build/compile_commands.json").write_text(json.dumps([entry]))
     (tmp_path / "tests/lint.exempt").write_text("scripts/lint\ntests/old.py\n")
     for file in ("tests/old.py", "build/generated.py"):

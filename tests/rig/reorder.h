@@ -139,6 +139,7 @@ static inline int reorder_write(struct reorder *r, const void *bytes, size_t len
 		r->held_off = off;
 	if (is_page || !r->frame_bytes)
 		r->frame_bytes = len + REORDER_HEADER;
+	// NOLINTNEXTLINE(bugprone-suspicious-realloc-usage): a failure ends the process
 	r->held = REORDER_REALLOC(r->held, r->held_bytes + len);
 	if (!r->held)
 		abort();

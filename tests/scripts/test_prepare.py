@@ -123,3 +123,22 @@ def test_setup_without_apt_lists_what_to_install(tree, tmp_path, monkeypatch):
     assert result.returncode == 1
     assert "Install the following and run scripts/setup again:\n  meson 1.0+ (in Debian: meson)\n" in result.stdout
     assert "liburing 2.3+ with headers" in result.stdout and "C compiler" not in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("program", "script", "remedy"),
+    [
+        ("cc", 'exec {} -U__clang_major__ -U__GNUC__ -D__GNUC__=15 "$@"', "needs GCC 16 or newer, which 'cc' is not"),
+        ("node", 'exec {} -e "process = {{versions: {{node: \'24.1\'}}, exit: process.exit}}; $2"', "need Node.js 26"),
+    ],
+    ids=["gcc-15", "node-24"],
+)
+def test_setup_refuses_an_older_tool_and_names_the_version(tree, tmp_path, monkeypatch, program, script, remedy):
+    stand_in = tmp_path / "bin" / program
+    stand_in.parent.mkdir()
+    stand_in.write_text(f"#!/bin/sh\n{script.format(shutil.which(program))}\n")
+    stand_in.chmod(0o755)
+    monkeypatch.setenv("PATH", f"{stand_in.parent}:{os.environ['PATH']}")
+    monkeypatch.delenv("CC", raising=False)
+    result = run_setup(tree, "--deps-only", "--for-tests")
+    assert result.returncode == 1 and remedy in result.stdout

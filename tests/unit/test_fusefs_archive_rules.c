@@ -265,6 +265,7 @@ static void check_indexes(const struct cluster *c)
 
 static bool is_on_record(const struct cluster *c, const struct second *s)
 {
+	// NOLINTNEXTLINE(clang-analyzer-core.NullPointerArithm): every caller has a cluster
 	return !w.is_damaged && s->is_watched && s + 1 < c->seconds + SECONDS && s[1].is_watched &&
 	       !s[1].has_step && !s[1].follows_gap && is_stored(c, state_at(c, s->index)) &&
 	       (!w.expires || s - c->seconds >= SECONDS - KEEP_SECONDS);

@@ -24,7 +24,7 @@
 
 /* One database is reached as `db`, `f->db` or `c->db`, and clang cannot tell that these are the same. So the lock check
  * accepts the lock of any database for a REQUIRES, as it does for a field. */
-#if defined(__clang__) && __clang_major__ >= 19
+#ifdef __clang__
 #pragma clang diagnostic ignored "-Wthread-safety-precise"
 #endif
 

@@ -44,8 +44,8 @@ void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state) REQUIRES(db->l
 /* Asserts the invariants of the transaction. */
 void wrep_txn_check(const struct wrep_db *db) REQUIRES(db->lock);
 
-/* The handle that wrote last; NULL if it is closed, or if there is no transaction. db->lock held. */
-static inline struct wrep_handle *wrep_txn_owner(const struct wrep_db *db)
+/* The handle that wrote last; NULL if it is closed, or if there is no transaction. */
+static inline struct wrep_handle *wrep_txn_owner(const struct wrep_db *db) REQUIRES(db->lock)
 {
 	return LIST_FIRST(&db->txn.writers);
 }

@@ -44,6 +44,7 @@ static void warn_of_binds_of(const struct fsd_restore *r, pid_t pid, json_t *tol
 				     "mount: restart its container, or mount that again",
 				     name, pid, bind.mountpoint);
 	}
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 	fclose(table);
 }
 

@@ -50,6 +50,7 @@ static void search(dev_t device, const struct statfs *fs)
 		if (fsd_mountinfo_parse(line, &mount) && !strcmp(mount.fstype, FSD_FSTYPE) &&
 		    shares_space(mount.source, device, fs))
 			memcpy(found.data, mount.source, sizeof(found.data));
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 	found.until_ms = found.data[0] ? UINT64_MAX : rlog_clock_ms() + SEARCH_MS;
 	if (table)
 		fclose(table);

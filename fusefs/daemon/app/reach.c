@@ -54,7 +54,7 @@ static enum host_kind kind_of(struct fsd *fs, const char *host)
 static bool is_own(const struct addrinfo *ai)
 {
 	AUTO_CLOSE const int fd = socket(ai->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-	union address source = {0}, target = {0};
+	union address source = {}, target = {};
 	socklen_t size = sizeof(source);
 
 	memcpy(&target, ai->ai_addr, ai->ai_addrlen);
@@ -83,7 +83,7 @@ static void begin(struct attempts *a, const struct addrinfo *ai, uint16_t port)
 {
 	const int fd = socket(ai->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	const size_t i = a->count++;
-	union address target = {0};
+	union address target = {};
 
 	memcpy(&target, ai->ai_addr, ai->ai_addrlen);
 	*(ai->ai_family == AF_INET ? &target.v4.sin_port : &target.v6.sin6_port) = htons(port);

@@ -201,6 +201,7 @@ static json_t *read_dpkg(void)
 			json_object_set_new_nocheck(packages, part, json_true());
 		version[0] = '\0';
 	}
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
 	if (file)
 		fclose(file);
 	return packages;

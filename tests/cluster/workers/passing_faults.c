@@ -51,7 +51,8 @@ static void count_read(const char *marker, char *bytes, ssize_t len, off64_t off
 			bytes[at - offset] ^= 1;
 		if (sound + bad == 1)
 			unlink(marker);
-		rewind(file);
+		if (fseek(file, 0, SEEK_SET))
+			abort();
 		fprintf(file, "%ld %ld %ld\n", at, sound - 1, bad);
 	}
 	fclose(file);

@@ -8,6 +8,7 @@
 #include <execinfo.h>
 #include <sqlite3.h>
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -192,7 +193,7 @@ void *__wrap_reallocarray(void *memory, size_t count, size_t size)
 {
 	size_t bytes;
 
-	return __builtin_mul_overflow(count, size, &bytes) ? NULL : resize(memory, bytes, CALLER);
+	return ckd_mul(&bytes, count, size) ? NULL : resize(memory, bytes, CALLER);
 }
 
 void __wrap_free(void *memory)
