@@ -41,11 +41,18 @@ class Provider:
         self.callers = []  # the machine of each call of the API
         self.refused = set()  # the machines whose token has expired
         self.actions = []  # by ID
+        self.timers = []  # each ends an action
         self.assigned = []  # each value of `server`
         self.held_back = {}  # for a machine, an event that its next assignment awaits
         self.hanging, self.ended = 0, threading.Event()
 
     def assign(self, number):
+        """Moves the address by hand. That waits for the assignments under way, which would move it back."""
+        for timer in self.timers:
+            timer.join()
+        self.route(number)
+
+    def route(self, number):
         assert not self.segment.run(f"ip route replace {self.address} via 10.0.0.{number}").code
         self.server = number
         self.assigned.append(number)
@@ -79,12 +86,13 @@ class Provider:
             if self.state == "aborts":
                 action.update(status=error, error={"message": "the server is locked"})
             else:
-                self.assign(request.get("server") or request["droplet_id"])
+                self.route(request.get("server") or request["droplet_id"])
                 action["status"] = success
 
         self.actions.append(action)
         timer = threading.Timer(ASSIGN_SECONDS, end)
         timer.start()
+        self.timers.append(timer)
         if path.endswith("?wait"):
             timer.join()
         return action
