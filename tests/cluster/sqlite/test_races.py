@@ -70,8 +70,7 @@ class Race:
         self.allowed_error = None  # what the event may make the victim's call fail with, as a regular expression
         self.prepare()
 
-    def run(self, event, look=lambda: None):
-        """Calls `look` just before the release, and when the victim's call has ended."""
+    def run(self, event):
         stage, request, victim = self.stage, self.request, self.stage.actor("victim")
         steps = event(self)
         next(steps)
@@ -86,9 +85,7 @@ class Race:
             next(steps)
             for number, path in enumerate(self.files):
                 stage.attempt(f"refiller {number}", call("refill", path))
-            look()
         is_acknowledged = "victim" in stage.actors and self.succeeds(victim)
-        look()
         next(steps, None)
         stage.finish()
         self.end(is_acknowledged)
@@ -313,20 +310,31 @@ def test_event_beside_a_held_request_leaves_cache_and_data_right(stage_with, db,
     race_of(stage_with(), db, held).run(event)
 
 
+def kernel_drops_refilled_page(stage, name):
+    """Does a write(2) take a page out of the cache that was read while the write was under way?"""
+    path, writer, watcher = stage.node.path(name), stage.actor("victim"), stage.actor("watcher")
+    fd = call("fd", path, os.O_RDWR | os.O_CREAT)
+    writer(f"os.pwrite({fd}, b'a' * {3 * PAGE}, 0), os.fsync({fd})")
+    watcher(call("refill", path))
+    stage.actor("dropper")(call("fd", path, os.O_RDWR | os.O_DIRECT))
+    stage.gate("plant refill-unnoticed")
+    drops = stage.gate()[2]
+    with stage.held(writer, f"os.pwrite({fd}, b'b' * {PAGE}, {PAGE})", WRITE, path, byte=PAGE):
+        stage.actor("dropper")(call("drop", path))
+        assert watcher(call("mapped", path, 3 * PAGE)) == b"a" * 3 * PAGE
+    writer.result()
+    is_cached = [watcher(call("is_cached", path, page * PAGE)) for page in range(3)]
+    return is_cached == [True, False, True] and stage.gate()[2] == drops
+
+
 @pytest.mark.parametrize("plant, held, event", PLANTS)
 def test_planted_fault_is_caught(stage_with, db, plant, held, event):
     stage = stage_with()
     race = race_of(stage, db, held)
     stage.gate(f"plant {plant}")
-    is_cached, drops = [], set()
-
-    def look():
-        is_cached.append(stage.actor("watcher")(call("is_cached", race.file, race.request.byte)))
-        drops.add(stage.gate()[2])
-
     with pytest.raises(Incoherent):
-        race.run(event, look)
-        if race.request.opcode == WRITE and is_cached == [True, False] and len(drops) == 1:
+        race.run(event)
+        if race.request.opcode == WRITE and HAS_DIRECT_MAPPINGS and kernel_drops_refilled_page(stage, f"{db}.probe"):
             pytest.skip("this kernel itself drops a page that was read during its write, which hides the fault")
 
 
