@@ -28,6 +28,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the full static analysis takes the files that changed last
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: ./scripts/test --lint
       - run: ./scripts/test
         if: ${{ !cancelled() }}

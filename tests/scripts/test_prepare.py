@@ -139,6 +139,7 @@ def test_setup_refuses_an_older_tool_and_names_the_version(tree, tmp_path, monke
     stand_in.write_text(f"#!/bin/sh\n{script.format(shutil.which(program))}\n")
     stand_in.chmod(0o755)
     monkeypatch.setenv("PATH", f"{stand_in.parent}:{os.environ['PATH']}")
-    monkeypatch.delenv("CC", raising=False)
+    if program == "cc":
+        monkeypatch.delenv("CC", raising=False)
     result = run_setup(tree, "--deps-only", "--for-tests")
     assert result.returncode == 1 and remedy in result.stdout
