@@ -1,5 +1,5 @@
-/* The rules of flock: single cases, and seeded clusters with lost messages, partitions, pauses, restarts, drifting clocks
- * and leaders that never learn of their successor. No thread, no clock. */
+/* The rules of flock: single cases, and seeded clusters with lost messages, partitions, pauses, restarts, drifting clocks,
+ * leaders that resume their own term, and leaders that never learn of their successor. No thread, no clock. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -19,6 +19,7 @@
 #define STEP_MS 10
 #define QUEUE 1024u
 #define NO_RESULT 1
+#define FILES 16 /* late commits are followed for the ids below this */
 
 struct link {
 	struct {
@@ -32,6 +33,15 @@ struct node {
 	uint64_t id, term, leader;
 	uint64_t clock_offset_ms, clock_permille;
 	uint64_t paused_until_ms, cut_until_ms;
+	uint64_t
+		resumes_ms; /* it has stepped down, and leads again then unless it has a successor */
+	/* As in begin_fence(): the highest doubt, and when it came. Only a commit after that moment fences a file. */
+	uint64_t doubt, doubted_ms;
+	/* By file: the node had an exclusive lock until `ms`, and has not unlocked it. So its commit may be on the way. */
+	struct writing {
+		uint64_t ms, term;
+		bool is_restarted; /* only the leader of `term` can still have that commit */
+	} writings[FILES];
 	struct wrep_session session;
 	struct wrep_sessions sessions;
 	struct wrep_flock_leader leads;
@@ -47,10 +57,10 @@ static struct {
 	struct node nodes[NODES];
 	uint64_t seed, random, now_ms, term, previous_term, leader;
 	unsigned loss_permille;
-	bool has_ranges, has_few_writers;
+	bool has_ranges, has_few_writers, follows_commits;
 	const struct node *deposed; /* a sole writer that is cut off, and so cannot use its locks */
 	struct wrep_flock_log log;
-	unsigned grants, losses, returns, messages;
+	unsigned grants, losses, returns, messages, fences, resumptions;
 } world;
 
 static const struct rlog_contact members[NODES] = {{1, RLOG_VOTER, true, false},
@@ -95,10 +105,37 @@ static void post(void *ctx, uint64_t to, const struct wrep_message *m)
 	link->queue[link->tail++ % QUEUE].message = *m;
 }
 
+static struct writing *writing_of(struct node *n, const struct wrep_flock_claim *c)
+{
+	return &n->writings[WREP_FLOCK_ID(c->file) % FILES];
+}
+
+/* The new exclusive holder `c` must fence off the commits of all other nodes that have lost the lock. */
+static void check_fence(struct node *n, const struct wrep_flock_claim *c)
+{
+	if (c->doubt > n->doubt) {
+		n->doubt = c->doubt;
+		n->doubted_ms = world.now_ms;
+	}
+	for (struct node *m = world.nodes; m < world.nodes + NODES; m++) {
+		struct writing *late = writing_of(m, c);
+
+		if (m != n && late->ms && (!late->is_restarted || late->term == c->held.term)) {
+			if (!c->doubt || n->doubted_ms < late->ms)
+				fail_msg("a late commit is not fenced: seed %lu at %lu ms",
+					 world.seed, world.now_ms);
+			world.fences++;
+		}
+		late->ms = 0;
+	}
+}
+
 static void changed(void *ctx, struct wrep_flock_claim *claim, int result)
 {
 	struct node *n = ctx;
 
+	if (!result && claim->is_exclusive && world.follows_commits)
+		check_fence(n, claim);
 	if (!result && n->results[claim - n->locks] == -EIO) {
 		world.returns++;
 		if (n->had_rival[claim - n->locks])
@@ -123,12 +160,22 @@ static void learn_view(struct node *n)
 {
 	n->term = world.term;
 	n->leader = world.leader;
+	n->resumes_ms = 0;
 	wrep_flock_leader_reset(&n->leads, clock_of(n));
 	n->sessions = (struct wrep_sessions){.wire = {post, n},
 					     .term = n->leader == n->id ? n->term : 0,
 					     .previous_term = world.previous_term,
 					     .timeout_ms = 500};
 	begin_session(n);
+}
+
+/* The leader has lost its majority for `ms`. */
+static void step_down(struct node *n, uint64_t ms)
+{
+	wrep_flock_leader_reset(&n->leads, clock_of(n));
+	n->sessions = (struct wrep_sessions){0};
+	wrep_session_end(&n->session);
+	n->resumes_ms = world.now_ms + ms;
 }
 
 static void stop_node(struct node *n)
@@ -145,7 +192,9 @@ static struct wrep_flock_log describe_log(void *ctx)
 
 static void start_node(struct node *n)
 {
-	n->term = n->leader = 0;
+	n->term = n->leader = n->resumes_ms = n->doubt = 0;
+	for (unsigned i = 0; i < FILES; i++)
+		n->writings[i].is_restarted = true;
 	n->session = (struct wrep_session){.wire = {post, n}, .id = below(1u << 30) << 20};
 	n->sessions = (struct wrep_sessions){0};
 	n->leads = (struct wrep_flock_leader){.sessions = &n->sessions,
@@ -194,6 +243,10 @@ static void step_node(struct node *n)
 	}
 	if (n->term < world.term && is_reachable(n))
 		learn_view(n);
+	if (n->resumes_ms && world.now_ms >= n->resumes_ms && is_reachable(n)) {
+		learn_view(n);
+		world.resumptions++;
+	}
 	if (world.now_ms % 50)
 		return;
 	wrep_session_tick(&n->session, clock_of(n));
@@ -214,9 +267,12 @@ static bool believes(const struct node *n, const struct wrep_flock_claim *c)
 static void check_exclusion(void)
 {
 	for (unsigned i = 0; i < NODES * CLAIMS; i++) {
-		const struct node *n = &world.nodes[i / CLAIMS];
+		struct node *n = &world.nodes[i / CLAIMS];
 		const struct wrep_flock_claim *a = &n->locks[i % CLAIMS];
 
+		if (a->is_exclusive && believes(n, a))
+			*writing_of(n, a) =
+				(struct writing){.ms = world.now_ms, .term = a->held.term};
 		for (unsigned k = 0; k < NODES * CLAIMS && believes(n, a); k++) {
 			struct node *m = &world.nodes[k / CLAIMS];
 			const struct wrep_flock_claim *b = &m->locks[k % CLAIMS];
@@ -303,10 +359,18 @@ static int result_of(unsigned lock)
 	return node_of(lock)->results[lock % CLAIMS];
 }
 
+/* A holder waits for its commits before it gives up or changes a lock that it still has. */
+static void finish_commits(unsigned lock)
+{
+	if (claim_of(lock)->state == WREP_FLOCK_HELD && claim_of(lock)->is_exclusive)
+		writing_of(node_of(lock), claim_of(lock))->ms = 0;
+}
+
 static void ask(unsigned lock, uint64_t file, unsigned how)
 {
 	struct wrep_flock_claim *c = claim_of(lock);
 
+	finish_commits(lock);
 	c->file = file;
 	c->is_exclusive = how & EXCLUSIVE;
 	c->is_try = how & TRY;
@@ -325,11 +389,13 @@ static int ask_and_wait(unsigned lock, unsigned how)
 
 static void release(unsigned lock)
 {
+	finish_commits(lock);
 	wrep_flock_claims_release(&node_of(lock)->claims, claim_of(lock), clock_of(node_of(lock)));
 }
 
 static void lower(unsigned lock)
 {
+	finish_commits(lock);
 	wrep_flock_claims_lower(&node_of(lock)->claims, claim_of(lock), clock_of(node_of(lock)));
 }
 
@@ -480,6 +546,72 @@ static void lock_outlives_its_leader_and_a_silent_holder_loses_it(void **state)
 	run_ms(LEASE_MS + 500);
 	assert_int_equal(result_of(6), 0);
 	assert_false(believes(node_of(3), claim_of(3)));
+}
+
+/* Lock 3 is cut off, and lock 0 on the leader succeeds it. Returns the doubt of that grant. */
+static uint64_t succeed_silent_holder(unsigned how, bool resumes)
+{
+	assert_int_equal(ask_and_wait(3, how), 0);
+	node_of(3)->cut_until_ms = UINT64_MAX;
+	if (resumes)
+		step_down(node_of(0), 100);
+	assert_int_equal(ask_and_wait(0, how), NO_RESULT);
+	run_ms(LEASE_MS + 500);
+	assert_int_equal(result_of(0), 0);
+	release(0);
+	release(3);
+	node_of(3)->cut_until_ms = 0;
+	run_ms(1000);
+	return claim_of(0)->doubt;
+}
+
+static void leader_that_resumes_its_term_repeats_no_doubt(void **state)
+{
+	uint64_t last = 0;
+
+	for (unsigned i = 0; i < 4; i++) {
+		const uint64_t doubt = succeed_silent_holder(EXCLUSIVE | (i < 2 ? 0 : RANGES), i);
+
+		assert_true(doubt > last);
+		last = doubt;
+	}
+}
+
+/* Its commit may be in the leader's log, and the new daemon knows nothing of the lock. */
+static void holder_that_restarts_within_its_lease_leaves_a_doubt(void **state)
+{
+	uint64_t last = 0;
+
+	for (unsigned resumes = 0; resumes < 2; resumes++) {
+		assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
+		if (resumes)
+			step_down(node_of(0), 100);
+		stop_node(node_of(3));
+		start_node(node_of(3));
+		run_ms(1000);
+		assert_int_equal(ask_and_wait(6, EXCLUSIVE), 0);
+		assert_true(claim_of(6)->doubt > last);
+		last = claim_of(6)->doubt;
+		release(6);
+	}
+}
+
+static void only_an_unlock_whose_commit_has_failed_leaves_a_doubt(void **state)
+{
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
+	release(3);
+	assert_int_equal(ask_and_wait(6, EXCLUSIVE), 0);
+	assert_int_equal(claim_of(6)->doubt, 0);
+	claim_of(6)->has_failed_commit = true;
+	release(6);
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
+	assert_true(claim_of(3)->doubt > 0);
+	release(3);
+	elect(node_of(0), node_of(3));
+	assert_int_equal(ask_and_wait(6, EXCLUSIVE), 0);
+	release(6);
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
+	assert_int_equal(claim_of(3)->doubt, 0);
 }
 
 static void range_lease_conflicts_only_with_those_of_other_nodes(void **state)
@@ -740,6 +872,8 @@ static void act_at_random(void)
 
 	if (!runs(node_of(lock)))
 		return;
+	if (world.follows_commits && c->state == WREP_FLOCK_HELD && !is_reachable(node_of(lock)))
+		return; /* it waits for a commit */
 	if (c->state == WREP_FLOCK_NONE && world.has_few_writers)
 		ask(lock, 1 + below(8), below(4) ? SHARED | TRY : EXCLUSIVE | TRY);
 	else if (c->state == WREP_FLOCK_NONE)
@@ -758,7 +892,7 @@ static void disturb(bool is_harsh)
 	struct node *n = &world.nodes[below(NODES)];
 	const uint64_t until_ms = world.now_ms + below(3 * (uint64_t)LEASE_MS);
 
-	switch (is_harsh ? below(6) : 0) {
+	switch (is_harsh ? below(8) : 0) {
 	case 1:
 		n->cut_until_ms = until_ms;
 		break;
@@ -770,6 +904,12 @@ static void disturb(bool is_harsh)
 		start_node(n);
 		if (world.leader == n->id)
 			n->term = world.term; /* it does not lead in this term again */
+		break;
+	case 4:
+	case 5:
+		n = &world.nodes[world.leader - 1];
+		if (n->sessions.term && runs(n))
+			step_down(n, 1 + below(LEASE_MS));
 		break;
 	default:
 		elect(n, &world.nodes[below(NODES)]);
@@ -839,6 +979,33 @@ static void no_two_nodes_believe_in_conflicting_locks(void **state)
 {
 	assert_true(run_seeds(ROUNDS(30, 150), true, false) > 0);
 	assert_true(run_seeds(ROUNDS(10, 40), true, true) > 0);
+}
+
+static void next_exclusive_holder_fences_each_late_commit(void **state)
+{
+	const unsigned count = ROUNDS(30, 300);
+	unsigned fences = 0, resumptions = 0;
+
+	for (uint64_t seed = 1; seed <= count; seed++) {
+		tear_down(NULL);
+		begin_world(seed);
+		world.follows_commits = true;
+		world.has_ranges = seed % 2;
+		world.loss_permille = (unsigned)below(50);
+		for (unsigned i = 0; i < 3000; i++) {
+			act_at_random();
+			if (!below(80))
+				disturb(true);
+			else if (!below(80)) /* an election would begin a new series of doubts */
+				world.nodes[below(NODES)].cut_until_ms =
+					world.now_ms + LEASE_MS + 500;
+			run_ms(50);
+		}
+		fences += world.fences;
+		resumptions += world.resumptions;
+		check_progress();
+	}
+	assert_true(fences > count && resumptions > count);
 }
 
 static void reclaim_all(void)
@@ -917,6 +1084,9 @@ int main(void)
 		flock_test(local_try_waits_only_for_a_lock_that_may_be_leaving),
 		flock_test(adopted_lock_excludes_other_nodes_or_is_lost),
 		flock_test(lock_outlives_its_leader_and_a_silent_holder_loses_it),
+		flock_test(leader_that_resumes_its_term_repeats_no_doubt),
+		flock_test(holder_that_restarts_within_its_lease_leaves_a_doubt),
+		flock_test(only_an_unlock_whose_commit_has_failed_leaves_a_doubt),
 		flock_test(range_lease_conflicts_only_with_those_of_other_nodes),
 		flock_test(second_node_that_waits_to_raise_a_range_lease_is_denied),
 		flock_test(try_without_a_leader_fails),
@@ -943,6 +1113,7 @@ int main(void)
 		flock_test(no_lock_is_regained_after_a_rival),
 		flock_test(no_lock_is_lost_to_elections_and_lost_messages),
 		flock_test(no_two_nodes_believe_in_conflicting_locks),
+		flock_test(next_exclusive_holder_fences_each_late_commit),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

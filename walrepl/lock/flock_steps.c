@@ -4,9 +4,10 @@
  *
  * LOCK_UN is answered after COMMITTING. A lock that holds within this node only asks.
  *
- * A holder that has lost its lease may still have a commit on the way to the log. So where the leader has such a doubt,
- * the next exclusive holder first commits the file unchanged. The late commit then names an old version, and every node
- * refuses it. A node that cannot commit gets the lock *unfenced*: if another commit then comes before its first, it must not write.
+ * A holder that has lost its lease, has restarted or has unlocked with an error may still have a commit on the way to the log.
+ * So where the leader has such a doubt, the next exclusive holder first commits the file unchanged. The late commit then names an
+ * old version, and every node refuses it.
+ * A node that cannot commit gets the lock *unfenced*: if another commit then comes before its first, it must not write.
  *
  * A node that does not catch up in time gives the lock back (lock/protocol.h). A call with LOCK_NB then fails with
  * ENOLCK. Any other call catches up without the lock, and asks again.
@@ -74,6 +75,7 @@ static void proceed(struct wrep_flocks *all, struct wrep_flock *l, int result,
 	const struct wrep_flock_call *call = TAILQ_FIRST(&l->calls);
 	const bool is_lost = l->claim.state == WREP_FLOCK_LOST && l->is_reported;
 
+	l->claim.has_failed_commit |= result && l->is_reported;
 	if (is_lost && call->operation != LOCK_UN) {
 		answer(all, l, -EIO, a);
 	} else if (l->is_lease && l->is_reported && call->operation == LOCK_SH) {

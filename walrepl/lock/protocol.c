@@ -50,7 +50,7 @@ struct message {
 	bool is_exclusive, is_try;
 	bool is_adopted; /* CLAIM: the lock has held within its node so far */
 	bool is_raise;	 /* ASK */
-	bool has_lost;	 /* the node has lost a lock lately */
+	bool has_lost;	 /* the node has lost a lock lately, or a commit under this one */
 	uint64_t file, ticket, value, time_ms, term, read_index;
 	uint32_t process;
 };
@@ -375,6 +375,16 @@ static void table_mark_stale(struct wrep_flock_table *t, uint64_t node)
 			r->is_stale |= r->key.node == node;
 }
 
+static bool table_has_stale_writer(const struct wrep_flock_table *t, uint64_t node)
+{
+	EACH_FILE(f, t)
+		EACH_ROW(r, f)
+			if (r->key.node == node && r->is_stale && r->is_exclusive &&
+			    r->standing == WREP_FLOCK_HOLDS)
+				return true;
+	return false;
+}
+
 /* Removes what the node has not reported again, or with `all` everything of that node, which is then DROPPED. */
 static void table_drop(struct wrep_flock_table *t, uint64_t node, bool all)
 {
@@ -463,6 +473,20 @@ static void send_to(struct wrep_flock_leader *l, const struct wrep_flock_peer *p
 		wrep_sessions_send(l->sessions, slot, &message);
 }
 
+/* The leader's `doubt` if it is of this term, or else 0. */
+static uint64_t current_doubt(const struct wrep_flock_leader *l)
+{
+	return l->doubt >> 32u == (uint32_t)l->sessions->term ? l->doubt : 0;
+}
+
+/* Raises the leader's counter `doubt`, which makes the next exclusive holder of a file fence off the previous one's
+ * unfinished commits. A node fences each number once, so none may repeat. The counter begins with the term, and so is
+ * higher under every later leader. A restarted node never leads in its former term. */
+static void raise_doubt(struct wrep_flock_leader *l)
+{
+	l->doubt = (current_doubt(l) ? l->doubt : l->sessions->term << 32u) + 1;
+}
+
 static void tell(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_verdict verdict)
 {
 	struct wrep_flock_leader *l = ctx;
@@ -477,7 +501,7 @@ static void tell(void *ctx, const struct wrep_flock_row *row, enum wrep_flock_ve
 							   ? l->history->serial
 							   : row->serial,
 					  .read_index = l->log(l->ctx).read_index,
-					  .time_ms = l->doubt});
+					  .time_ms = current_doubt(l)});
 }
 
 void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
@@ -485,12 +509,15 @@ void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms)
 	uint64_t kept[WREP_FLOCK_BUCKETS];
 
 	memcpy(kept, l->adopting_until_ms, sizeof kept);
+	if (l->table.files) /* a holder that restarts meanwhile does not report its lock */
+		raise_doubt(l);
 	wrep_flock_table_clear(&l->table);
 	*l = (struct wrep_flock_leader){.sessions = l->sessions,
 					.lease_ms = l->lease_ms,
 					.history = l->history,
 					.log = l->log,
 					.ctx = l->ctx,
+					.doubt = l->doubt,
 					.edition = 1,
 					.table = {.tell = tell,
 						  .unannounced = ALL_BUCKETS,
@@ -712,13 +739,6 @@ static void keep_leases(struct wrep_flock_leader *l, uint64_t now_ms)
 			call(l, p, now_ms);
 }
 
-/* Raises the leader's counter `doubt`, which makes the next exclusive holder of a file fence off the previous one's
- * unfinished commits. The counter begins with the term, so every later leader uses higher numbers. */
-static void raise_doubt(struct wrep_flock_leader *l)
-{
-	l->doubt = (l->doubt ? l->doubt : l->sessions->term << 32u) + 1;
-}
-
 static void drop_all(struct wrep_flock_leader *l, struct wrep_flock_peer *p)
 {
 	if (p->may_have_rows && l->table.files) {
@@ -828,6 +848,8 @@ static void process(struct wrep_flock_leader *l, struct wrep_flock_peer *p, cons
 		if (!p->has_reported)
 			p->shared_only = (struct wrep_flock_shared_only){m->file, m->ticket};
 		p->has_reported = true;
+		if (table_has_stale_writer(&l->table, p->node)) /* it may have restarted */
+			raise_doubt(l);
 		table_drop(&l->table, p->node, false);
 		end_grace_if_due(l, now_ms);
 		if (l->table.files || l->shared_only.buckets)
@@ -958,7 +980,7 @@ static void send_to_leader(struct wrep_flock_claims *all, enum type type,
 	const struct wrep_flock_claim *of = c ? c : &none;
 	const bool has_lost = type == MSG_BEGIN
 				      ? all->lost_ms && all->now_ms < all->lost_ms + LOSS_MS
-				      : of->state == WREP_FLOCK_LOST;
+				      : of->state == WREP_FLOCK_LOST || of->has_failed_commit;
 	const uint64_t time_ms = extends_lease(all, type) ? all->now_ms : 0;
 	struct wrep_message message = pack(&(struct message){.type = type,
 							     .is_exclusive = of->is_exclusive,
@@ -1185,6 +1207,7 @@ void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_
 		table_release(&all->local, local_key(c));
 	else if (was_listed)
 		send_to_leader(all, MSG_RELEASE, c, 0);
+	c->has_failed_commit = false;
 	answer_probes(all);
 }
 

@@ -181,12 +181,13 @@ struct wrep_flock_leader {
 	unsigned member_count; /* 0 until the first tick */
 	uint64_t since_ms;
 	uint64_t called_ms; /* 0: there is news for the next CALL */
-	/* Grows whenever a node may have lost a lock, with a commit that could still enter the log. 0: none has. */
+	/* Grows whenever a lock may have ended with a commit that could still take effect. It counts only in the term in which it
+	 * last grew. A leader may step down, and resume that term. */
 	uint64_t doubt;
 };
 
-/* Forgets everything but the history and the expected adoptions. Call it whenever `sessions` begins again or ends, and before the
- * struct is freed. */
+/* Forgets everything but the history, the doubt and the expected adoptions. Call it before `sessions` begins again or ends, and
+ * before the struct is freed. */
 void wrep_flock_leader_reset(struct wrep_flock_leader *l, uint64_t now_ms);
 /* Notes that some node may be about to adopt locks on the file `id`. Call it also while this node does not lead. */
 void wrep_flock_leader_expect_adoption(struct wrep_flock_leader *l, uint64_t id, uint64_t now_ms);
@@ -240,6 +241,8 @@ struct wrep_flock_claim {
 	/* The owner sets these while the lock is HELD but waits for the node: since when it catches up before the application
 	 * gets it, and since when it commits after the application has let go. A change of state resets them to 0. */
 	uint64_t catching_up_ms, committing_ms;
+	/* The owner sets this when a commit under the lock has failed, and may still take effect. The release clears it. */
+	bool has_failed_commit;
 
 	enum wrep_flock_state state;
 	bool is_reclaim;
