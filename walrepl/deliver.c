@@ -278,7 +278,7 @@ static int let_through(struct wrep_db *db, struct wrep_commit *c, struct wrep_sp
 	wrep_commit_detach(db);
 	if (!rc) { /* else a snapshot would count on what is not there */
 		assert(db->local.version == c->base_version);
-		wrep_held_note_commit(db);
+		wrep_commit_reached_wal(c);
 		wrep_db_shows(db, db->state.version, db->state.index, db->state.wal_mode);
 	}
 	return rc;

@@ -18,7 +18,6 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/held.h"
 #include "db/sides.h"
 #include "db/spool.h"
 #include "db/table.h"
@@ -171,7 +170,7 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 	if (!rc) {
 		wrep_spool_applied(db, spool);
 		if (c->mode == WREP_COMMIT_WAL)
-			wrep_held_note_commit(db);
+			wrep_commit_reached_wal(c);
 		wrep_db_shows(db, c->base_version + 1, c->index,
 			      c->sets_wal_mode ? c->wal_mode : db->local.wal_mode);
 	}

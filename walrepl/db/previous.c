@@ -290,6 +290,12 @@ bool wrep_previous_has_writer(struct wrep_db *db, pid_t tid, bool asks_again)
 	return has_writer(db->w, db->name, db->files[WREP_DB], tid, asks_again);
 }
 
+bool wrep_previous_may_write_wal(struct wrep_db *db, pid_t tid)
+{
+	return tid ? wrep_previous_has_writer(db, tid, false)
+		   : wrep_previous_is_open(db->w, db->name);
+}
+
 bool wrep_previous_may_have_writer(struct wrep *w, const char *name, pid_t tid)
 {
 	return tid ? has_writer(w, name, NULL, tid, true) : wrep_previous_is_open(w, name);

@@ -36,6 +36,11 @@ void wrep_previous_revoke(struct wrep_db *db, struct wrep_file *f, struct wrep_f
  * `db` may be NULL. [no lock held] */
 void wrep_previous_spoil(const struct wrep_db *db);
 
+/* May thread `tid` write the -wal through a connection to a previous database? That has opened the -wal just after its last look
+ * at its own file. With locking_mode=EXCLUSIVE it keeps a private wal-index, so the shared one must be invalidated after its
+ * commit. An unidentified thread cannot be told from a new connection, which that does no harm. */
+bool wrep_previous_may_write_wal(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
+
 /* Is a previous database of this name still open? */
 bool wrep_previous_is_open(struct wrep *w, const char *name);
 

@@ -52,7 +52,10 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/held.h"
 #include "db/permission.h"
+#include "db/previous.h"
+#include "db/shm.h"
 #include "db/table.h"
 #include "fresh/gate.h"
 #include "fresh/watcher.h"
@@ -592,6 +595,7 @@ int wrep_commit_wal(struct wrep_db *db, const struct wrep_wal_txn *txn, struct w
 	c->db = wrep_db_ref(db);
 	c->op = op;
 	c->mode = WREP_COMMIT_WAL;
+	c->spoils_index = wrep_previous_may_write_wal(db, op->tid);
 	c->txn = txn;
 	c->page_size = txn->page_size;
 	c->page_count = txn->page_count;
@@ -611,6 +615,13 @@ fail:
 	wrep_db_extra(db)->wal_ended = rc;
 	wrep_commit_free(c); /* the caller has a reference to the database, too */
 	return rc;
+}
+
+void wrep_commit_reached_wal(const struct wrep_commit *c)
+{
+	wrep_held_note_commit(c->db);
+	if (c->spoils_index)
+		wrep_shm_spoil(c->db->files[WREP_SHM]);
 }
 
 int wrep_commit_error_of_rest(struct wrep_db *db, uint64_t off)

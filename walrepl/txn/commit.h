@@ -73,6 +73,7 @@ struct wrep_commit {
 	enum wrep_commit_mode mode;
 	enum wrep_trigger trigger;
 	bool may_be_undone; /* SQLite rolls it back if another database of its transaction fails */
+	bool spoils_index;  /* WAL: its writer may not update the wal-index (db/previous.h) */
 	bool joins;	    /* as in struct wrep_entry */
 	struct wrep_held_journal journal;
 	struct wrep_commit_copy copy;
@@ -94,6 +95,9 @@ struct wrep_commit {
 	uint64_t index; /* of its COMMIT, once that is committed */
 	struct wrep_due due;
 };
+
+/* Notes that the -wal has the last write of `c`, which is committed. Call it before the writer is answered. */
+void wrep_commit_reached_wal(const struct wrep_commit *c) REQUIRES(c->db->lock);
 
 /* The file's size after this commit. */
 static inline uint64_t wrep_commit_file_bytes(const struct wrep_commit *c)

@@ -11,6 +11,7 @@ from contextlib import closing
 import pytest
 
 from harness import PATIENCE, PYTHON, Cluster, sql, until
+from sight import UNSEEN
 
 IO_ERROR = "disk I/O error"
 TWO_TABLES = "CREATE TABLE t AS SELECT 1 AS v; CREATE TABLE u AS SELECT 1 AS v;"
@@ -150,6 +151,37 @@ def test_new_connection_commits_nothing_into_the_wal_that_its_database_has_left(
     assert finish(process) == ["unable to open database file"]
     sql(node, "a.db", "PRAGMA journal_mode=WAL; CREATE TABLE fresh(x)")
     assert sql(node, "a.db", "SELECT name FROM sqlite_schema") == "fresh"
+
+
+@pytest.mark.parametrize("opener", ["unseen", "same-process"])
+@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
+def test_reader_misses_no_commit_of_a_revoked_exclusive_connection(workspace, gate, locks, opener):
+    """The revocation falls between SQLite's look at the file and its open of the -wal. The daemon cannot tell this
+    connection from a new one, which has to work beside it."""
+    options = "--reader-limit", "1", "--election-timeout", "1500", locks
+    cluster = Cluster(workspace, options=options, prefixes=[UNSEEN if opener == "unseen" else ()] * 3).start()
+    cluster.wait_follows()
+    node, other = cluster.followers()
+    sql(node, "a.db", "PRAGMA journal_mode=WAL;" + TWO_TABLES, busy_ms=10000)
+    script = """
+        writer = threading.Thread(target=attempt, args=(old, "PRAGMA locking_mode=EXCLUSIVE", "PRAGMA user_version=2"))
+        writer.start()
+        with open(os.environ["KILL_WAITS"], "w"):
+            pause()
+            new = connect()
+            attempt(new, "PRAGMA user_version=1", "PRAGMA user_version")
+        writer.join()
+        attempt(new, "PRAGMA user_version")
+        attempt(new, "UPDATE t SET v = 3", "SELECT * FROM t, u")
+        """
+    process = start_until_pause(node, script, {**gate, "KILL_SUFFIX": "-wal"})
+    os.rename(other.path("a.db"), other.path("b.db"))
+    os.rename(other.path("b.db"), other.path("a.db"))
+    until("the handles are revoked", lambda: "revoke" in node.log_text())
+    cluster.wait_shown("a.db")
+
+    assert finish(process) == ["[(1,)]", "[]", "[(2,)]", "[(3, 1)]"]
+    assert sql(node, "a.db", "PRAGMA user_version; PRAGMA integrity_check").split() == ["2", "ok"]
 
 
 @pytest.mark.soak(unless=["node-removed", "cluster-replaced"])
