@@ -72,6 +72,10 @@ void fsd_request_done(struct wrep_op *op, int result)
 {
 	struct fsd_pend *pend = fsd_pend_of(op);
 
+	/* A write must not be repeated. */
+	if (!result && pend->kind->promises && (!pend->size || (pend->flags & O_DSYNC)))
+		result = wrep_flock_confirm(pend->fs->wrep, pend->handle->inode->file, op,
+					    !pend->size);
 	/* A write's attempt ends so before its handler returns, while libfuse's buffer is still there. */
 	if (result == WREP_AGAIN && pend->bytes)
 		pend->has_lost_bytes = !fsd_pend_keep_bytes(pend);

@@ -40,6 +40,7 @@ struct fsd_request_kind {
 	 * that was removed from the cluster, and when requests are too many. */
 	enum { FSD_ENTERS_TO_WRITE, FSD_ENTERS_TO_READ, FSD_ENTERS_ITSELF } enters;
 	bool needs_inode; /* each attempt finds `inode`, or is answered with ESTALE */
+	bool promises; /* its success says that the handle's writes are safe; of a write, only with O_DSYNC */
 	/* Hand `op` to walrepl: 0, -errno, WREP_AGAIN or WREP_PENDING. A kind has one of the two. `path` is that of `name` in `parent`,
 	 * and wrep_paths_hold() is in force. With `start_at`, `waits_ms` begins as WREP_WAITS_LONG. */
 	int (*start)(struct fsd_pend *pend);

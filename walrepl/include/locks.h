@@ -56,6 +56,10 @@ void wrep_flocks_each_dead(struct wrep *w, wrep_dead_lock_fn *each, void *arg);
 /* With `cluster_locks`: has the process of thread `tid` lost an exclusive lock, so that it must not create, rename or remove
  * `path`? Another program may have taken over the files that the lock guards. SQLite's side files are exempt. */
 bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path);
+/* With `cluster_locks`: may `op`, which has committed the writes of its handle to `file`, report success? Not for a regular file if
+ * its process has lost an exclusive lock on another file: the next holder may have missed that commit, and overwrite it.
+ * 0 or -EIO; with `may_wait` also WREP_AGAIN, while the node tries to regain the lock. [no lock held] */
+int wrep_flock_confirm(struct wrep *w, struct wrep_file *file, struct wrep_op *op, bool may_wait);
 /* Has the process of thread `tid` taken an exclusive lock on the file? [also under a database's lock] */
 bool wrep_flock_is_exclusive(struct wrep *w, uint64_t number, pid_t tid);
 

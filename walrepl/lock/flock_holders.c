@@ -5,6 +5,7 @@
 #include "db/naming.h"
 #include "db/table.h"
 #include "lock/flock.h"
+#include "txn/sender.h"
 #include "txn/waits.h"
 
 #define AWAIT_MS 10 /* between two looks at a suspended lock */
@@ -121,6 +122,31 @@ int wrep_flock_await(struct wrep *w, struct wrep_op *op)
 	return awaits(w, op->handle, process ? process : -1)
 		       ? wrep_wait_change(op, NULL, 0, AWAIT_MS)
 		       : 0;
+}
+
+static bool has_written(struct wrep_file *file, const struct wrep_handle *handle)
+{
+	LOCK_SCOPE(wrep_file_now(file)->db->lock);
+	return handle->written_ns > 0;
+}
+
+int wrep_flock_confirm(struct wrep *w, struct wrep_file *file, struct wrep_op *op, bool may_wait)
+{
+	if (!w->config.cluster_locks || !op->tid || !w->flocks->count || !is_barred(w, 0))
+		return 0;
+	const pid_t process = wrep_flock_process_of(w, op->tid);
+
+	/* The next holder fences the locked file itself. */
+	if (!process || !is_barred(w, process) || wrep_flock_is_lost(w, op->handle) ||
+	    !wrep_file_is_regular(file) || !has_written(file, op->handle))
+		return 0;
+	/* This limit holds even if the Raft loop hangs, and never suspends the lock. */
+	const uint64_t limit_ms = (uint64_t)wrep_commit_timeout_ms(w) + w->flocks->lease_ms;
+
+	if (may_wait && !wrep_closing(w) && rlog_clock_ms() < op->request->arrived_ms + limit_ms &&
+	    awaits(w, NULL, process))
+		return wrep_wait_change(op, NULL, 0, AWAIT_MS);
+	return is_barred(w, process) ? -EIO : 0;
 }
 
 void wrep_flocks_each_dead(struct wrep *w, wrep_dead_lock_fn *each, void *arg)
