@@ -58,7 +58,7 @@ static int start_fsync(struct fsd_pend *pend)
 	return wrep_file_sync(file, &pend->op);
 }
 
-static const struct fsd_request_kind flushes = {.start = start_flush, .ends = fsd_fcntl_close};
+static const struct fsd_request_kind flushes = {.promises = true, .start = start_flush, .ends = fsd_fcntl_close};
 
 static void reply_uncommitted(struct fsd_pend *pend, int result)
 {
@@ -100,7 +100,7 @@ void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
 void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
-	static const struct fsd_request_kind kind = {.start = start_fsync};
+	static const struct fsd_request_kind kind = {.promises = true, .start = start_fsync};
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
 	struct wrep_file *file = handle->inode->file;
 
@@ -504,6 +504,7 @@ void fsd_op_write(fuse_req_t req, fuse_ino_t ino, const char *buf, size_t size, 
 		  struct fuse_file_info *fi)
 {
 	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_ITSELF,
+						     .promises = true,
 						     .start = start_write,
 						     .reply = reply_write};
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);

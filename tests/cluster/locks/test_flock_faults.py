@@ -45,6 +45,37 @@ def test_holder_that_could_not_fence_does_not_overwrite_a_late_commit(workspace,
     wait_everywhere(cluster, "counter", "3")
 
 
+def test_holder_that_is_cut_off_reports_a_late_commit_only_if_nobody_had_its_lock(workspace, agents):
+    """Each lock guards another file, which its next holder does not fence."""
+    network = Network(workspace, 3)
+    options = "--locks=cluster", "--election-timeout", "1250", "--commit-timeout", "60"
+    cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes()).start()
+    leader, cut_off, _ = cluster.nodes
+    cluster.have_lead(leader)
+    locks = {"flock": "flock(fd, EX)", "lockf": "sys.modules['fcntl'].lockf(fd, EX)", "alone": "flock(fd, EX)"}
+    calls = {"fsync": "os.fsync(data)", "close": "os.close(data)", "dsync": "os.write(data, b'late')"}
+    cases = [("flock", "fsync"), ("flock", "close"), ("flock", "dsync"), ("lockf", "fsync"), ("alone", "fsync")]
+    holders, rivals = {}, {}
+    for lock, call in cases:
+        name, flags = f"{lock}-{call}", "os.O_DSYNC" if call == "dsync" else "0"
+        (leader.mnt / f"{name}.data").write_text("old")
+        holder, rival = agents(cut_off, leader, name=f"{name}.job")
+        assert holder(locks[lock]) == DONE
+        assert holder(f"os.write(data := os.open('{name}.data', os.O_RDWR | {flags}), b'new')") == "3"
+        holders[lock, call], rivals[lock, call] = holder, rival
+    network.cut(1)
+    for (_, call), holder in holders.items():
+        holder.send(calls[call])
+    del rivals["alone", "fsync"]
+    for (lock, _), rival in rivals.items():
+        assert rival(locks[lock]) == DONE
+    network.heal(1)
+
+    assert {case: holder.receive() for case, holder in holders.items()} == {
+        case: "EIO" if case in rivals else DONE for case in cases
+    }
+
+
 @pytest.mark.parametrize("count", [1, 20, 200])
 def test_unlock_commits_all_files_of_its_process(shared_cluster, agents, count):
     here, there = shared_cluster.nodes[:2]
