@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include "closes.h"
 #include "daemon/daemon.h"
 #include "node/log.h"
 #include "node/task.h"
@@ -36,6 +37,8 @@ int fsd_transfer_now(struct fsd *fs, uint64_t to, unsigned timeout_ms, const cha
 
 int fsd_transfer(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
 {
+	if (!wrep_delegating(fs->wrep))
+		wrep_commit_idle_writers(fs->wrep);
 	bool pause = !wrep_delegating(fs->wrep) && !wrep_pause_writers(fs->wrep, PATIENCE_MS);
 	const int rv = fsd_transfer_now(fs, to, timeout_ms, why);
 
@@ -66,6 +69,7 @@ static bool reaches_a_voter(struct fsd *fs)
 
 void fsd_hand_over(struct fsd *fs, const char *why)
 {
+	wrep_commit_idle_writers(fs->wrep);
 	/* The last node of a cluster that is shut down has no successor to wait for. */
 	int rv = leads_others(fs) && reaches_a_voter(fs) ? transfer(fs, why) : 0;
 

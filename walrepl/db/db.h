@@ -139,6 +139,17 @@ struct wrep_stall {
 	uint64_t base_version, checksum;
 };
 
+/* What the writes without a journal tell about the commits among them: txn/fate.h. */
+struct wrep_progress {
+	uint64_t commit_end; /* where the last write has ended if it was part of a commit, else 0 */
+	uint64_t top_end;    /* where the highest page ends that was written since a commit began */
+	uint64_t wrote_ms;   /* of the last write, or 0 */
+	struct wrep_overlay *replaced; /* what a commit that extends the file has overwritten, or NULL */
+	bool has_commit;     /* one has certainly ended */
+	bool has_paused;     /* the writer has lived on after its last write */
+	bool kept_lock;	     /* it has not unlocked since its commit before these writes */
+};
+
 /* The bulky part of a transaction. It exists while that is not IDLE, and may outlast it: `kept` can still be due. */
 struct wrep_writing {
 	/* COPY, PLAIN: set meanwhile, and to be set again after the commit */
@@ -150,8 +161,7 @@ struct wrep_writing {
 	struct wrep_kept_attr kept;
 	struct wrep_stall stall; /* PLAIN */
 	bool is_lent;		 /* PLAIN: a spool shares the overlay, which takes no more writes */
-	/* UNJOURNALED: where the last write has ended if it was part of a commit, else 0; see txn/fate.h */
-	uint64_t commit_end;
+	struct wrep_progress progress; /* UNJOURNALED */
 	/* UNJOURNALED: where the first write has ended, or 0; whether another one has ended there. See txn/outdated.h. */
 	uint64_t first_end;
 	bool rewrites_first;
@@ -214,6 +224,7 @@ struct wrep_db_sender {
 	bool unreported_loss : 1; /* and their handles are gone: the next fsync or close fails */
 	bool may_return : 1;	  /* a commit of a regular file has failed, perhaps only for now */
 	bool lacked_journal : 1;  /* SQLite has committed without a journal */
+	bool may_keep_lock : 1;	  /* neither an unlock nor a stat was seen since the last write */
 };
 
 /* The write fence. Only the applier changes it, by wrep_db_set_fence(): OPEN <-> CLOSED <-> BARRED -> OPEN. */

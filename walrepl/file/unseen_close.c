@@ -213,6 +213,7 @@ bool wrep_stat_may_wait(struct wrep_file *f)
 	LOCK_SCOPE(f->db->lock);
 	if (f->revoked)
 		return f->db->extra->seen != NULL;
+	f->db->sender.may_keep_lock = false;
 	return f->db->files[WREP_DB] == f && may_wait(f->db);
 }
 

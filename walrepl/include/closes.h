@@ -32,7 +32,12 @@ bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handl
 /* Is it open, and only by writers that cannot be SQLite? Their writes may wait for the applier, as those to a regular file. */
 bool wrep_file_is_uploading(struct wrep_file *f);
 
-/* May an application's request for the attributes have to wait? The kernel must not keep them meanwhile. */
+/* Commits what idle connections without a journal and without fsync have left for their close, and waits for that. Call it only
+ * before the node gives up writing: a connection may also pause within a transaction, which a local disk would then keep too. */
+void wrep_commit_idle_writers(struct wrep *w);
+
+/* May an application's request for the attributes have to wait? The kernel must not keep them meanwhile. The host asks
+ * this whenever it hands them out, which tells that a connection may have begun anew (txn/fate.h). */
 bool wrep_stat_may_wait(struct wrep_file *f);
 /* May the kernel keep the modification time in `st`? Not while a commit is on its way into the database file: that then shows
  * its backing file's time, and the change to the commit's time is not announced. */

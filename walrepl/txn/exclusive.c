@@ -318,7 +318,7 @@ static void look(struct wrep_exclusive *x, struct wrep_watched *e)
 		wrep_logf(
 			x->w, 'W',
 			"not replicated: an application writes without a journal and without "
-			"fsync, and keeps its lock; its writes are lost if it or this node fails. "
+			"fsync, and keeps its lock; its writes are lost if this node fails. "
 			"Unless this is a long transaction, set PRAGMA locking_mode=NORMAL, or "
 			"synchronous=NORMAL database=%s",
 			e->db->name);

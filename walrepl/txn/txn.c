@@ -168,6 +168,10 @@ void wrep_txn_drop(struct wrep_db *db, enum wrep_txn_state state)
 	wrep_streaming_forget(db);
 	wrep_overlay_close(db->overlay);
 	db->overlay = NULL;
+	if (db->writing) {
+		wrep_overlay_close(db->writing->progress.replaced);
+		db->writing->progress.replaced = NULL;
+	}
 	if (db->txn.state != WREP_TXN_IDLE)
 		wrep_txn_enter(db, state);
 	if (state != WREP_TXN_IDLE)

@@ -14,8 +14,8 @@
  *    until the earlier ones are committed. A process that dies in its next transaction loses only that one.
  *  - Another connection writes.
  *
- * If no boundary is seen, several transactions are committed together at the next one, or at the close. If no FLUSH tells of
- * the owner's close (include/closes.h), its death looks like a boundary, and fate.h decides.
+ * If no boundary is seen, several transactions are committed together at the next one, or at the close. If the owner
+ * dies or loses its lock before that, fate.h decides whether its writes hold a commit, and stay.
  *
  * A copier over a database must be alone from its first write to its close. So no application sees half a copy, or keeps cached pages that
  * were replaced: SQLite would notice that only by the counter in page 1, which two files may share. For the same reason other
@@ -26,15 +26,19 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <semaphore.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 #include "base/io.h"
 #include "base/report.h"
+#include "closes.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/namesakes.h"
 #include "db/naming.h"
+#include "db/table.h"
 #include "db/users.h"
 #include "kind/kind.h"
 #include "local/orphan.h"
@@ -324,6 +328,7 @@ static int end_unasked(struct wrep_db *db, bool released) REQUIRES(db->lock)
 {
 	const struct wrep_txn *t = &db->txn;
 
+	db->sender.may_keep_lock &= !released;
 	if (t->failed || t->state == WREP_TXN_ABORTING ||
 	    (t->state == WREP_TXN_UNDONE && !released))
 		return wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, -EIO);
@@ -365,6 +370,8 @@ bool wrep_unjournaled_look(struct wrep_db *db)
 	released = wrep_exclusive_released(db) || has_died_unseen(db) ||
 		   (t->lock > WREP_HOLD_OPEN &&
 		    wrep_hold_of(db->w, t->process, db->files[WREP_DB]) == WREP_HOLD_OPEN);
+	if (released && wrep_fate_is_unseen(db) && wrep_fate_of_writer(db) != WREP_FATE_ALIVE)
+		wrep_fate_undo_unfinished(db);
 	if (t->state == WREP_TXN_UNDONE)
 		goes_on = !released && wrep_now_ms() - t->since_ms < HELD_MS;
 	else
@@ -372,6 +379,8 @@ bool wrep_unjournaled_look(struct wrep_db *db)
 			  !(t->failed || wrep_unjournaled_is_whole(db) || wrep_fate_is_cut_short(db));
 	if (!goes_on)
 		end_unasked(db, released);
+	else if (!released)
+		wrep_fate_note_pause(db);
 	return goes_on;
 }
 
@@ -387,9 +396,43 @@ bool wrep_unjournaled_tick(struct wrep_db *db)
 
 void wrep_unjournaled_abandoned(struct wrep_db *db)
 {
+	wrep_fate_undo_unfinished(db);
 	if (roll_back_if_cut_short(db))
 		return;
 	wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, NULL);
+}
+
+/* ---- the node gives up writing ---------------------------------------------------------------------- */
+
+struct idle_commit {
+	struct wrep_op op; /* first */
+	sem_t ended;
+};
+
+static void idle_commit_done(struct wrep_op *op, int result)
+{
+	sem_post(&((struct idle_commit *)op)->ended);
+}
+
+void wrep_commit_idle_writers(struct wrep *w)
+{
+	struct wrep_db *db;
+
+	WREP_EACH_DB(db, w) {
+		struct idle_commit c = {.op.done = idle_commit_done};
+		int rc = 0;
+
+		if (wrep_unjournaled_tick(db)) /* its writer may have paused just now */
+			usleep(WREP_PAUSE_MS * 1000);
+		sem_init(&c.ended, 0, 0);
+		pthread_mutex_lock(&db->lock);
+		if (wrep_unjournaled_look(db) ? wrep_fate_is_idle(db) : wrep_unjournaled_is_ending(db))
+			rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, &c.op);
+		wrep_txn_unlock(db);
+		if (rc == WREP_PENDING)
+			TEMP_FAILURE_RETRY(sem_wait(&c.ended));
+		sem_destroy(&c.ended);
+	}
 }
 
 /* ---- a descriptor is closed ------------------------------------------------------------------------- */
@@ -462,9 +505,14 @@ static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 	if (db->pending || t->state == WREP_TXN_ABORTING || !holds ||
 	    (wrep_exclusive_released(db) && wrep_unjournaled_is_whole(db)))
 		return commit_at_close(db, op);
-	if (wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) != WREP_HOLD_NONE)
-		return roll_back_for_close(db, op);
-	return roll_back_for_death(db, false, op);
+	const struct wrep_config *config = &db->w->config;
+	const bool lives = wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) != WREP_HOLD_NONE;
+
+	if (!lives)
+		wrep_fate_undo_unfinished(db);
+	if (wrep_fate_holds_commit(db, !lives && !config->host.is_killed(config->host_ctx, op->tid)))
+		return commit_at_close(db, op);
+	return lives ? roll_back_for_close(db, op) : roll_back_for_death(db, false, op);
 }
 
 /* The daemon's own lock table can tell an OFD lock from a POSIX lock only once its process closes a descriptor. */

@@ -46,7 +46,6 @@ def reuse_wal(app, db):
 
 
 def kill_after_a_spill(app):
-    app.close(lambda setting: not is_durable(setting))
     for db in app.databases:
         if app.survives_a_kill(db.setting):
             rows = db.spilled_rows()

@@ -397,14 +397,16 @@ def test_commit_that_fails_later_is_told_by_the_log(workspace, db, journal):
     assert cluster.wait_same(db, "SELECT group_concat(i) FROM t") in ("1", "1,2")
 
 
-def test_commit_that_awaits_the_close_and_is_lost_in_a_transfer_is_told_by_the_log(workspace, db):
+def test_commit_that_awaits_the_close_and_is_lost_with_the_lead_is_told_by_the_log(workspace, db):
     cluster = Cluster(workspace, options=["--mode=single"]).start()
     leader = cluster.leader()
     sql(leader, db, "CREATE TABLE t(i); INSERT INTO t VALUES(1);")
     cluster.wait_equal()
     with contextlib.closing(sqlite3.connect(f"file:{leader.path(db)}?nolock=1", uri=True)) as c:
         c.executescript("PRAGMA synchronous=OFF; PRAGMA journal_mode=OFF; INSERT INTO t VALUES(2);")
-        cluster.have_lead(cluster.followers()[0])
+        leader.pause()
+        cluster.wait_leader(30, other_than=leader)
+        leader.resume()
         until("a line", lambda: "lost: writes without a journal" in leader.log_text())
     assert cluster.wait_same(db, "SELECT group_concat(i) FROM t") == "1"
 

@@ -35,7 +35,7 @@ def many():
 
 
 def is_durable(setting):
-    """The one exception of docs/guarantees.md. Such a connection's commits are safe only after its close."""
+    """The one exception of docs/guarantees.md. Such a connection's commits are safe only once it has ended."""
     return setting.synchronous != "off" or has_journal_file(setting)
 
 

@@ -67,9 +67,18 @@ static bool uses_replaced(const struct connection *c)
 	return c->databases[0]->is_replaced || (c->databases[1] && c->databases[1]->is_replaced);
 }
 
-static int write_something(struct connection *c)
+static int write_something(struct connection *c, bool has_written)
 {
-	return sim_one_in(8) ? connection_maintain(c) : connection_write(c);
+	const bool is_unjournaled = c->mode >= JOURNAL_MEMORY;
+	const bool hides_ends = c->is_exclusive || (!c->synchronous && !process_unlocks_are_told());
+
+	if (is_unjournaled)
+		process_begin_unjournaled(has_written && hides_ends);
+	const int rc = sim_one_in(8) ? connection_maintain(c) : connection_write(c);
+
+	if (is_unjournaled)
+		process_end_unjournaled();
+	return rc;
 }
 
 static void work(struct database *d, bool only_reads)
@@ -77,6 +86,7 @@ static void work(struct database *d, bool only_reads)
 	static const uint64_t paces_ns[] = {0, 3 * SIM_MS, 40 * SIM_MS, 200 * SIM_MS};
 	struct connection c = random_connection(d, only_reads);
 	const uint64_t pace_ns = paces_ns[sim_below(is_brisk ? 3 : 4)];
+	bool has_written = false;
 	int rc;
 
 	/* Two guards need a process that the daemon can see: against a writer that dies without a journal (docs/reference/sqlite.md), and
@@ -87,8 +97,10 @@ static void work(struct database *d, bool only_reads)
 	for (uint64_t n = sim_between(1, c.is_exclusive ? 6 : 12); !rc && n; n--) {
 		if (workloads_are_ending())
 			break;
-		rc = only_reads || sim_one_in(5) ? connection_read(&c, sim_one_in(8))
-						 : write_something(&c);
+		const bool reads = only_reads || sim_one_in(5);
+
+		rc = reads ? connection_read(&c, sim_one_in(8)) : write_something(&c, has_written);
+		has_written |= !reads;
 		/* Applications retry these two, and some also go on after other errors. An exclusive connection would
 		 * then trust its cache of a transaction that it could not roll back. */
 		if (rc == SQLITE_BUSY || rc == SQLITE_FULL || (!c.is_exclusive && sim_one_in(3)))
@@ -394,8 +406,9 @@ static void last_write_main(void *arg)
 		const uint64_t term = view->term;
 
 		process_sleep(SIM_S);
-		/* An unsynced commit with unseen locks waits for the close (docs/reference/sqlite.md). */
-		if (c->written->is_early && process_locks_are_unseen() && view->term != term)
+		/* An unsynced commit with kept or unseen locks waits for the program's end (docs/reference/sqlite.md). */
+		if (c->written->is_early && (c->is_exclusive || process_locks_are_unseen()) &&
+		    view->term != term)
 			c->written = NULL;
 		else
 			version_confirm(c->written);
@@ -418,6 +431,7 @@ static const char *takes_a_write(void *database)
 		.busy_timeout_ms = 3000,
 	};
 	w->dies = sim_one_in(2);
+	w->connection.is_exclusive = exclusive_odds && w->connection.mode >= JOURNAL_MEMORY;
 	process_run(process_node(), &program);
 	return w->connection.written ? NULL : missing("%s takes no write", d->timeline.path);
 }

@@ -93,6 +93,8 @@ struct process {
 	unsigned threads;
 	bool is_killed, has_ended, has_had_threads;
 	bool defers_kill, has_pending_kill;
+	bool would_tear;			    /* see process_begin_unjournaled() */
+	unsigned unjournaled_writers;		    /* its threads that are in such a transaction */
 	uint64_t walked_stale_at;		    /* see process_walked_stale_at() */
 	uint64_t directory_wait_ns;		    /* see sys_directory_wait_ns() */
 	unsigned directory_waiters;		    /* its threads that wait for a directory now */

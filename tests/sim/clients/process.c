@@ -56,6 +56,11 @@ enum lock_style process_locks(void)
 	return process_self()->program.locks;
 }
 
+bool process_unlocks_are_told(void)
+{
+	return process_self()->mount->can_trace || sim_has_cluster_locks();
+}
+
 bool process_locks_are_unseen(void)
 {
 	return process_locks() == LOCKS_HIDDEN && !process_self()->mount->can_trace;
@@ -140,7 +145,7 @@ static void process_kill(struct process *p)
 
 static void kill_or_defer(struct process *p)
 {
-	if (p->defers_kill)
+	if (p->defers_kill || p->would_tear)
 		p->has_pending_kill = true;
 	else
 		process_kill(p);
@@ -153,6 +158,24 @@ void process_defer_kill(bool defers)
 	p->defers_kill = defers;
 	if (p->has_pending_kill)
 		kill_or_defer(p);
+}
+
+void process_begin_unjournaled(bool follows_commits)
+{
+	struct process *p = process_self();
+
+	p->unjournaled_writers++;
+	p->would_tear |= follows_commits;
+}
+
+void process_end_unjournaled(void)
+{
+	struct process *p = process_self();
+
+	if (--p->unjournaled_writers)
+		return;
+	p->would_tear = false;
+	process_defer_kill(p->defers_kill);
 }
 
 _Noreturn void process_die(void)
@@ -241,8 +264,10 @@ static bool is_hit(unsigned one_in, enum step step)
 
 static void stall(uint64_t most_ns)
 {
+	struct process *p = process_self();
 	const uint64_t ns = sim_below(most_ns);
 
+	p->would_tear |= p->unjournaled_writers && most_ns > 20 * SIM_MS;
 	sim_trace("stalls for %.1f ms", (double)ns / SIM_MS);
 	process_sleep(ns);
 }

@@ -56,6 +56,12 @@ uint64_t process_walked_stale_at(void);
 _Noreturn void process_die(void);
 /* While `defers`, a random kill stays pending, as a blocked signal does. */
 void process_defer_kill(bool defers);
+/* Bracket a transaction without a journal. The daemon keeps a killed writer's pages, as a local disk does, if they may hold a
+ * commit (txn/fate.h). So a random kill stays pending if the transaction `follows_commits` whose end the daemon may not have seen,
+ * or once it has stalled. */
+void process_begin_unjournaled(bool follows_commits);
+void process_end_unjournaled(void);
+bool process_unlocks_are_told(void); /* its daemon learns of each lock call */
 /* Sleeps; a kill ends the sleep and the thread. */
 void process_sleep(uint64_t ns);
 /* A mutex between the threads of one process. `*held` is false at first. */
