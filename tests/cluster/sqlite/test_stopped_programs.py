@@ -67,7 +67,7 @@ def end(process, how):
 
 def committed(node, db):
     """The rows, once this node has nothing that the Raft log lacks."""
-    until(f"{db} is committed or rolled back", lambda: not node.database(db)["uncommitted"])
+    until(f"{db} is committed or rolled back", lambda: (state := node.database(db)) and not state["uncommitted"])
     return sql(node, db, SUM, busy_ms=10000)
 
 
