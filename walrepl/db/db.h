@@ -144,10 +144,11 @@ struct wrep_progress {
 	uint64_t commit_end; /* where the last write has ended if it was part of a commit, else 0 */
 	uint64_t top_end;    /* where the highest page ends that was written since a commit began */
 	uint64_t wrote_ms;   /* of the last write, or 0 */
-	struct wrep_overlay *replaced; /* what a commit that extends the file has overwritten, or NULL */
 	bool has_commit;     /* one has certainly ended */
 	bool has_paused;     /* the writer has lived on after its last write */
 	bool kept_lock;	     /* it has not unlocked since its commit before these writes */
+	/* What a commit that extends the file has overwritten, or NULL. */
+	struct wrep_overlay *replaced;
 };
 
 /* The bulky part of a transaction. It exists while that is not IDLE, and may outlast it: `kept` can still be due. */

@@ -426,7 +426,8 @@ void wrep_commit_idle_writers(struct wrep *w)
 			usleep(WREP_PAUSE_MS * 1000);
 		sem_init(&c.ended, 0, 0);
 		pthread_mutex_lock(&db->lock);
-		if (wrep_unjournaled_look(db) ? wrep_fate_is_idle(db) : wrep_unjournaled_is_ending(db))
+		if (wrep_unjournaled_look(db) ? wrep_fate_is_idle(db)
+					      : wrep_unjournaled_is_ending(db))
 			rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, &c.op);
 		wrep_txn_unlock(db);
 		if (rc == WREP_PENDING)
@@ -507,10 +508,11 @@ static int flush_sqlite(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->loc
 		return commit_at_close(db, op);
 	const struct wrep_config *config = &db->w->config;
 	const bool lives = wrep_hold_of(db->w, op->tid, db->files[WREP_DB]) != WREP_HOLD_NONE;
+	const bool has_exited = !lives && !config->host.is_killed(config->host_ctx, op->tid);
 
 	if (!lives)
 		wrep_fate_undo_unfinished(db);
-	if (wrep_fate_holds_commit(db, !lives && !config->host.is_killed(config->host_ctx, op->tid)))
+	if (wrep_fate_holds_commit(db, has_exited))
 		return commit_at_close(db, op);
 	return lives ? roll_back_for_close(db, op) : roll_back_for_death(db, false, op);
 }
