@@ -210,9 +210,9 @@ def test_exclusive_open_that_an_eviction_overtakes_may_fail_and_create_its_file(
     assert status == 0 and "an eviction overtook an exclusive open" in output, output
 
 
-def test_commit_may_be_refused_if_the_order_of_its_writes_varies_between_frames():
+def test_commit_succeeds_although_the_order_of_its_writes_varies_between_frames():
     status, output = simulate("--seed", 5400000423, "--counts")
-    assert status == 0 and "the order of WAL writes varied between frames" in output, output
+    assert status == 0 and "writes to a -wal that were reordered" in output, output
 
 
 def test_higher_seeds_have_a_tiebreaker_and_settings():

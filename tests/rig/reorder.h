@@ -25,11 +25,6 @@ struct reorder {
 	 * (docs/internals/invariants.md). */
 	uint64_t leftovers_end;
 	bool has_failed; /* the next transaction must not begin with the write that has failed */
-	/* Where this transaction first reordered a spill over such frames, or 0. */
-	uint64_t varied_off;
-	/* The last commit frame had no checksum yet, and came after such a spill. An append then looks like a page that was replaced
-	 * in place, so the daemon may refuse it (docs/internals/invariants.md). */
-	bool is_ambiguous;
 
 	uint8_t *held; /* malloc'd */
 	size_t held_bytes, frame_bytes;
@@ -64,8 +59,6 @@ static inline int reorder_put(struct reorder *r, size_t from, size_t to)
 	uint32_t count = 0;
 	int rc = 0;
 
-	if (order && !r->varied_off && r->held_off + from < r->leftovers_end)
-		r->varied_off = r->held_off;
 	for (; cuts[count] < to; count++) {
 		const size_t end = reorder_cut(r, style, cuts[count]);
 		const uint32_t place = order == 1 ? count - count % 2 /* a page before its header */
@@ -101,15 +94,9 @@ static inline int reorder_flush(struct reorder *r)
 	if (!bytes)
 		return 0;
 	r->held_bytes = 0;
-	if (r->held_off <= r->varied_off) /* that spill was rolled back */
-		r->varied_off = 0;
-	r->is_ambiguous = commits && r->varied_off &&
-			  !memcmp(r->held + bytes - r->frame_bytes + 8, (uint8_t[16]){0}, 16);
 	rc = reorder_put(r, 0, last);
 	if (!rc)
 		rc = reorder_put(r, last, bytes);
-	if (commits)
-		r->varied_off = 0;
 	r->has_failed = rc != 0;
 	if (!commits && r->leftovers_end < r->held_off + bytes)
 		r->leftovers_end = r->held_off + bytes;

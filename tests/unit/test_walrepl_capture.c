@@ -1793,6 +1793,97 @@ static void page_replaced_right_after_its_late_header_leaves_checksums_for_later
 	write_commit(frame_at(2), frame_at(2) + 24, 2);
 }
 
+/* What SQLite's walFrames() knows of its open transaction. */
+struct model_writer {
+	bool is_old;	 /* before 3.50.2: the header comes first, and ROLLBACK TO keeps `resum` */
+	uint32_t frames; /* appended */
+	uint32_t resum;	 /* the frame, plus 1, from which checksums are computed again; or 0 */
+	uint32_t bare;	 /* a bit for each frame that was appended without its checksum */
+	uint8_t fill[8];
+};
+
+static void model_lay_out(const struct model_writer *m, bool commits)
+{
+	synth_header(false, 1);
+	for (uint32_t i = 0; i < m->frames; i++)
+		synth_frame(i + 1, commits && i + 1 == m->frames ? m->frames : 0, m->fill[i]);
+}
+
+/* Returns the first result that is not 0. */
+static int model_append(struct model_writer *m, bool commits)
+{
+	const uint32_t frame = m->frames++, first = m->is_old ? 0 : random_below(2);
+	const uint64_t borders[] = {frame_at(frame), frame_at(frame) + 24, frame_at(frame + 1)};
+	const struct wrep_wal_txn *txn;
+	int rc;
+
+	/* A page that equals a rolled-back one could complete a commit frame with its header. */
+	m->fill[frame] = commits ? 3 : (uint8_t)random_below(3);
+	m->bare = (m->bare & ((1u << frame) - 1)) | (m->resum ? 1u << frame : 0);
+	model_lay_out(m, commits);
+	if (m->resum)
+		strip_checksum(frame);
+	rc = synth_write(borders[first], borders[first + 1], &txn);
+	return rc ? rc : synth_write(borders[!first], borders[!first + 1], &txn);
+}
+
+/* Appends a frame, replaces a page, or rolls back. */
+static void model_step(struct model_writer *m)
+{
+	const uint32_t choice = random_below(8), frame = m->frames ? random_below(m->frames) : 0;
+	const struct wrep_wal_txn *txn;
+
+	if (!m->frames || (choice < 4 && m->frames + 1 < sizeof(m->fill))) {
+		check(model_append(m, false) == 0);
+	} else if (choice < 6) {
+		m->fill[frame] = (uint8_t)random_below(3);
+		model_lay_out(m, false);
+		check(synth_write(frame_at(frame) + 24, frame_at(frame + 1), &txn) == 0);
+		m->resum = m->resum && m->resum <= frame ? m->resum : frame + 1;
+	} else if (choice == 6) {
+		m->frames = frame;
+		m->resum = m->is_old || m->resum <= frame ? m->resum : 0;
+	} else {
+		m->frames = m->resum = 0;
+	}
+}
+
+/* Each frame has an order of its own. Exactly those commits fail that would leave a frame without its checksum. */
+static void commit_fails_only_if_a_checksum_will_not_come(void **state)
+{
+	unsigned refusals = 0;
+
+	(void)state;
+	for (int round = 0; round < ROUNDS(3000, 30000); round++) {
+		const struct wrep_wal_txn *txn;
+		struct model_writer m = {.is_old = round % 2};
+		int rc;
+
+		random_round(round);
+		h.round = round;
+		synth_setup(NULL);
+		synth_header(false, 1);
+		check(synth_write(0, 32, &txn) == 0);
+		for (uint32_t steps = random_below(20); steps > 0; steps--)
+			model_step(&m);
+		rc = model_append(&m, true);
+		if (m.resum && (m.frames == 1 || (m.bare & ((1u << (m.resum - 1)) - 1)))) {
+			check(m.is_old && rc == -EBADMSG);
+			refusals++;
+		} else {
+			model_lay_out(&m, true);
+			for (uint32_t i = m.resum; i && i <= m.frames; i++) {
+				check(rc == 0);
+				rc = synth_write(frame_at(i - 1), frame_at(i - 1) + 24, &txn);
+			}
+			check(rc == 1 && wrep_capture_committed(s.c) == 0);
+			check(recovered_frames() == m.frames);
+		}
+		synth_teardown(NULL);
+	}
+	check(refusals > 0);
+}
+
 /* An engine may commit by changing only the header of its last frame, or only the checksums that it has left out. */
 static void header_or_checksum_alone_completes_the_last_frame(void **state)
 {
@@ -2037,6 +2128,7 @@ int main(void)
 		synth_test(wrong_checksums_fail_each_attempt),
 		cmocka_unit_test(last_piece_of_any_order_completes_the_transaction),
 		cmocka_unit_test(dead_writer_costs_the_next_one_nothing),
+		cmocka_unit_test(commit_fails_only_if_a_checksum_will_not_come),
 		cmocka_unit_test(random_order_of_pieces_completes_exactly_once),
 		cmocka_unit_test(insert_then_update_after_a_spill_is_one_transaction),
 		cmocka_unit_test(padding_is_no_transaction),

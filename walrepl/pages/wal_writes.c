@@ -117,7 +117,7 @@ void wrep_wal_writes_abandon(struct wrep_wal_writes *ws)
 	ws->left = MAX(ws->left, ws->whole);
 	ws->whole = ws->base;
 	ws->count = ws->piece_count = 0;
-	ws->commit = ws->last_page = ws->unpaired = ws->overwritten = 0;
+	ws->commit = ws->last_page = ws->lowest = ws->unpaired = 0;
 	ws->has_failed = false;
 	if (ws->appended != ws->base)
 		forget_appended(ws);
@@ -151,7 +151,7 @@ void wrep_wal_writes_commit(struct wrep_wal_writes *ws, uint32_t frames)
 	ws->whole = MAX(ws->whole, frames);
 	if (ws->commit <= frames)
 		ws->commit = 0;
-	ws->unpaired = ws->overwritten = 0;
+	ws->lowest = ws->unpaired = 0;
 	forget_appended(ws);
 }
 
@@ -186,46 +186,34 @@ static void follow_chain(struct wrep_wal_writes *ws, const struct wrep_wal_chain
 	memcpy(ws->salt, chain->header.salt, sizeof(ws->salt));
 }
 
-/* ---- parts ------------------------------------------------------------------------------------- */
+/* ---- the guess for streaming ------------------------------------------------------------------- */
 
-/* The lowest frame, plus 1, whose page may have been replaced in place; or 0. */
-static uint32_t lowest_overwritten(const struct wrep_wal_writes *ws)
+/* Takes a frame for appended if its two parts come one after the other. */
+static void follow_appends(struct wrep_wal_writes *ws, uint32_t frame, bool is_page)
 {
-	if (!ws->unpaired || !ws->unpaired_is_page)
-		return ws->overwritten;
-	return ws->overwritten ? MIN(ws->overwritten, ws->unpaired) : ws->unpaired;
-}
-
-/* Tells an appended frame, whose parts come together, from a page that is replaced in place. `before` are the flags that the
- * frame had without this part. Streaming and the refusal of missing checksums depend on this. No commit does.
- *
- * Where a frame is already, a page and then a header may also be a replacement and, after a rollback, the start of an append.
- * The writer's order in a new place settles that. Its padding may have another order. */
-static void follow_appends(struct wrep_wal_writes *ws, uint32_t frame, unsigned before,
-			   bool is_page)
-{
-	const bool is_new = (before & BOTH) != BOTH;
-
-	if (ws->unpaired != frame + 1 || ws->unpaired_is_page == is_page ||
-	    (!is_page && !is_new && ws->is_header_first)) {
-		/* A header that finishes a frame is followed by no page of its own. */
-		const bool finishes = !is_page && (before & BOTH) == PAGE;
-
-		ws->overwritten = lowest_overwritten(ws);
-		ws->unpaired = finishes ? 0 : frame + 1;
+	if (ws->unpaired != frame + 1 || ws->unpaired_is_page == is_page) {
+		ws->unpaired = frame + 1;
 		ws->unpaired_is_page = is_page;
 		return;
 	}
 	ws->unpaired = 0;
-	if (is_new && !(flags_of(ws, frame) & COMMIT))
-		ws->is_header_first = is_page;
-	/* A writer that appends a frame with its checksum has no earlier one left to compute. */
-	if (!(flags_of(ws, frame) & SUM_DUE))
-		ws->overwritten = 0;
 	if (frame == ws->base && ws->appended > frame)
 		ws->attempt++;
 	if (frame <= ws->appended)
 		ws->appended = frame + 1;
+}
+
+/* ---- parts ------------------------------------------------------------------------------------- */
+
+/* Counts a page (1) or a header without a checksum (-1). An appended frame has one of each, in either order. */
+static void count_spare_pages(struct wrep_wal_writes *ws, uint32_t frame, int pages)
+{
+	if (!ws->lowest || frame + 1 < ws->lowest) {
+		ws->lowest = frame + 1;
+		ws->spare_pages = 0;
+	}
+	if (frame + 1 == ws->lowest)
+		ws->spare_pages += pages;
 }
 
 /* Gives `frame` the flags `now`, after one of its parts has been written. */
@@ -243,11 +231,10 @@ static void set_flags(struct wrep_wal_writes *ws, uint32_t frame, unsigned now)
 
 static void count_page(struct wrep_wal_writes *ws, uint32_t frame)
 {
-	const unsigned before = flags_of(ws, frame);
-
-	set_flags(ws, frame, (before | PAGE | NEW_PAGE) & ~(unsigned)DOUBT);
+	set_flags(ws, frame, (flags_of(ws, frame) | PAGE | NEW_PAGE) & ~(unsigned)DOUBT);
 	ws->last_page = frame + 1;
-	follow_appends(ws, frame, before, true);
+	count_spare_pages(ws, frame, 1);
+	follow_appends(ws, frame, true);
 }
 
 /* Is the page of `frame` in doubt if a commit header replaces the header that it has? */
@@ -279,7 +266,11 @@ static int count_header(struct wrep_wal_writes *ws, uint32_t frame, const uint8_
 	if (ws->commit && (before & SUM_DUE) && !(flags_of(ws, ws->commit - 1) & SUM_DUE))
 		ws->has_news = true;
 	set_flags(ws, frame, now);
-	follow_appends(ws, frame, before, false);
+	if (is_unsummed)
+		count_spare_pages(ws, frame, -1);
+	else
+		ws->lowest = 0;
+	follow_appends(ws, frame, false);
 	if (!is_unsummed || !(now & COMMIT))
 		return 0;
 	/* Only the salts and the checksum are missing. */
@@ -358,6 +349,16 @@ static bool has_commit_page(const struct wrep_wal_writes *ws, uint32_t frame)
 	return (flags & NEW_PAGE) || ((flags & PAGE) && ws->last_page == frame + 1);
 }
 
+/* May the writer have replaced the page of `frame` or of an earlier one in place, since it last computed a checksum?
+ *
+ * Such a frame has got more pages than headers, whatever their order. The page of the last frame with a checksum counts too
+ * if it follows its header. That changes no answer, because no replaced page lies behind that frame. */
+static bool may_have_replaced(const struct wrep_wal_writes *ws, uint32_t frame)
+{
+	return ws->lowest && ws->lowest <= frame + 1 &&
+	       (ws->spare_pages > 0 || (flags_of(ws, ws->lowest - 1) & DOUBT));
+}
+
 /* Judges a transaction that lacks only checksums. The frame `invalid` is its first that is not valid.
  *
  * A writer leaves checksums for later from the lowest page on that it has replaced in place. After a ROLLBACK TO a savepoint
@@ -365,11 +366,9 @@ static bool has_commit_page(const struct wrep_wal_writes *ws, uint32_t frame)
  * transaction. If it has one frame, the header of the next transaction would pass for its checksum. */
 static int await_checksums(struct wrep_wal_writes *ws, uint32_t invalid)
 {
-	const uint32_t lowest = lowest_overwritten(ws);
-
 	if (ws->commit == ws->base + 1)
 		return -EBADMSG;
-	if (!lowest || lowest - 1 > invalid)
+	if (!may_have_replaced(ws, invalid))
 		return flags_of(ws, invalid) & SUM_DUE ? -EBADMSG : -EILSEQ;
 	for (uint32_t frame = invalid; frame < ws->commit; frame++)
 		ws->frames[frame - ws->base] |= SUM_DUE;

@@ -37,20 +37,22 @@ struct wrep_wal_writes {
 	/* Frames, plus 1; 0: there is none. */
 	uint32_t commit;    /* with the newest commit header */
 	uint32_t last_page; /* whose page was written last */
-	uint32_t
-		unpaired; /* of the part that was written last, unless its other part came just before */
-	uint32_t
-		overwritten; /* the lowest whose page was replaced in place, which outdates the later checksums */
-	bool unpaired_is_page;
-	bool is_header_first; /* the order of the last frame that was appended in a new place */
-	bool defers;	      /* the header of `commit` first came without a checksum */
-	bool has_news;	      /* the last write may have completed the transaction */
+	bool defers;	    /* the header of `commit` first came without a checksum */
+	bool has_news;	    /* the last write may have completed the transaction */
+
+	/* Since the last header with a checksum: the lowest frame that was written, plus 1, and its pages less its headers. */
+	uint32_t lowest;
+	int64_t spare_pages;
 
 	bool has_failed; /* the last write */
 	uint64_t failed_off;
 
+	/* A guess for streaming. No verdict reads it. */
 	uint32_t appended; /* the frames from `base` up to this one came in order */
 	uint64_t attempt;  /* changes when those may be another transaction's */
+	uint32_t
+		unpaired; /* the frame, plus 1, of the last part, unless its other part came just before */
+	bool unpaired_is_page;
 };
 
 void wrep_wal_writes_close(struct wrep_wal_writes *ws);

@@ -42,3 +42,18 @@ def test_reordered_writes_commit_what_the_writer_sees(cluster, db, tmp_path_fact
     writer.kill9()
     for node in cluster.nodes:
         assert sql(node, db, f"{TOTALS}; PRAGMA integrity_check", busy_ms=20000) == f"{totals}\nok"
+
+
+def test_writer_that_mixes_two_orders_commits_after_a_rolled_back_spill(node, db, tmp_path_factory):
+    """The second transaction spills one page over a rolled-back frame, replaces it, and extends the -wal."""
+    sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE a(n); CREATE TABLE b(n); CREATE TABLE c(n)")
+    env = {"LD_PRELOAD": str(preloaded(tmp_path_factory, "other_habits")), "HABIT_MIX": "1"}
+    writer = Connection(node, db, busy_ms=20000, env=env)
+    for statement in (
+        "INSERT INTO c VALUES(0); PRAGMA cache_size=1;"
+        "BEGIN; INSERT INTO a VALUES(9); INSERT INTO b VALUES(9); INSERT INTO c VALUES(9); ROLLBACK;"
+        "BEGIN; INSERT INTO a VALUES(1); SELECT * FROM c; INSERT INTO a VALUES(2); INSERT INTO b VALUES(3); COMMIT"
+    ).split(";"):
+        writer.execute(statement)
+    writer.kill9()
+    assert sql(node, db, "SELECT group_concat(n) FROM (SELECT n FROM a UNION ALL SELECT n FROM b)") == "1,2,3"

@@ -1,12 +1,14 @@
 /* For LD_PRELOAD: the only connection of a process writes its -wal with other habits than SQLite's.
  *
  *   HABIT_SEED=N    reorders, splits and merges the writes (tests/rig/reorder.h).
+ *   HABIT_MIX=1     writes the page before the header, except where a frame extends the file, as SQLite 3.56 does.
  *   HABIT_SKIP=1    does not write 8 bytes in the middle of a page, if they are zeros. A daemon misses such a commit.
  */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 #include "../../rig/reorder.h"
@@ -58,6 +60,26 @@ static bool fails(int error)
 	return error;
 }
 
+/* Keeps the header of an appended frame until its page has been written, if the file has that place already. 0 or errno. */
+static int write_mixed(const uint8_t *bytes, size_t len, uint64_t off)
+{
+	static uint8_t header[REORDER_HEADER];
+	static uint64_t header_off;
+	const uint64_t due = header_off;
+	const bool appends = len == sizeof(header) && off != reorder.read_off;
+	struct stat st;
+	int error;
+
+	header_off = reorder.read_off = 0;
+	if (appends && !fstat(wal_fd, &st) && off + len < (uint64_t)st.st_size) {
+		memcpy(header, bytes, len);
+		header_off = off;
+		return 0;
+	}
+	error = write_all(NULL, bytes, len, off);
+	return error || !due ? error : write_all(NULL, header, sizeof(header), due);
+}
+
 ssize_t pwrite64(int fd, const void *buf, size_t len, off64_t off)
 {
 	static const uint8_t zeros[8];
@@ -68,6 +90,8 @@ ssize_t pwrite64(int fd, const void *buf, size_t len, off64_t off)
 		return syscall(SYS_pwrite64, fd, buf, len, off);
 	if (getenv("HABIT_SEED"))
 		return fails(reorder_write(&reorder, buf, len, (uint64_t)off)) ? -1 : (ssize_t)len;
+	if (getenv("HABIT_MIX"))
+		return fails(write_mixed(buf, len, (uint64_t)off)) ? -1 : (ssize_t)len;
 	if (!getenv("HABIT_SKIP") || len < 512 || memcmp(bytes + half, zeros, sizeof(zeros)) != 0)
 		return syscall(SYS_pwrite64, fd, buf, len, off);
 	if (fails(write_all(NULL, bytes, half, (uint64_t)off)) ||

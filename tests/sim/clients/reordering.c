@@ -125,15 +125,3 @@ void reordering_lock(void)
 		    wal->reorder.held_bytes)
 			wal->error = reorder_flush(&wal->reorder);
 }
-
-bool reordering_excuses_failure(void)
-{
-	for (struct wal *wal = wals; wal; wal = wal->earlier)
-		if (wal->process == process_id() && wal->thread == thread_word() &&
-		    wal->reorder.has_failed && wal->reorder.is_ambiguous) {
-			wal->reorder.is_ambiguous = false;
-			sim_count("known limit: the order of WAL writes varied between frames");
-			return true;
-		}
-	return false;
-}

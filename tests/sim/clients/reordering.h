@@ -3,7 +3,6 @@
 #ifndef TESTS_SIM_CLIENTS_REORDERING_H
 #define TESTS_SIM_CLIENTS_REORDERING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 
@@ -17,8 +16,5 @@ ssize_t reordering_write(int fd, const void *buf, size_t len, uint64_t off);
 int reordering_read(int fd, size_t len, uint64_t off);
 int reordering_flush(int fd);
 void reordering_lock(void);
-
-/* Has the calling thread's last commit failed after an order of writes that the daemon may refuse? True once for each. */
-bool reordering_excuses_failure(void);
 
 #endif

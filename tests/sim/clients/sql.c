@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include "clients/reordering.h"
 #include "clients/sqlite_os.h"
 #include "world/node.h"
 
@@ -213,7 +212,6 @@ static int judge(struct connection *c, const char *sql, int rc)
 	    c->databases[0]->row_bytes_max < HUGE_BYTES &&
 	    sim_node_is_undisturbed(process_node()) && !is_revoked_by_undoing(c) &&
 	    !is_revoked_by_import(c) && !is_revoked_by_delay(c) &&
-	    !(sqlite3_system_errno(c->db) == EIO && reordering_excuses_failure()) &&
 	    !(c->may_seem_outdated && sqlite3_extended_errcode(c->db) == SQLITE_IOERR_WRITE))
 		expect_no_error(c->databases[0]->timeline.path, sqlite3_system_errno(c->db),
 				sqlite3_errmsg(c->db));
