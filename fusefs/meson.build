@@ -239,6 +239,7 @@ fusefs_sources = files(
   'daemon/load.c',
   'daemon/lock_mode.c',
   'daemon/machine_names.c',
+  'daemon/missed_bar.c',
   'daemon/mountless.c',
   'daemon/notes.c',
   'daemon/notice.c',

@@ -111,7 +111,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .is_private = true,
 	 .summary = "a commit has returned success, but is lost",
 	 .remedy =
-		 "give that program PRAGMA journal_mode=DELETE, repeat its last transaction, and report the fault; "
+		 "the database refuses WAL commits: give that program PRAGMA journal_mode=DELETE, repeat its last transaction, and report the fault; "
 		 "then move .dqlitefs/missed out of that node's data directory"},
 	{.name = "reader-delays",
 	 .find = fsd_find_reader_delays,

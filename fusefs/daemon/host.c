@@ -27,6 +27,7 @@
 #include "daemon/facts.h"
 #include "daemon/app/fitness.h"
 #include "daemon/follow.h"
+#include "daemon/missed_bar.h"
 #include "daemon/mountless.h"
 #include "daemon/app/peer_calls.h"
 #include "daemon/questions.h"
@@ -245,6 +246,13 @@ static void missed_commit(void *ctx, const struct wrep_missed_commit *commit)
 	const struct fsd *fs = ctx;
 
 	fsd_missed_keep(fs->daemon->state_fd, fs->data_path, commit);
+	fsd_missed_bar_load(fs);
+	fsd_missed_bar_review();
+}
+
+static bool bars_wal(void *ctx, uint64_t id, const char *name)
+{
+	return fsd_missed_bar_holds(id, name);
 }
 
 static pid_t process_of(void *ctx, pid_t tid)
@@ -483,6 +491,8 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 		fsd_disks_told(from, &note);
 	else if (note.kind == FSD_NOTE_CALL || note.kind == FSD_NOTE_RETURN)
 		fsd_peer_calls_told(from, &note, bytes);
+	if (note.kind == FSD_NOTE_FACTS)
+		fsd_missed_bar_review();
 	else
 		fsd_follow_told(fs->daemon->follow, from, &note);
 }
@@ -528,6 +538,7 @@ const struct wrep_host fsd_host_calls = {
 	.expires_names = expires_names,
 	.recall = recall,
 	.missed_commit = missed_commit,
+	.bars_wal = bars_wal,
 	.process_of = process_of,
 	.parent_of = parent_of,
 	.lock_holder = lock_holder,

@@ -48,6 +48,7 @@
 #include "daemon/leaving.h"
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
+#include "daemon/missed_bar.h"
 #include "daemon/own_files.h"
 #include "daemon/questions.h"
 #include "daemon/self_check.h"
@@ -146,6 +147,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_machine_names_start();
 	fsd_facts_start(fs);
 	fsd_starts_publish(fs);
+	fsd_missed_bar_start(fs);
 	fsd_peer_calls_start(fs);
 	fsd_address_facts_start(fs);
 	fsd_application_start(fs, fsd_move, fsd_follow_pin);
@@ -172,6 +174,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 		fsd_move_await_standby(fs, &status);
 	fsd_address_facts_stop();
 	fsd_peer_calls_stop();
+	fsd_missed_bar_stop();
 	fsd_facts_stop();
 	fsd_deposed_stop();
 	fsd_archivers_stop();

@@ -29,6 +29,7 @@
 #include "daemon/host.h"
 #include "daemon/last_mount.h"
 #include "daemon/lock_mode.h"
+#include "daemon/missed_bar.h"
 #include "daemon/mountless.h"
 #include "daemon/notice.h"
 #include "daemon/own_files.h"
@@ -616,6 +617,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 				"cannot read %s/.dqlitefs/lost-commits (%s): end the applications "
 				"and remove it",
 				fs->data_path, strerror(-rv));
+	fsd_missed_bar_load(fs);
 	*control_fd = fsd_control_listen(fs->daemon->state_fd, errmsg);
 	if (*control_fd < 0)
 		return *control_fd;

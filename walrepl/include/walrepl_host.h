@@ -28,7 +28,8 @@ struct wrep_lock_call {
 
 /* A WAL commit that has returned success, and that the Raft log lacks. */
 struct wrep_missed_commit {
-	const char *name; /* of the database */
+	uint64_t id;	  /* of the database */
+	const char *name; /* likewise */
 	pid_t tid;	  /* of the writer, or 0 */
 	int wal_fd;	  /* the backing -wal, or -1; stays walrepl's */
 	/* Unless the offset is 0: if the byte there still has that value, walrepl has added 1 to it. */
@@ -111,6 +112,9 @@ struct wrep_host {
 	bool (*recall)(void *ctx, unsigned slot, uint64_t name, bool is_urgent);
 	/* Reports a missed commit, and keeps its -wal. May wait for the disk, and may be NULL. [applier; no lock held] */
 	void (*missed_commit)(void *ctx, const struct wrep_missed_commit *commit);
+	/* Must this database refuse WAL commits, because one was missed? Waits for nothing, and may be NULL. [any thread, under
+	 * the database's lock] */
+	bool (*bars_wal)(void *ctx, uint64_t id, const char *name);
 	/* The process that thread `tid` belongs to. [any, even under a database's lock: asks the kernel] */
 	pid_t (*process_of)(void *ctx, pid_t tid);
 	/* The parent of a process, or 0. May be NULL. [as process_of] */

@@ -30,7 +30,7 @@ static void run(struct wrep *w, struct wrep_work *work)
 {
 	struct wrep_db *db = work->db;
 	char name[WREP_PATH_MAX + 1];
-	struct wrep_missed_commit missed = {.name = name};
+	struct wrep_missed_commit missed = {.id = db->id, .name = name};
 
 	pthread_mutex_lock(&db->lock);
 	AUTO_CLOSE const int fd =
@@ -242,6 +242,23 @@ static bool copies_frame(struct wrep_db *db, const struct wrep_wal_position *at,
 	return has;
 }
 
+/* A writer that has not been understood once may not be understood again, so no frame can be judged. */
+static bool is_barred(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_config *config = &db->w->config;
+
+	if (!config->host.bars_wal || !config->host.bars_wal(config->host_ctx, db->id, db->name))
+		return false;
+	if (rlog_allowance_take(&wrep_db_extra(db)->refusal_lines, rlog_clock_ms(), 1,
+				RLOG_MINUTE_MS))
+		wrep_logf(
+			db->w, 'W',
+			"commit refused: a node has missed a WAL commit to this database; use PRAGMA "
+			"journal_mode=DELETE, and see docs/reference/messages.md#commit-missed database=%s",
+			db->name);
+	return true;
+}
+
 int wrep_missed_check_frames(struct wrep_db *db, const struct wrep_wal_write *w, struct wrep_op *op)
 {
 	struct wrep_wal_position at;
@@ -249,7 +266,7 @@ int wrep_missed_check_frames(struct wrep_db *db, const struct wrep_wal_write *w,
 	struct wrep_frame_range range;
 	uint32_t suspect, believed;
 
-	if (db->extra->acknowledged.is_missed)
+	if (db->extra->acknowledged.is_missed || is_barred(db))
 		return -EIO;
 	a = acknowledged(db, &at);
 	if (!a)

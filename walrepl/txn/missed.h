@@ -7,7 +7,7 @@
  * - a checkpoint copies a page out of such a transaction.
  *
  * A killed writer and a rollback leave none of them. At the first sign the call fails, the host keeps the -wal, and the
- * database's handles are revoked. So at most one commit was wrongly acknowledged.
+ * database's handles are revoked. From then on the host bars writes to the -wal. So at most one commit was wrongly acknowledged.
  *
  * wrep_txn_unlock() is to follow each function. WREP_PENDING: there is proof, and `op` gets -EIO once the -wal is kept.
  */
@@ -19,7 +19,7 @@
 #include "pages/wal_chain.h"
 
 /* Checks an application's write to the -wal, before the capture does. 0; WREP_PENDING; -EIO: it builds on frames that the
- * -wal has lost, or a revocation is due. */
+ * -wal has lost, a revocation is due, or the host bars it. */
 int wrep_missed_check_frames(struct wrep_db *db, const struct wrep_wal_write *w, struct wrep_op *op)
 	REQUIRES(db->lock);
 /* Notes that this write has succeeded without a commit. */

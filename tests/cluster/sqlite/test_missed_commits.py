@@ -18,14 +18,18 @@ from users import BOB, command, user
 ROWS = "SELECT group_concat(n) FROM t"
 
 
+def skipping(tmp_path_factory):
+    """The environment of a writer whose commits the daemon misses."""
+    return {"LD_PRELOAD": str(preloaded(tmp_path_factory, "other_habits")), "HABIT_SKIP": "1"}
+
+
 def miss_commit(node, db, tmp_path_factory, locking="NORMAL"):
     """Row 1 is committed. Returns a connection that has been told that row 2 is."""
     sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(n); INSERT INTO t VALUES(1)")
     sql(node, db, "PRAGMA wal_checkpoint(TRUNCATE)")
     shutil.copy(node.data / db, node.dir / "salvaged.db")
     node.misses_commits = True
-    env = {"LD_PRELOAD": str(preloaded(tmp_path_factory, "other_habits")), "HABIT_SKIP": "1"}
-    writer = Connection(node, db, busy_ms=20000, env=env)
+    writer = Connection(node, db, busy_ms=20000, env=skipping(tmp_path_factory))
     writer.execute(f"PRAGMA locking_mode={locking}")
     writer.execute("INSERT INTO t VALUES(2)")
     assert node.status()["missed_commits"] == []
@@ -50,7 +54,67 @@ def test_next_call_fails_and_so_does_each_later_commit(node, db, tmp_path_factor
             writer.execute(each)
     check_alarm(node, db, writer)
     writer.close()
-    assert sql(node, db, f"INSERT INTO t VALUES(5); {ROWS}; PRAGMA integrity_check", busy_ms=20000) == "1,5\nok"
+    remedy = f"PRAGMA journal_mode=DELETE; INSERT INTO t VALUES(5); {ROWS}; PRAGMA integrity_check"
+    assert sql(node, db, remedy, busy_ms=20000) == "delete\n1,5\nok"
+
+
+def commits(node, db, env=None):
+    """Does a new connection get success for an INSERT?"""
+    with Connection(node, db, busy_ms=20000, env=env) as writer:
+        try:
+            writer.execute("INSERT INTO t VALUES(7)")
+        except SqlError as error:
+            assert "SQLITE_IOERR" in str(error)
+            return False
+    return True
+
+
+def test_new_connections_are_refused_until_the_record_is_removed(node, db, tmp_path_factory):
+    sql(node, "other.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(n)")
+    writer = miss_commit(node, db, tmp_path_factory)
+    writer.close()
+    wal = check_alarm(node, db, writer)
+    assert not any(commits(node, db, skipping(tmp_path_factory)) for _ in range(5))
+    assert commits(node, "other.db")
+    node.stop()
+    node.start()
+    assert not commits(node, db)
+    os.rename(node.path(db), node.path("renamed.db"))
+    assert not commits(node, "renamed.db")
+    sql(node, db, "CREATE TABLE t(n); PRAGMA journal_mode=WAL", busy_ms=20000)
+    assert not commits(node, db)
+    assert sql(node, "renamed.db", ROWS) == "1" and len(node.status()["missed_commits"]) == 1
+    wal.parent.rename(node.dir / "seen")
+    until("the database takes commits", lambda: commits(node, "renamed.db"))
+    assert sql(node, "renamed.db", ROWS) == "1,7"
+
+
+@pytest.mark.parametrize("record", ['{"name": "old.db", "pid": 1, "at": 1, "wal": null}', "{"], ids=["no-id", "cut"])
+def test_record_without_an_id_bars_its_database(node, record):
+    sql(node, "old.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(n)")
+    node.stop()
+    folder = node.data / ".dqlitefs/missed"
+    folder.mkdir()
+    (folder / "1-1.json").write_text(record)
+    node.start()
+    assert not commits(node, "old.db")
+
+
+def test_other_nodes_refuse_too_even_while_that_node_is_down(cluster, db, tmp_path_factory):
+    first = cluster.wait_follows()
+    others = [node for node in cluster.nodes if node is not first]
+    writer = miss_commit(first, db, tmp_path_factory)
+    writer.close()
+    wal = check_alarm(first, db, writer)
+    seen_everywhere(others, "commit-missed")
+    assert not any(commits(node, db) for node in others)
+    first.stop()
+    assert not any(commits(node, db) for node in others)
+    assert [sql(node, db, ROWS, busy_ms=20000) for node in others] == ["1", "1"]
+    wal.parent.rename(first.dir / "seen")
+    first.start()
+    for node in cluster.nodes:
+        until(f"{node} takes commits", lambda node=node: commits(node, db))
 
 
 def test_other_connection_cannot_build_on_it(node, db, tmp_path_factory):
@@ -105,7 +169,9 @@ def test_handover_notices_it_and_the_condition_lasts_until_it_is_removed(cluster
     leader = cluster.wait_follows()
     other = next(node for node in cluster.nodes if node is not leader)
     writer = miss_commit(leader, db, tmp_path_factory)
-    assert sql(other, db, f"INSERT INTO t VALUES(3); {ROWS}", busy_ms=20000) == "1,3"
+    with Connection(other, db, busy_ms=20000) as successor:
+        successor.execute("BEGIN IMMEDIATE")
+        assert successor.value(ROWS) == "1"
     wal = check_alarm(leader, db, writer)
     with pytest.raises(SqlError, match="SQLITE_IOERR"):
         writer.execute("INSERT INTO t VALUES(4)")
