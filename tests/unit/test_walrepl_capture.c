@@ -14,6 +14,7 @@
 
 #include <cmocka.h>
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sqlite3.h>
@@ -111,6 +112,7 @@ static void apply_to_model(const struct wrep_wal_txn *txn)
 	uint64_t preview, sum = 0;
 
 	check(txn->page_size == h.sum.page_size);
+	// NOLINTNEXTLINE(bugprone-suspicious-realloc-usage): a failure ends the process
 	h.model = realloc(h.model, bytes > h.model_bytes ? bytes : h.model_bytes);
 	if (bytes > h.model_bytes)
 		memset(h.model + h.model_bytes, 0, bytes - h.model_bytes);
@@ -1595,6 +1597,7 @@ static int write_shuffled(uint64_t from, uint64_t to, uint32_t stop,
 	} pieces[64];
 	uint32_t count = 0;
 
+	assert(from < to);
 	for (uint64_t off = from; off < to; count++) {
 		const uint64_t header_end = frame_at((uint32_t)((off - 32) / S_FRAME)) + 24;
 		const uint64_t border = off < header_end ? header_end : header_end + S_PAGE;
