@@ -247,6 +247,8 @@ static void serve(struct wrep *w)
 {
 	bool serves, was_welcome;
 
+	/* The replay is over. A new leader may have dropped the end of the Raft log, so new entries can have those indexes. */
+	w->restart.made_until = 0;
 	w->standing.begins_to_serve = !wrep_is_ready(w);
 	wrep_settings_announce(w);
 	was_welcome = wrep_delegating(w) && wrep_delegations_standing(w) == WREP_WRITERS_WELCOME;

@@ -134,7 +134,7 @@ struct wrep {
 	struct wrep_room room;
 	struct {
 		/* Both are set before the first delivery. Entries up to `made_until` may be delivered for the second
-		 * time, and find their files. */
+		 * time, and find their files. It is 0 once the node has served. */
 		bool restored; /* from a snapshot */
 		uint64_t made_until;
 		/* An earlier process has renamed directories up to this entry, without a manifest (names/dir_rename.c). */

@@ -417,6 +417,10 @@ static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *t
 	wrep_dir_touch(w, db->name);
 	if (!wrep_current_manifest_may_name(w, db->id))
 		return 0;
+	/* If it is lost, a restart can find the replaced file under its name, and must trust neither its bytes nor its mode. */
+	if (replaced && faccessat(w->config.state_fd, moved, F_OK, 0) < 0 &&
+	    (rc = wrep_damage_mark_set(w, db->id)))
+		return rc;
 	if (fsync(w->config.state_fd) < 0)
 		return -errno;
 	rc = wrep_dirs_sync_way(w->config.data_fd, db->name);

@@ -4,6 +4,7 @@ import errno
 import json
 import os
 import shutil
+import subprocess
 
 import pytest
 from archives import Archiver, restore
@@ -261,17 +262,43 @@ def content(path):
         return None
 
 
+def restart_with_dropped_entries(cluster, names):
+    """The leader restarts with entries that never commit, so the next ones get their indexes. Returns it."""
+    node, others = cluster.leader(), cluster.followers()
+    last = node.status()["log"]["last_index"]
+    for other in others:
+        other.kill9()
+    calls = [subprocess.Popen(["chmod", "600", node.path(name)], stderr=subprocess.DEVNULL) for name in names]
+    until("the entries are in its log", lambda: node.status()["log"]["last_index"] >= last + len(names))
+    node.kill9()
+    for call in calls:
+        assert call.wait(30)
+    for other in others:
+        other.launch()
+    cluster.wait_leader()
+    node.start()
+    cluster.wait_caught_up()
+    assert node.status()["log"]["last_index"] < last + len(names) - 2
+    return node
+
+
+@pytest.mark.parametrize("drops_entries", [False, True])
 @pytest.mark.parametrize("ending", ["", ".db"])
-def test_replaced_file_keeps_its_content_while_its_lost_successor_is_repaired(workspace, ending):
-    cluster = Cluster(workspace).start()
+def test_replaced_file_keeps_its_content_while_its_lost_successor_is_repaired(workspace, ending, drops_entries):
+    cluster = Cluster(workspace, options=["--election-timeout", "2000"] * drops_entries).start()
     leader, old, new = cluster.wait_leader(), f"old{ending}", f"new{ending}"
     for name in (old, new):
         if ending:
             sql(leader, name, f"CREATE TABLE t(a); INSERT INTO t VALUES('{name}')")
         else:
             leader.path(name).write_bytes(name.encode() * 5000)
+    idle = [f"idle{number}" for number in range(20 * drops_entries)]
+    for name in idle:
+        leader.path(name).write_bytes(b"x")
     cluster.wait_equal()
     node = restart(cluster, Node.stop)  # so that no daemon has the files open
+    if drops_entries:
+        node = restart_with_dropped_entries(cluster, idle)
     other = next(one for one in cluster.nodes if one is not node)
     before, after = ((node.data / name).read_bytes() for name in (old, new))
     with open(node.path(old), "rb", buffering=0) as reader:
@@ -280,6 +307,27 @@ def test_replaced_file_keeps_its_content_while_its_lost_successor_is_repaired(wo
         until("the lost file is repaired", lambda: content(node.path(old)) == after)
         os.posix_fadvise(reader.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         assert reader.read() == before
+    wait_sound(cluster.nodes)
+
+
+def test_replaced_file_that_a_power_cut_brings_back_is_not_taken_for_its_lost_successor(workspace):
+    cluster = Cluster(workspace, options=["--scrub-rate", "0"]).start()
+    leader = cluster.wait_leader()
+    for name, mode in ("old", 0o644), ("new", 0o600):
+        leader.path(name).write_bytes(name.encode() * 5000)
+        leader.path(name).chmod(mode)
+    cluster.wait_equal()
+    leader = restart(cluster, Node.stop)
+    node = cluster.followers()[0]
+    (node.data / "new").unlink()
+    os.link(node.data / "old", node.dir / "unsynced")
+    leader.path("new").rename(leader.path("old"))
+    until("the replaced file is removed", lambda: (node.dir / "unsynced").stat().st_nlink == 1)
+    node.kill9()
+    (node.dir / "unsynced").replace(node.data / "old")
+    node.start()
+    assert until("it is repaired", lambda: content(node.path("old"))) == b"new" * 5000
+    assert node.path("old").stat().st_mode & 0o777 == 0o600
     wait_sound(cluster.nodes)
 
 
