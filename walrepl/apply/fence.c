@@ -278,20 +278,38 @@ static void discard_overlay(struct wrep_db *db)
 		wrep_super_orphaned(db->w, super);
 }
 
-/* Keeps readers out if a writer may have left pages. Returns as wrep_conn_keep_out(). Without an overlay, a reader that is in
- * proves that no page was written, or rolls the journal back. */
-static int keep_readers_out(struct wrep_db *db, bool *alone)
+static bool has_overlay(struct wrep_db *db)
 {
-	bool has_overlay, is_needed;
+	LOCK_SCOPE(db->lock);
+
+	return db->overlay;
+}
+
+/* Hides the pages that a dead writer may have left. Sets `*is_hidden` if it holds locks for that, until wrep_conn_let_in().
+ * 0, -EBUSY or -errno.
+ *
+ * An overlay needs all readers out. Without one, only the kernel's cache can have such a page, and a long reader must not keep
+ * the fence open. But a reader that is in may have yet to look for the journal, so the cache is dropped before RESERVED is taken. */
+static int hide_dead_writes(struct wrep_db *db, bool *is_hidden)
+{
+	bool is_needed;
 	int rc;
 
 	pthread_mutex_lock(&db->lock);
-	has_overlay = db->overlay;
 	is_needed = may_have_written(db);
 	pthread_mutex_unlock(&db->lock);
 	rc = is_needed ? wrep_conn_keep_out(db->conn) : 0;
-	*alone = is_needed && !rc;
-	return rc == -EBUSY && !has_overlay ? 0 : rc;
+	if (rc == -EBUSY && !has_overlay(db)) {
+		rc = wrep_conn_join_readers(db->conn);
+		if (!rc && has_overlay(db)) { /* it has begun since */
+			wrep_conn_let_in(db->conn);
+			return -EBUSY;
+		}
+		if (!rc)
+			wrep_db_invalidate(db, WREP_DB, 0, 0);
+	}
+	*is_hidden = is_needed && !rc;
+	return rc > 0 ? 0 : rc;
 }
 
 /* As wrep_conn_fence_close(), but waits for the lock's holder until `fences_await_until_ns`, if that is set. */
@@ -317,7 +335,7 @@ static bool can_still_commit(const struct wrep_db *db) REQUIRES(db->lock)
 /* Close the fence of a database, making its connection if there is none. 0, -EBUSY, -errno. */
 static int close_fence(struct wrep_db *db)
 {
-	bool wal_mode, alone = false, direct, waits;
+	bool wal_mode, is_hidden = false, direct, waits;
 	int rc = 0;
 
 	assert(wrep_is_applier(db->w));
@@ -335,8 +353,8 @@ static int close_fence(struct wrep_db *db)
 	/* What a dead writer left must be gone before the fence's RESERVED lock is there: beside that, a
 	 * reader takes the journal for a living writer's, and what lies in the overlay for committed. */
 	if (!rc && !wal_mode)
-		rc = keep_readers_out(db, &alone);
-	if (alone) {
+		rc = hide_dead_writes(db, &is_hidden);
+	if (is_hidden) {
 		pthread_mutex_lock(&db->lock);
 		direct = db->overlay && wrep_txn_lacks_journal(db) && !db->pending;
 		waits = direct && can_still_commit(db);
@@ -351,14 +369,17 @@ static int close_fence(struct wrep_db *db)
 	if (!rc)
 		rc = take_writers_lock(db, wal_mode);
 	if (rc) {
-		if (alone)
+		if (is_hidden)
 			wrep_conn_let_in(db->conn);
 		return rc;
 	}
 	pthread_mutex_lock(&db->lock);
 	/* A writer that waits for Raft keeps its lock. If it has lost the lock, the fence still waits for it, and also for
-	 * a writer that has just begun to roll a dead writer's journal back, which takes no RESERVED. */
-	if (db->pending || (db->overlay && !alone && (!wal_mode || wrep_txn_lacks_journal(db))) ||
+	 * a writer that has just begun to roll a dead writer's journal back, which takes no RESERVED. The next attempt hides
+	 * the pages of a writer that has died meanwhile. */
+	if (db->pending ||
+	    (!is_hidden &&
+	     (wal_mode ? db->overlay && wrep_txn_lacks_journal(db) : may_have_written(db))) ||
 	    wrep_missed_check_index(db, NULL))
 		rc = -EBUSY;
 	else
@@ -371,7 +392,7 @@ static int close_fence(struct wrep_db *db)
 	if (wal_mode)
 		wrep_orphans_make_way(db);
 	discard_overlay(db);
-	if (alone)
+	if (is_hidden)
 		wrep_conn_let_in(db->conn);
 	return 0;
 }

@@ -308,10 +308,18 @@ int wrep_conn_keep_out(struct wrep_conn *c)
 	return r;
 }
 
+int wrep_conn_join_readers(struct wrep_conn *c)
+{
+	const int r = wrep_vfs_has_writer(c->vfs);
+
+	assert(!c->db);
+	return r ? r : wrep_vfs_hold(c->vfs, WREP_HOLD_SHARED);
+}
+
 void wrep_conn_let_in(struct wrep_conn *c)
 {
 	if (!c->db)
-		drop_locks(c, WREP_HOLD_PENDING | WREP_HOLD_EXCLUSIVE);
+		drop_locks(c, WREP_HOLD_PENDING | WREP_HOLD_EXCLUSIVE | WREP_HOLD_SHARED);
 	else if (c->leaving) /* it is in WAL mode yet, and the WAL write lock is the fence */
 		drop_locks(c, WREP_HOLD_DATABASE);
 }

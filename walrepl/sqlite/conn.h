@@ -57,6 +57,9 @@ void wrep_conn_fence_open(struct wrep_conn *c);
 int wrep_conn_keep_out(struct wrep_conn *c);
 /* The same, but on -EBUSY no more readers are let in, so that it succeeds once those have ended. */
 int wrep_conn_drain(struct wrep_conn *c);
+/* After -EBUSY of these: takes SHARED until wrep_conn_let_in(), so that nobody writes a page or rolls a journal back.
+ * 0; 1: not taken, because a writer holds RESERVED; -EBUSY: a rollback is under way; -errno. */
+int wrep_conn_join_readers(struct wrep_conn *c);
 void wrep_conn_let_in(struct wrep_conn *c);
 /* Rollback mode, behind a closed fence: admit no new reader until wrep_conn_unbar() or wrep_conn_fence_open(), whatever is
  * applied or let in meanwhile. False: the lock is not to be had now, or the database is in WAL mode. */

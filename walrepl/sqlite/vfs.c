@@ -412,6 +412,10 @@ int wrep_vfs_hold(struct wrep_vfs *v, unsigned lock)
 	case WREP_HOLD_RESERVED:
 		r = byte_lock(v->db_lock_fd, F_WRLCK, WREP_RESERVED_BYTE, 1);
 		break;
+	case WREP_HOLD_SHARED:
+		assert(!v->shared && !(v->held & WREP_HOLD_EXCLUSIVE)); /* the same bytes */
+		r = byte_lock(v->db_lock_fd, F_RDLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
+		break;
 	case WREP_HOLD_PENDING:
 		r = byte_lock(v->db_lock_fd, F_WRLCK, WREP_PENDING_BYTE, 1);
 		break;
@@ -462,7 +466,7 @@ void wrep_vfs_drop(struct wrep_vfs *v, unsigned locks)
 	locks &= v->held;
 	v->held &= ~locks;
 	/* Dropping a lock cannot fail for a reason that leaves it held. */
-	if (locks & WREP_HOLD_EXCLUSIVE)
+	if (locks & (WREP_HOLD_EXCLUSIVE | WREP_HOLD_SHARED))
 		byte_lock(v->db_lock_fd, v->shared ? F_RDLCK : F_UNLCK, WREP_SHARED_FIRST,
 			  WREP_SHARED_BYTES);
 	if (locks & WREP_HOLD_PENDING)
@@ -476,6 +480,13 @@ void wrep_vfs_drop(struct wrep_vfs *v, unsigned locks)
 unsigned wrep_vfs_held(const struct wrep_vfs *v)
 {
 	return v->held;
+}
+
+int wrep_vfs_has_writer(const struct wrep_vfs *v)
+{
+	struct flock l = bytes(F_WRLCK, WREP_RESERVED_BYTE, 1);
+
+	return fcntl(v->db_lock_fd, F_OFD_GETLK, &l) ? -errno : l.l_type != F_UNLCK;
 }
 
 /* ---- SQLite's locks on the database ---- */
@@ -524,18 +535,11 @@ static int vfs_unlock(sqlite3_file *file, int level)
 static int vfs_check_reserved(sqlite3_file *file, int *out)
 {
 	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
-	struct flock l = {.l_type = F_WRLCK,
-			  .l_whence = SEEK_SET,
-			  .l_start = WREP_RESERVED_BYTE,
-			  .l_len = 1};
+	const int r = v->held & WREP_HOLD_RESERVED ? 1 : wrep_vfs_has_writer(v);
 
-	*out = 1;
-	if (v->held & WREP_HOLD_RESERVED)
-		return SQLITE_OK;
-	if (fcntl(v->db_lock_fd, F_OFD_GETLK, &l))
-		return wrep_vfs_fails(v, "look at a lock", errno, SQLITE_IOERR_CHECKRESERVEDLOCK);
-	*out = l.l_type != F_UNLCK;
-	return SQLITE_OK;
+	*out = r != 0;
+	return r < 0 ? wrep_vfs_fails(v, "look at a lock", -r, SQLITE_IOERR_CHECKRESERVEDLOCK)
+		     : SQLITE_OK;
 }
 
 /* ---- the wal-index ---- */

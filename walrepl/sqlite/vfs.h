@@ -58,13 +58,15 @@ uint64_t wrep_vfs_take_wal_end(struct wrep_vfs *v);
 
 /* ---- conn.c's own locks ---- */
 
-/* The locks that conn.c may hold. The first three are bytes of the database file (formats.h), the last is
+/* The locks that conn.c may hold. They are bytes of the database file (formats.h), but WREP_HOLD_WAL_WRITE is
  * byte 120 of the -shm (section 2.3 of the WAL-index format). */
 #define WREP_HOLD_RESERVED 1u  /* the intention to write: keeps writers out */
 #define WREP_HOLD_PENDING 2u   /* keeps new readers out */
 #define WREP_HOLD_EXCLUSIVE 4u /* there are no readers */
 #define WREP_HOLD_WAL_WRITE 8u /* keeps writers of a database in WAL mode out */
-#define WREP_HOLD_DATABASE (WREP_HOLD_RESERVED | WREP_HOLD_PENDING | WREP_HOLD_EXCLUSIVE)
+#define WREP_HOLD_SHARED 16u   /* no page is written; only while SQLite is not attached */
+#define WREP_HOLD_DATABASE \
+	(WREP_HOLD_RESERVED | WREP_HOLD_PENDING | WREP_HOLD_EXCLUSIVE | WREP_HOLD_SHARED)
 
 /* Take one lock, without waiting. 0 (also when held already), -EBUSY, -errno. WREP_HOLD_WAL_WRITE
  * needs the -shm, see wrep_vfs_in_wal(). */
@@ -73,6 +75,8 @@ int wrep_vfs_hold(struct wrep_vfs *v, unsigned lock);
 int wrep_vfs_await(struct wrep_vfs *v, unsigned lock, uint64_t ns);
 void wrep_vfs_drop(struct wrep_vfs *v, unsigned locks);
 unsigned wrep_vfs_held(const struct wrep_vfs *v);
+/* Does another connection hold RESERVED? 1, 0 or -errno. */
+int wrep_vfs_has_writer(const struct wrep_vfs *v);
 
 /* Has SQLite attached to the wal-index? */
 bool wrep_vfs_in_wal(const struct wrep_vfs *v);
