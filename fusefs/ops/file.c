@@ -165,6 +165,14 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	if (size > room)
 		buf = allocated = malloc(size);
 	len = buf ? wrep_file_read(file, buf, size, (uint64_t)off) : -ENOMEM;
+	if (len == -EBADMSG && handle->opener == FSD_BY_APPLICATION) {
+		len = fsd_readers_read_damaged(req, buf, size, off, fi);
+		if (len == -EAGAIN) {
+			free(allocated);
+			fsd_leave(fs);
+			return;
+		}
+	}
 	if (len < 0)
 		atomic_store(&handle->inode->failed_for, FSD_SOME_HOLDER);
 	else if ((size_t)len < size && !fi->lock_owner)

@@ -1,8 +1,10 @@
 /* See readers.h. */
 #include "ops/readers.h"
 
+#include <errno.h>
 #include <pthread.h>
 #include <sched.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
 #include <unistd.h>
 #include "clock.h"
@@ -10,12 +12,15 @@
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/pending.h"
+#include "damaged_reads.h"
 #include "guarded.h"
 #include "node/memory.h"
+#include "node/process.h"
 #include "scope.h"
 
 #define READERS_MAX 64
 #define IDLE_NS (2 * RLOG_NS_PER_S)
+#define PAUSE_MAX_MS 200u	       /* between two attempts of a READ of a damaged file */
 #define UNIT_BYTES (UINT64_C(2) << 20) /* the kernel caches in units of up to this size */
 
 static struct {
@@ -30,7 +35,8 @@ static struct {
 	  .drained = PTHREAD_COND_INITIALIZER,
 	  .queue = STAILQ_HEAD_INITIALIZER(pool.queue)};
 
-static _Thread_local bool is_reader;
+static _Thread_local struct fsd_pend *served; /* only a reader has one */
+static _Thread_local bool repeats;	      /* its handler has not replied */
 static fsd_read_handler *_Atomic handler;
 static _Atomic uint64_t twice_cached_bytes; /* of each file */
 
@@ -60,9 +66,17 @@ static void serve(struct fsd_pend *pend)
 		wrep_file_prefetch(pend->handle->inode->file, pend->size, pend->off);
 		fsd_leave(pend->fs);
 	}
-	handler(pend->req, pend->ino, pend->size, (off_t)pend->off,
-		&(struct fuse_file_info){.fh = pend->handle->number,
-					 .lock_owner = pend->lock.owner.id});
+	served = pend;
+	for (unsigned pause_ms = 1;; pause_ms = MIN(2 * pause_ms, PAUSE_MAX_MS)) {
+		repeats = false;
+		handler(pend->req, pend->ino, pend->size, (off_t)pend->off,
+			&(struct fuse_file_info){.fh = pend->handle->number,
+						 .lock_owner = pend->lock.owner.id});
+		if (!repeats)
+			break;
+		usleep(pause_ms * 1000);
+	}
+	served = NULL;
 	fsd_pend_unref(pend);
 }
 
@@ -87,7 +101,6 @@ static void *reader_main(void *unused)
 	cpu_set_t processors;
 
 	prctl(PR_SET_NAME, "fsd-reader");
-	is_reader = true;
 	/* The thread that has started this one may be bound to one processor. */
 	if (!sched_getaffinity(getpid(), sizeof(processors), &processors))
 		sched_setaffinity(0, sizeof(processors), &processors);
@@ -120,14 +133,11 @@ static bool push(struct fsd_pend *pend)
 	return true;
 }
 
-bool fsd_readers_take(fuse_req_t req, size_t size, off_t off, const struct fuse_file_info *fi)
+static bool hand_over(fuse_req_t req, size_t size, off_t off, const struct fuse_file_info *fi)
 {
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
 	struct fsd_pend *pend;
 
-	if (is_reader || (!unit_to_drop(size, (uint64_t)off) &&
-			  wrep_file_is_cached(handle->inode->file, size, (uint64_t)off)))
-		return false;
 	pend = fsd_pend_new(req, &(struct fsd_pend){.ino = handle->inode->id,
 						    .handle = handle,
 						    .off = (uint64_t)off,
@@ -138,6 +148,37 @@ bool fsd_readers_take(fuse_req_t req, size_t size, off_t off, const struct fuse_
 	if (pend)
 		fsd_pend_unref(pend);
 	return false;
+}
+
+bool fsd_readers_take(fuse_req_t req, size_t size, off_t off, const struct fuse_file_info *fi)
+{
+	struct wrep_file *file = fsd_handle_of(fsd_of(req), fi)->inode->file;
+
+	if (served ||
+	    (!unit_to_drop(size, (uint64_t)off) && wrep_file_is_cached(file, size, (uint64_t)off)))
+		return false;
+	return hand_over(req, size, off, fi);
+}
+
+static bool may_repeat(const struct fsd_pend *pend)
+{
+	if (rlog_clock_ms() >= pend->request.arrived_ms + pend->fs->commit_timeout_ms ||
+	    fsd_process_has_fatal_signal(pend->tid))
+		return false;
+	LOCK_SCOPE(pool.lock);
+	return !pool.is_stopped;
+}
+
+ssize_t fsd_readers_read_damaged(fuse_req_t req, void *buf, size_t size, off_t off,
+				 const struct fuse_file_info *fi)
+{
+	ssize_t len;
+
+	if (!served)
+		return hand_over(req, size, off, fi) ? -EAGAIN : -EBADMSG;
+	len = wrep_file_read_damaged(served->handle->inode->file, buf, size, (uint64_t)off);
+	repeats = len == -EAGAIN && may_repeat(served);
+	return len == -EAGAIN && !repeats ? -EBADMSG : len;
 }
 
 void fsd_readers_stop(void)

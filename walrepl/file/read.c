@@ -1,14 +1,22 @@
 /* An application reads a file. */
 #include <errno.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
+#include "base/phase.h"
+#include "base/wrep.h"
+#include "damaged_reads.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/held.h"
 #include "db/journal.h"
 #include "file/file.h"
 #include "pages/overlay.h"
 #include "repair/page_check.h"
+#include "repair/round.h"
 #include "repair/wal_check.h"
+#include "scope.h"
 #include "txn/abort.h"
 #include "txn/sender.h"
 #include "whole.h"
@@ -44,7 +52,9 @@ static int check_uncommitted(struct wrep_file *f, const struct wrep_piece *piece
 	return rc;
 }
 
-ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
+/* `heeds_damage`: all files of a damaged database refuse the read, whatever it finds. */
+static ssize_t read_file(struct wrep_file *f, void *buf, size_t len, uint64_t off,
+			 bool heeds_damage)
 {
 	uint64_t end = UINT64_MAX;
 	struct wrep_db *db;
@@ -78,7 +88,7 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	retired = db->life == WREP_RETIRED || f->revoked || wrep_file_is_incomplete(db) ||
 		  (f->kind == WREP_DB && db->local.half_applied) ||
 		  (f->kind != WREP_JOURNAL && f->lost);
-	damaged = db->local.damaged;
+	damaged = db->local.damaged && heeds_damage;
 	pthread_mutex_unlock(&db->lock);
 	if (retired)
 		return -ESTALE;
@@ -101,4 +111,118 @@ ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
 	if (n < 0)
 		return n == -EIO && f->kind == WREP_DB ? -EBADMSG : n;
 	return (ssize_t)MIN((uint64_t)n, end - MIN(end, off));
+}
+
+ssize_t wrep_file_read(struct wrep_file *f, void *buf, size_t len, uint64_t off)
+{
+	return read_file(f, buf, len, off, true);
+}
+
+/* ---- a damaged file ---- */
+
+/* Do the hashes describe what `f` shows? 0; -EAGAIN; -EBADMSG: they never will. An overlay lies on the backing file, so its reads
+ * wait until the mender has stored the page. */
+static int check_hashes(const struct wrep_file *f, uint32_t page_size) REQUIRES(f->db->lock)
+{
+	struct wrep_db *db = f->db;
+
+	if (db->life == WREP_REMOVED || (db->overlay && wrep_overlay_is_damaged(db->overlay)))
+		return -EBADMSG;
+	if (db->files[WREP_DB] != f || db->overlay || db->state.unverified ||
+	    db->state.sum.page_size != page_size)
+		return -EAGAIN;
+	/* A regular file that lags may show its newest pages already. */
+	if (db->state.plain && !wrep_db_is_kept(db) && !db->local.left_behind &&
+	    db->life == WREP_LIVE)
+		return 0;
+	return wrep_held_is_known(db) ? 0 : -EAGAIN;
+}
+
+/* Reads a page of the backing file. If it is bad, sets `*wanted` to the hash of the right one. Returns as check_hashes(). */
+static int read_own_page(struct wrep_file *f, uint32_t pgno, uint8_t *page, uint32_t size,
+			 uint64_t *wanted)
+{
+	struct wrep_db *db = f->db;
+	LOCK_SCOPE(db->lock);
+	const int rc = check_hashes(f, size);
+	const uint64_t hash = pgno <= db->state.sum.page_count ? db->state.sum.hash[pgno - 1] : 0;
+
+	memset(page, 0, size);
+	if (rc || (db->state.plain && !hash))
+		return rc;
+	if (rlog_read_some(f->fd, page, size, (uint64_t)(pgno - 1) * size) >= 0 &&
+	    (db->state.plain ? wrep_page_hash(pgno, page, size) == hash
+			     : wrep_page_is_sound(db, pgno, page)))
+		return 0;
+	if (!db->state.plain && !wrep_db_is_current(db))
+		return -EAGAIN;
+	/* The reader needs an older content, and members supply only the newest. */
+	if (!hash || (wrep_page_is_in_wal(db, pgno) && !wrep_held_is_copied(db, pgno)))
+		return -EBADMSG;
+	*wanted = hash;
+	return 0;
+}
+
+/* Reads the committed pages of a database file or a regular file. Returns as wrep_file_read_damaged(). */
+static ssize_t read_pages(struct wrep_file *f, uint8_t *buf, size_t len, uint64_t off)
+{
+	struct wrep_db *db = f->db;
+	struct wrep_round *round = NULL;
+	AUTO_FREE uint8_t *own = NULL;
+	struct stat st;
+	uint64_t end;
+	uint32_t size;
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	size = db->state.sum.page_size;
+	rc = check_hashes(f, size);
+	end = wrep_version_bytes(&db->state);
+	if (!db->state.plain && fstat(f->fd, &st) == 0) /* a reader may be at an older version */
+		end = MAX(end, (uint64_t)st.st_size);
+	pthread_mutex_unlock(&db->lock);
+	end = MIN(end, off + len);
+	if (rc || off >= end)
+		return rc;
+	own = size ? malloc(size) : NULL;
+	rc = own ? 0 : -EAGAIN;
+	for (uint64_t at = off; !rc && at < end; at += size - at % size) {
+		const uint32_t pgno = (uint32_t)(at / size + 1);
+		const uint8_t *page = own;
+		uint64_t wanted = 0;
+
+		rc = read_own_page(f, pgno, own, size, &wanted);
+		if (wanted && !round)
+			round = wrep_round_for_read(db->w);
+		if (wanted)
+			page = round ? wrep_round_fetch(round, db, pgno, size, wanted) : NULL;
+		if (page)
+			memcpy(buf + (at - off), page + at % size, MIN(size - at % size, end - at));
+		else
+			rc = -EAGAIN;
+	}
+	if (round)
+		wrep_round_free(round);
+	return rc ? rc : (ssize_t)(end - off);
+}
+
+static bool may_get_pages(struct wrep_db *db)
+{
+	struct rlog_status status;
+
+	rlog_status(db->w->log, &status);
+	LOCK_SCOPE(db->lock);
+	return status.member_count > 1 && db->local.obstacle != WREP_REPAIR_NO_COPY &&
+	       !wrep_stopping(db->w);
+}
+
+ssize_t wrep_file_read_damaged(struct wrep_file *f, void *buf, size_t len, uint64_t off)
+{
+	ssize_t n;
+
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB) /* each read of a -wal or a -journal has its own check */
+		return read_file(f, buf, len, off, false);
+	n = read_pages(f, buf, len, off);
+	return n == -EAGAIN && !may_get_pages(f->db) ? -EBADMSG : n;
 }

@@ -16,7 +16,9 @@ struct wrep_repair {
 	pthread_t mender;
 	bool has_mender;
 	_Atomic uint64_t urgent_id; /* the file that the mender takes next, or 0 */
-	_Atomic int step_result;    /* of the mender's job on the applier, or WREP_PENDING */
+	_Atomic bool
+		reader_asks; /* one at a time, or the members would have no connection left for the mender */
+	_Atomic int step_result; /* of the mender's job on the applier, or WREP_PENDING */
 
 	pthread_mutex_t lock;		 /* before the phase's */
 	bool step_runs GUARDED_BY(lock); /* so the mender must wait for its result */

@@ -76,8 +76,7 @@ static bool has_frame(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock)
 		 offset));
 }
 
-/* Is the page, read from the file under this hold of db->lock, what it may be? */
-static bool page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock)
+bool wrep_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page)
 {
 	const uint32_t size = db->state.sum.page_size;
 	const uint64_t hash = wrep_page_hash(pgno, page, size);
@@ -154,7 +153,7 @@ static enum verdict read_page(struct wrep_db *db, uint32_t pgno, uint8_t *page) 
 			continue;
 		}
 		memset(page + n, 0, size - (size_t)n);
-		if (page_is_sound(db, pgno, page))
+		if (wrep_page_is_sound(db, pgno, page))
 			return SOUND;
 		wrep_page_uncache(fd, (uint64_t)off, size);
 	}
@@ -252,7 +251,7 @@ static bool base_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t 
 	uint8_t *own;
 	bool is_sound;
 
-	if (!db->state.sum.hash[pgno - 1] || (whole && page_is_sound(db, pgno, bytes)))
+	if (!db->state.sum.hash[pgno - 1] || (whole && wrep_page_is_sound(db, pgno, bytes)))
 		return true;
 	own = malloc(db->state.sum.page_size);
 	verdict = own ? read_page(db, pgno, own) : UNREADABLE;

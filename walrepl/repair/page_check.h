@@ -26,6 +26,8 @@ void wrep_found_repair(struct wrep_db *db, const struct wrep_found *found);
 /* Is this the newest content of the page, as far as that can be said now? db->lock held. */
 bool wrep_page_is_newest(const struct wrep_db *db, uint32_t pgno, const uint8_t *page)
 	REQUIRES(db->lock);
+/* Is the page, read from the file under this hold of db->lock, what it may be? It needs wrep_held_is_known(). */
+bool wrep_page_is_sound(struct wrep_db *db, uint32_t pgno, const uint8_t *page) REQUIRES(db->lock);
 /* Is the newest content of the page in the -wal, so that the file may hold an older one? */
 bool wrep_page_is_in_wal(struct wrep_db *db, uint32_t pgno) REQUIRES(db->lock);
 /* Reads a page of the pinned database file. Is it one that the file may not hold (db/held.h)? */

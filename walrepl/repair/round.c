@@ -49,6 +49,7 @@ struct wrep_round {
 	bool has_timed_out[RLOG_MEMBERS_MAX]; /* so the round does not ask that member again */
 	bool lacks_answer;		      /* to a question of the current attempt */
 	bool is_interrupted;		      /* a repair waits for that of an urgent file */
+	bool is_for_read;
 	uint64_t vain_index; /* an entry that the members have not applied within LAG_MS, or 0 */
 	uint8_t page[PAGE_MAX];
 };
@@ -498,31 +499,53 @@ static int take_from_substitute(struct repair *r)
 	return 0;
 }
 
+/* Asks the `i`-th member for up to WANTED_MAX pages of `size` bytes. Returns them, unchecked; or NULL. */
+static const uint8_t *ask_pages(struct wrep_round *round, unsigned i, const struct wrep_db *db,
+				uint32_t size, const uint32_t *pgnos, size_t count)
+{
+	uint8_t question[WREP_STREAM_PAGES_HEAD + WANTED_MAX * 4];
+	const struct wrep_wire *answer;
+
+	rlog_put64(question, db->id);
+	rlog_put32(question + 8, size);
+	rlog_put32(question + 12, WREP_STREAM_UNCHECKED);
+	for (size_t k = 0; k < count; k++)
+		rlog_put32(question + WREP_STREAM_PAGES_HEAD + k * 4, pgnos[k]);
+	answer = ask(round, i, WREP_STREAM_PAGES, question, WREP_STREAM_PAGES_HEAD + count * 4);
+	if (!answer || answer->type != WREP_STREAM_PAGES || answer->len != count * size)
+		return NULL;
+	return answer->body;
+}
+
+const uint8_t *wrep_round_fetch(struct wrep_round *round, const struct wrep_db *db, uint32_t pgno,
+				uint32_t size, uint64_t hash)
+{
+	for (unsigned i = 0; i < round->status.member_count; i++) {
+		const uint8_t *page = ask_pages(round, i, db, size, &pgno, 1);
+
+		if (page && wrep_page_hash(pgno, page, size) == hash)
+			return page;
+	}
+	return NULL;
+}
+
 /* Asks one member after the other for the pages that are still wanted. */
 static int fetch_wanted(struct repair *r)
 {
-	uint8_t question[WREP_STREAM_PAGES_HEAD + WANTED_MAX * 4];
 	const int taken_rc = r->substitute_fd < 0 ? 0 : take_from_substitute(r);
 
 	if (taken_rc)
 		return taken_rc;
-	rlog_put64(question, r->db->id);
-	rlog_put32(question + 8, r->page_size);
-	rlog_put32(question + 12, WREP_STREAM_UNCHECKED);
 	for (unsigned i = 0; i < r->round->status.member_count && r->wanted_count; i++) {
 		const size_t count = r->wanted_count;
-		const struct wrep_wire *answer;
+		const uint8_t *pages =
+			ask_pages(r->round, i, r->db, r->page_size, r->wanted, count);
 
-		for (size_t k = 0; k < count; k++)
-			rlog_put32(question + WREP_STREAM_PAGES_HEAD + k * 4, r->wanted[k]);
-		answer = ask(r->round, i, WREP_STREAM_PAGES, question,
-			     WREP_STREAM_PAGES_HEAD + count * 4);
-		if (!answer || answer->type != WREP_STREAM_PAGES ||
-		    answer->len != count * r->page_size)
+		if (!pages)
 			continue;
 		r->wanted_count = 0;
 		for (size_t k = 0; k < count; k++) {
-			const int rc = store_page(r, r->wanted[k], answer->body + k * r->page_size);
+			const int rc = store_page(r, r->wanted[k], pages + k * r->page_size);
 
 			if (rc == -ENODATA)
 				r->wanted[r->wanted_count++] = r->wanted[k];
@@ -1048,9 +1071,31 @@ struct wrep_round *wrep_round_new(struct wrep *w)
 	return round;
 }
 
+static bool at_first_silence(void *unused)
+{
+	return true;
+}
+
+struct wrep_round *wrep_round_for_read(struct wrep *w)
+{
+	struct wrep_round *round = wrep_round_new(w);
+
+	if (!round || atomic_exchange(&w->repair->reader_asks, true)) {
+		free(round);
+		return NULL;
+	}
+	round->is_for_read = true;
+	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
+		wrep_wire_init(&round->wires[i], -1, at_first_silence, NULL);
+	update_members(round);
+	return round;
+}
+
 void wrep_round_free(struct wrep_round *round)
 {
 	for (unsigned i = 0; i < RLOG_MEMBERS_MAX; i++)
 		hang_up(&round->wires[i]);
+	if (round->is_for_read)
+		atomic_store(&round->w->repair->reader_asks, false);
 	free(round);
 }

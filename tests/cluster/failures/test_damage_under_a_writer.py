@@ -1,6 +1,5 @@
 """A page that is damaged on the writer's own disk reaches neither the writer nor, through a commit, other nodes."""
 
-import errno
 import os
 
 import pytest
@@ -41,10 +40,7 @@ def test_damaged_page_is_not_read_beside_uncommitted_writes(cluster):
     fd = os.open(leader.path("table"), os.O_RDWR)
     os.pwrite(fd, content[:PAGE], 0)
     os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
-    try:  # the kernel repeats a failed read, perhaps after the repair
-        assert os.pread(fd, PAGE, 50 * PAGE) == content[50 * PAGE : 51 * PAGE]
-    except OSError as failure:
-        assert failure.errno in (errno.EBADMSG, errno.ESTALE)
+    assert os.pread(fd, PAGE, 50 * PAGE) == content[50 * PAGE : 51 * PAGE]
     try:
         os.close(fd)
     except OSError:
