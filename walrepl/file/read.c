@@ -154,8 +154,8 @@ static int read_own_page(struct wrep_file *f, uint32_t pgno, uint8_t *page, uint
 	    (db->state.plain ? wrep_page_hash(pgno, page, size) == hash
 			     : wrep_page_is_sound(db, pgno, page)))
 		return 0;
-	if (!db->state.plain && !wrep_db_is_current(db))
-		return -EAGAIN;
+	if (hash && !db->state.plain && !wrep_db_is_current(db))
+		return -EAGAIN; /* an unapplied commit may change it */
 	/* The reader needs an older content, and members supply only the newest. */
 	if (!hash || (wrep_page_is_in_wal(db, pgno) && !wrep_held_is_copied(db, pgno)))
 		return -EBADMSG;

@@ -99,13 +99,13 @@ def test_page_is_checked_while_a_commit_waits_for_a_majority(cluster, db, mmap_s
                 node.pause()
             writer.send("COMMIT")
             until("the commit is in the log", lambda: leader.status()["log"]["last_index"] > last_index)
-            try:
-                check_right_or_error(reader, "first value")
-            except EOFError:
-                assert mmap_size and reader.process.wait() == -7  # a mapping reports a failed read as SIGBUS
+            reader.execute("PRAGMA shrink_memory")
+            reader.send(ROW)
+            until("the read meets the damage", lambda: "is damaged" in seen.text())
         finally:
             for node in followers:
                 node.resume()
+        assert reader.receive()[0][0] == "first value"
         writer.receive()
     check_heals(cluster, seen, db, "first value")
 
