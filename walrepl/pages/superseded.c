@@ -34,8 +34,9 @@ static uint64_t cut_key(uint32_t pgno)
 
 static int add_content(struct wrep_superseded *s, const struct wrep_pagesum *sum, uint32_t pgno)
 {
-	return wrep_numbers_set(&s->contents, sum->hash[pgno - 1] ? sum->hash[pgno - 1] : pgno,
-				s->last - 1, s->first);
+	const uint64_t hash = sum->hash ? sum->hash[pgno - 1] : 0;
+
+	return wrep_numbers_set(&s->contents, hash ? hash : pgno, s->last - 1, s->first);
 }
 
 void wrep_superseded_add(struct wrep_superseded *s, const struct wrep_pagesum *sum,
@@ -55,7 +56,9 @@ void wrep_superseded_add(struct wrep_superseded *s, const struct wrep_pagesum *s
 		if (commit->changes[i].pgno <= sum->page_count)
 			rc = add_content(s, sum, commit->changes[i].pgno);
 	for (uint32_t pgno = commit->page_count + 1;
-	     pgno <= sum->page_count && pgno - commit->page_count <= CUT_PAGES_MAX && !rc; pgno++) {
+	     sum->hash && pgno <= sum->page_count && pgno - commit->page_count <= CUT_PAGES_MAX &&
+	     !rc;
+	     pgno++) {
 		rc = add_content(s, sum, pgno);
 		if (!rc)
 			rc = wrep_numbers_set(&s->contents, cut_key(pgno), version, s->first);

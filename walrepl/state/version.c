@@ -227,6 +227,7 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 {
 	struct wrep_version *v = c->v;
 	const struct wrep_entry *e = &c->e;
+	const struct wrep_pagesum unhashed = {.page_count = v->sum.page_count};
 	int rc = 0;
 
 	assert(wrep_change_concerns(c));
@@ -234,8 +235,9 @@ int wrep_version_take_effect(struct wrep_change *c, uint64_t index)
 	/* (An ordinary file has at least another time.) */
 	c->nothing = !c->pages.count && e->page_size == v->sum.page_size &&
 		     e->page_count == v->sum.page_count && !e->plain && !e->tail && !v->tail;
-	if (c->history && !e->plain && e->page_count && e->page_size == v->sum.page_size)
-		wrep_superseded_add(c->history, &v->sum,
+	/* Programs read a regular file while the applier writes it, so no hash describes a page that changes. */
+	if (c->history && e->plain == v->plain && e->page_count && e->page_size == v->sum.page_size)
+		wrep_superseded_add(c->history, e->plain ? &unhashed : &v->sum,
 				    &(struct wrep_superseding){v->version, e->page_count,
 							       c->pages.count, c->pages.changes});
 	if (v->without_sums) {

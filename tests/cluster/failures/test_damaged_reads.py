@@ -31,11 +31,11 @@ def start(workspace, *options):
     return cluster
 
 
-def hold_repair(cluster, node, kill_at, gate):
-    """Restarts the node, so that its mender stops at its first repair until held_at() lets it go on."""
+def hold_at(cluster, node, kill_at, gate, name="damaged-[0-9]*"):
+    """Restarts the node. The thread that opens `name`, by default the mender, then stops until held_at() ends."""
     os.mkfifo(gate)
     node.stop()
-    stop = ["KILL_CALL=openat", "KILL_SUFFIX=damaged-[0-9]*", "KILL_WHEN=before", "KILL_N=1", f"KILL_WAITS={gate}"]
+    stop = ["KILL_CALL=openat", f"KILL_SUFFIX={name}", "KILL_WHEN=before", "KILL_N=1", f"KILL_WAITS={gate}"]
     node.prefix = ["env", f"LD_PRELOAD={kill_at}", *stop]
     node.start()
     cluster.wait_caught_up()
@@ -47,7 +47,7 @@ def test_query_gets_its_rows_while_the_repair_stands_still(workspace, kill_at, t
     node, gate = cluster.followers()[0], tmp_path / "gate"
     sql(cluster.leader(), "app.db", f"CREATE TABLE t(i, x); INSERT INTO t {ROWS}; PRAGMA journal_mode={mode}")
     cluster.wait_equal()
-    hold_repair(cluster, node, kill_at, gate)
+    hold_at(cluster, node, kill_at, gate)
     seen = Fetches(node)
     with Connection(node, "app.db", busy_ms=20000) as connection:
         connection.execute("SELECT count(*) FROM sqlite_schema")
@@ -66,7 +66,7 @@ def test_query_gets_its_rows_while_the_repair_stands_still(workspace, kill_at, t
 def test_regular_file_is_read_and_mapped_while_it_changes_and_the_repair_stands_still(workspace, kill_at, tmp_path):
     cluster = start(workspace)
     node, gate = cluster.followers()[0], tmp_path / "gate"
-    hold_repair(cluster, node, kill_at, gate)
+    hold_at(cluster, node, kill_at, gate)
     seen = Fetches(node)
     with uncached(node, "file") as file:
         flip(node.data / "file", BAD)
@@ -82,6 +82,27 @@ def test_regular_file_is_read_and_mapped_while_it_changes_and_the_repair_stands_
                 assert pages[:] == CONTENT
         seen.wait_repaired()
     assert node.path("file").read_bytes() == CONTENT + b"more"
+
+
+def test_regular_file_that_lags_is_checked(workspace, kill_at, tmp_path):
+    cluster = start(workspace, "--reads=eventual")
+    node, gate = cluster.followers()[0], tmp_path / "gate"
+    hold_at(cluster, node, kill_at, gate, "later")
+    seen = Fetches(node)
+    with uncached(node, "file") as file:
+        cluster.leader().path("later").write_bytes(b"x")
+        with held_at(gate, "the applier stands still"):
+            with open(cluster.leader().path("file"), "r+b") as writer:
+                writer.write(b"new")
+            index = cluster.leader().status()["commit_index"]
+            until("the commit is delivered", lambda: node.status()["commit_index"] >= index)
+            assert os.pread(file.fileno(), PAGE, 0) == CONTENT[:PAGE]
+            assert "damaged" not in seen.text()
+            flip(node.data / "file", BAD)
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            assert os.pread(file.fileno(), PAGE, BAD) == CONTENT[BAD : BAD + PAGE]
+        seen.wait_repaired()
+    assert node.path("file").read_bytes() == b"new" + CONTENT[3:]
 
 
 def test_read_waits_for_a_member_that_has_the_page(workspace):
