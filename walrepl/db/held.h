@@ -13,7 +13,7 @@
 
 #include "db/db.h"
 
-/* Where the next commit notes what it supersedes; NULL if the file is no database, or its hashes say nothing of it. */
+/* Where the next commit notes what it supersedes; NULL for a closed regular file, or if the hashes say nothing of the file. */
 struct wrep_superseded *wrep_held_history(struct wrep_db *db) REQUIRES(db->lock);
 /* Forgets the versions that the file cannot hold any more. Call it when db->local.version has risen. */
 void wrep_held_retire(struct wrep_db *db) REQUIRES(db->lock);
@@ -33,7 +33,8 @@ bool wrep_held_lacks_file_version(const struct wrep_db *db) REQUIRES(db->lock);
 /* Did a page have this hash in a known version? */
 bool wrep_held_was_committed(const struct wrep_db *db, uint32_t pgno, uint64_t hash)
 	REQUIRES(db->lock);
-/* May the database file hold `page`, whose hash is `hash`? Any content passes for a page that was never written. */
+/* May the database file hold `page`, whose hash is `hash`? Any content passes for a page that was never written, and
+ * for a page of a regular file that an unapplied commit changes. */
 bool wrep_held_allows(const struct wrep_db *db, uint32_t pgno, const uint8_t *page, uint64_t hash)
 	REQUIRES(db->lock);
 /* Has a newer commit cut off this page of the file? Then it is one that was committed, or zeros after a checkpoint. */

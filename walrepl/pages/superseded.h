@@ -30,7 +30,7 @@ struct wrep_superseding {
 };
 
 /* Notes what the commit supersedes, before it is applied to `sum`. If its base is not the last version, or memory is short,
- * the history begins again. */
+ * the history begins again. If `sum` has no hashes, the changed pages count as unwritten before, and cuts are not noted. */
 void wrep_superseded_add(struct wrep_superseded *s, const struct wrep_pagesum *sum,
 			 const struct wrep_superseding *commit);
 /* Forgets the versions before `version`. */
