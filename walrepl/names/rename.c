@@ -395,6 +395,20 @@ int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_o
 
 /* ---- on the disk --------------------------------------------------------------------------------- */
 
+/* Is the file missing without a cause? During a replay, a later entry may have removed it. */
+static bool is_lost(struct wrep_db *db, const char *moved, uint64_t index)
+{
+	struct wrep *w = db->w;
+	bool is_replayed;
+
+	if (faccessat(w->config.state_fd, moved, F_OK, 0) == 0 || wrep_db_is_removed(db))
+		return false;
+	pthread_mutex_lock(&w->lock);
+	is_replayed = index <= w->restart.made_until || index <= w->restart.verify_from;
+	pthread_mutex_unlock(&w->lock);
+	return !is_replayed;
+}
+
 /* Carries out steps 1 to 3 of a rename (see the top): syncs the file, moves it to moved-ID, and records the new name in the
  * manifest. 0 or -errno. It can be repeated after finding no space, or no file. */
 static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *to,
@@ -417,9 +431,8 @@ static int move_aside(struct wrep_db *db, struct wrep_former *old, const char *t
 	wrep_dir_touch(w, db->name);
 	if (!wrep_current_manifest_may_name(w, db->id))
 		return 0;
-	/* If it is lost, a restart can find the replaced file under its name, and must trust neither its bytes nor its mode. */
-	if (replaced && faccessat(w->config.state_fd, moved, F_OK, 0) < 0 &&
-	    (rc = wrep_damage_mark_set(w, db->id)))
+	/* A restart can find the replaced file under a lost one's name, and must trust neither its bytes nor its mode. */
+	if (replaced && is_lost(db, moved, index) && (rc = wrep_damage_mark_set(w, db->id)))
 		return rc;
 	if (fsync(w->config.state_fd) < 0)
 		return -errno;
