@@ -499,29 +499,35 @@ static int take_from_substitute(struct repair *r)
 	return 0;
 }
 
-/* Asks the `i`-th member for up to WANTED_MAX pages of `size` bytes. Returns them, unchecked; or NULL. */
-static const uint8_t *ask_pages(struct wrep_round *round, unsigned i, const struct wrep_db *db,
-				uint32_t size, const uint32_t *pgnos, size_t count)
+/* Asks the `i`-th member for the wanted pages. Returns them, unchecked; or NULL. */
+static const uint8_t *ask_pages(struct repair *r, unsigned i)
 {
+	const size_t count = r->wanted_count;
 	uint8_t question[WREP_STREAM_PAGES_HEAD + WANTED_MAX * 4];
 	const struct wrep_wire *answer;
 
-	rlog_put64(question, db->id);
-	rlog_put32(question + 8, size);
+	rlog_put64(question, r->db->id);
+	rlog_put32(question + 8, r->page_size);
 	rlog_put32(question + 12, WREP_STREAM_UNCHECKED);
 	for (size_t k = 0; k < count; k++)
-		rlog_put32(question + WREP_STREAM_PAGES_HEAD + k * 4, pgnos[k]);
-	answer = ask(round, i, WREP_STREAM_PAGES, question, WREP_STREAM_PAGES_HEAD + count * 4);
-	if (!answer || answer->type != WREP_STREAM_PAGES || answer->len != count * size)
+		rlog_put32(question + WREP_STREAM_PAGES_HEAD + k * 4, r->wanted[k]);
+	answer = ask(r->round, i, WREP_STREAM_PAGES, question, WREP_STREAM_PAGES_HEAD + count * 4);
+	if (!answer || answer->type != WREP_STREAM_PAGES || answer->len != count * r->page_size)
 		return NULL;
 	return answer->body;
 }
 
-const uint8_t *wrep_round_fetch(struct wrep_round *round, const struct wrep_db *db, uint32_t pgno,
+const uint8_t *wrep_round_fetch(struct wrep_round *round, struct wrep_db *db, uint32_t pgno,
 				uint32_t size, uint64_t hash)
 {
+	struct repair r = {.round = round,
+			   .db = db,
+			   .page_size = size,
+			   .wanted = {pgno},
+			   .wanted_count = 1};
+
 	for (unsigned i = 0; i < round->status.member_count; i++) {
-		const uint8_t *page = ask_pages(round, i, db, size, &pgno, 1);
+		const uint8_t *page = ask_pages(&r, i);
 
 		if (page && wrep_page_hash(pgno, page, size) == hash)
 			return page;
@@ -538,8 +544,7 @@ static int fetch_wanted(struct repair *r)
 		return taken_rc;
 	for (unsigned i = 0; i < r->round->status.member_count && r->wanted_count; i++) {
 		const size_t count = r->wanted_count;
-		const uint8_t *pages =
-			ask_pages(r->round, i, r->db, r->page_size, r->wanted, count);
+		const uint8_t *pages = ask_pages(r, i);
 
 		if (!pages)
 			continue;

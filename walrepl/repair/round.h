@@ -17,7 +17,7 @@ bool wrep_round_mend(struct wrep_round *round, struct wrep_db *db, bool retries)
 /* As wrep_round_new(), for a read on any thread. It gives each member a second. NULL also while another read has a round. */
 struct wrep_round *wrep_round_for_read(struct wrep *w);
 /* Asks the members for a page of `size` bytes that has `hash`. Returns it, until the round's next question; or NULL. */
-const uint8_t *wrep_round_fetch(struct wrep_round *round, const struct wrep_db *db, uint32_t pgno,
+const uint8_t *wrep_round_fetch(struct wrep_round *round, struct wrep_db *db, uint32_t pgno,
 				uint32_t size, uint64_t hash);
 
 /* Is it a database that this node cannot repair for a reason of its own? */

@@ -1,4 +1,4 @@
-"""A read that meets damage gets the right bytes. Some kernels turn every failed read into EIO, which SQLite calls "malformed"."""
+"""A read that meets damage gets the right bytes. On some kernels SQLite calls any failed read "malformed"."""
 
 import errno
 import mmap

@@ -73,8 +73,8 @@ def test_pages_leave_the_mappings_with_the_journal_of_a_killed_writer(workspace)
 
 
 def test_pages_have_left_when_a_reader_can_take_the_journal_for_a_living_writers(workspace, tmp_path_factory):
-    """SQLite takes SHARED first, and then asks who holds RESERVED. The writer exits, as if by another thread: the daemon
-    drops the pages of a killed one at its close."""
+    """SQLite takes SHARED first, and then asks who holds RESERVED. The writer exits, as if by another thread:
+    the daemon drops the pages of a killed one at its close."""
     hold = workspace.base / "hold"
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_fence')}", f"HOLD={hold}"]
     cluster = Cluster(workspace, options=["--election-timeout", "3000"], prefixes=[prefix, (), ()]).start()
