@@ -28,7 +28,9 @@ static uint64_t oldest_known(const struct wrep_db *db) REQUIRES(db->lock)
 
 struct wrep_superseded *wrep_held_history(struct wrep_db *db)
 {
-	return has_hashes(db) && !db->state.plain ? &wrep_db_extra(db)->superseded : NULL;
+	const bool is_needed = has_hashes(db) && (!db->state.plain || db->opens);
+
+	return is_needed ? &wrep_db_extra(db)->superseded : NULL;
 }
 
 void wrep_held_retire(struct wrep_db *db)
