@@ -29,6 +29,8 @@ DEFINES = [
     "-DSQLITE_ENABLE_COLUMN_METADATA",
     "-DSQLITE_ENABLE_FTS5",
     "-DSQLITE_ENABLE_RTREE",
+    # for tests/cluster/sqlite/test_rbu.py
+    "-DSQLITE_ENABLE_RBU",
 ]
 LIBRARIES = ["-lpthread", "-ldl", "-lm"]
 LIMIT = 300

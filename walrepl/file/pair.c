@@ -521,6 +521,81 @@ int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, s
 	return rc || !wrep_file_is_database(f) ? rc : bring_database(f->db, to, op);
 }
 
+/* ---- RBU --------------------------------------------------------------------------------------- */
+
+static int refuse_update(const struct wrep_db *db, const char *why)
+{
+	wrep_logf(db->w, 'W', "refused an RBU update or vacuum: %s database=%s", why, db->name);
+	return -EBUSY;
+}
+
+/* Starts the commit of the -oal. 0: the rename is an ordinary one; WREP_AGAIN; -errno. */
+static int commit_update(struct wrep_db *db, const struct side *oal, struct wrep_op *op)
+	REQUIRES(db->lock)
+{
+	struct wrep_op *step;
+	int rc;
+
+	if (db->pending)
+		return wrep_wait_decided(op, db);
+	if (!wrep_db_holds_database(db) || db->local.wal_mode)
+		return 0;
+	rc = admit_commit(db, op);
+	if (rc)
+		return rc;
+	/* RBU relies on its SHARED lock, which keeps out no writer of another node. */
+	if (db->state.index > oal->db->id && !db->state.is_copy)
+		return refuse_update(db, "the database has changed meanwhile; start it again");
+	if (db->opens && !wrep_hold_is_exclusive(wrep_hold_of(db->w, op->tid, db->files[WREP_DB])))
+		return wrep_wait_is_late(op)
+			       ? refuse_update(db, "close the other connections on this node")
+			       : wrep_wait_closed(op, db, 0);
+	if (db->txn.kind || wrep_db_is_fenced(db) || has_own_transactions(db))
+		return wrep_wait_is_late(op) ? refuse_update(db, "it is being written; try again")
+					     : wrep_wait_change(op, NULL, 0, 5);
+	step = step_new(db->w, "", op);
+	rc = step_result(step, wrep_recast_update(db, &oal->content, step));
+	if (rc == WREP_AGAIN)
+		op->notes.joins_id = db->id; /* a failure ends the request */
+	if (rc == -EBADMSG)
+		return refuse_update(db, "the -oal does not fit the database; start it again");
+	return rc == -EILSEQ ? check_again(db, op) : rc;
+}
+
+static int play_oal(struct wrep_db *db, struct side *oal, struct wrep_op *op)
+{
+	int rc = wrep_commit_data_first(oal->db, NULL, op);
+
+	if (!rc)
+		rc = inspect(oal, WREP_WAL, op);
+	if (!rc && oal->lags)
+		rc = catch_up(oal->db, op);
+	if (!rc && oal->content.fd >= 0) {
+		pthread_mutex_lock(&db->lock);
+		rc = commit_update(db, oal, op);
+		wrep_txn_unlock(db);
+	}
+	wrep_input_close(&oal->content);
+	return rc;
+}
+
+int wrep_pair_before_rename(struct wrep *w, const char *from, const char *to, struct wrep_op *op)
+{
+	struct side oal = {.content.fd = -1};
+	enum wrep_kind kind;
+	struct wrep_db *db = op->notes.joins_id ? NULL : base_of(w, to, &kind);
+	const size_t len = db ? strlen(to) - strlen("-wal") : 0;
+	int rc = 0;
+
+	if (db && kind == WREP_WAL && !strncmp(from, to, len) && !strcmp(from + len, "-oal"))
+		oal.db = wrep_db_by_name(w, from);
+	if (oal.db)
+		rc = play_oal(db, &oal, op);
+	wrep_db_unref(oal.db);
+	wrep_db_unref(db);
+	return rc;
+}
+
 /* ---- joining ----------------------------------------------------------------------------------- */
 
 static bool is_candidate(const struct wrep_db *db) REQUIRES(db->lock)

@@ -170,6 +170,10 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 		rc = wrep_pair_before_replace(w, from, op);
 	if (!rc && flags != RENAME_NOREPLACE)
 		rc = wrep_pair_before_replace(w, to, op);
+	if (!rc && !flags)
+		rc = wrep_pair_before_rename(w, from, to, op);
+	if (!rc && op->notes.joins_id)
+		return wrep_unlink(w, from, op);
 	if (!rc)
 		rc = prepare_pair(w, from, to, op);
 	if (!rc && flags == RENAME_EXCHANGE)

@@ -30,6 +30,7 @@ struct wal {
 	struct wrep_wal_header header;
 	uint32_t count;	     /* of the frames that count: up to the last one that commits, */
 	uint32_t page_count; /* which says this */
+	bool keeps_journal;  /* its page 1 names a rollback journal, as in a -wal that RBU has built */
 };
 
 /* Go through the valid frames, at most `max` of them: count them, and write them into `o`, unless it is NULL. */
@@ -53,6 +54,8 @@ static int go_through(struct wal *w, uint32_t max, struct wrep_overlay *o, int b
 			break;
 		}
 		memcpy(sum, f.sum, sizeof sum);
+		if (f.pgno == 1)
+			w->keeps_journal = !wrep_page1_is_wal(page);
 		if (f.page_count) {
 			w->count = i + 1;
 			w->page_count = f.page_count;
@@ -130,7 +133,7 @@ static int is_foreign(const struct wal *w, struct wrep_overlay *o, int db_fd, bo
 	if (page_size != w->header.page_size)
 		return page_size_counts;
 	if (!wrep_page1_is_wal(head))
-		return true;
+		return !w->keeps_journal;
 	AUTO_FREE uint8_t *last = malloc(page_size);
 
 	if (!last)

@@ -2,12 +2,14 @@
 #include "txn/recast.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
 #include "db/files.h"
 #include "delegation/delegation.h"
 #include "pages/playback.h"
 #include "txn/abort.h"
+#include "txn/base_pages.h"
 #include "txn/commit.h"
 #include "txn/sender.h"
 #include "txn/shape.h"
@@ -16,14 +18,14 @@
 #include "txn/unjournaled.h"
 
 /* Begins a transaction that keeps the file's time. Its overlay keeps the descriptor open. */
-static int begin(struct wrep_db *db) REQUIRES(db->lock)
+static int begin(struct wrep_db *db, enum wrep_txn_kind kind) REQUIRES(db->lock)
 {
 	struct stat st;
 	int rc = wrep_db_pin(db, false);
 
 	if (rc)
 		return rc;
-	rc = fstat(db->files[WREP_DB]->fd, &st) < 0 ? -errno : wrep_txn_begin(db, WREP_TXN_PLAIN);
+	rc = fstat(db->files[WREP_DB]->fd, &st) < 0 ? -errno : wrep_txn_begin(db, kind);
 	if (!rc) {
 		db->writing->mtime = st.st_mtim;
 		wrep_overlay_touch(db->overlay);
@@ -45,7 +47,7 @@ static int if_read(struct wrep_db *db, int verdict) REQUIRES(db->lock)
 
 int wrep_recast_is_image(struct wrep_db *db)
 {
-	int rc = begin(db);
+	int rc = begin(db, WREP_TXN_PLAIN);
 
 	if (rc)
 		return rc;
@@ -56,7 +58,7 @@ int wrep_recast_is_image(struct wrep_db *db)
 
 int wrep_recast_as_regular(struct wrep_db *db, struct wrep_op *op)
 {
-	const int rc = db->txn.kind ? 0 : begin(db);
+	const int rc = db->txn.kind ? 0 : begin(db, WREP_TXN_PLAIN);
 
 	if (rc)
 		return rc;
@@ -70,7 +72,7 @@ int wrep_recast_as_regular(struct wrep_db *db, struct wrep_op *op)
 
 int wrep_recast_as_database(struct wrep_db *db, struct wrep_op *op)
 {
-	const int rc = begin(db);
+	const int rc = begin(db, WREP_TXN_PLAIN);
 
 	if (rc)
 		return rc;
@@ -113,7 +115,7 @@ static int play(struct wrep_db *db, const struct wrep_input *journal, const stru
 int wrep_recast_play(struct wrep_db *db, const struct wrep_input *journal,
 		     const struct wrep_input *wal, struct wrep_op *op)
 {
-	int rc = begin(db);
+	int rc = begin(db, WREP_TXN_PLAIN);
 
 	if (rc)
 		return rc;
@@ -127,6 +129,44 @@ int wrep_recast_play(struct wrep_db *db, const struct wrep_input *journal,
 	db->txn.joins = wrep_overlay_size(db->overlay) || db->state.is_unqueried;
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
 	return wrep_unjournaled_submit(db, op);
+}
+
+/* Plays the -wal into the overlay. -EBADMSG unless that raises the change counter, by which connections notice a commit. */
+static int play_update(struct wrep_db *db, const struct wrep_input *wal) REQUIRES(db->lock)
+{
+	struct wrep_base_header before, after;
+	const int rc = play(db, &(struct wrep_input){.fd = -1}, wal);
+
+	if (rc)
+		return rc;
+	if (wrep_base_header(db, false, &before) <= 0 || wrep_base_header(db, true, &after) <= 0)
+		return -EIO;
+	return (int32_t)(after.counter - before.counter) > 0 ? 0 : -EBADMSG;
+}
+
+int wrep_recast_update(struct wrep_db *db, const struct wrep_input *wal, struct wrep_op *op)
+{
+	/* Where no lock keeps readers from the overlay, opens wait as they do for a copy. */
+	int rc = begin(db, db->opens ? WREP_TXN_UNJOURNALED : WREP_TXN_COPY);
+	struct wrep_commit *c;
+
+	if (rc)
+		return rc;
+	rc = if_read(db, play_update(db, wal));
+	c = rc ? NULL : malloc(sizeof *c);
+	if (c) {
+		*c = (struct wrep_commit){.op = op,
+					  .refused = wrep_txn_abort_refused,
+					  .mode = WREP_COMMIT_ROLLBACK,
+					  .trigger = WREP_TRIGGER_SYNC,
+					  .copy.has_orphans = true};
+		rc = wrep_commit_overlay(db, c);
+	} else if (!rc) {
+		rc = -ENOMEM;
+	}
+	if (rc < 0)
+		wrep_txn_drop(db, WREP_TXN_IDLE);
+	return rc;
 }
 
 bool wrep_recast_refused_copy(struct wrep_commit *c)
