@@ -604,7 +604,7 @@ static bool is_candidate(const struct wrep_db *db) REQUIRES(db->lock)
 	       rlog_format_needed(db->w->log) >= RLOG_FORMAT_NAMES;
 }
 
-enum header { HEADER_OTHER, HEADER_DATABASE, HEADER_UNCHECKED };
+enum header { HEADER_OTHER, HEADER_BLANK, HEADER_DATABASE, HEADER_UNCHECKED };
 
 /* Does the pinned file begin like a database? The read is checked against the page's hash, or by the overlay. */
 static enum header read_header(struct wrep_db *db) REQUIRES(db->lock)
@@ -621,10 +621,13 @@ static enum header read_header(struct wrep_db *db) REQUIRES(db->lock)
 			  : rlog_read_some(fd, page, size, 0);
 	if (got < 0 || (hash && !db->overlay && hash != wrep_page_hash(1, page, size)))
 		return HEADER_UNCHECKED;
-	if (got < WREP_MAGIC_BYTES ||
-	    wrep_first_bytes(page, WREP_MAGIC_BYTES, 0) != WREP_CONTENT_DATABASE)
+	if (got < WREP_MAGIC_BYTES)
 		return HEADER_OTHER;
-	return HEADER_DATABASE;
+	const enum wrep_content content = wrep_first_bytes(page, WREP_MAGIC_BYTES, 0);
+
+	if (content == WREP_CONTENT_ZEROS)
+		return HEADER_BLANK;
+	return content == WREP_CONTENT_DATABASE ? HEADER_DATABASE : HEADER_OTHER;
 }
 
 /* Is it a regular file that begins like a database? A file without usable hashes is read unchecked, so that no open of a busy file
@@ -872,12 +875,15 @@ bool wrep_pair_told(struct wrep *w, const struct rlog_note *note)
 	return true;
 }
 
-/* Removes a new database's side files that hold no transaction. SQLite overlooks empty ones and the -shm. */
-static int clear_sides(struct wrep_db *db, struct wrep_op *op)
+/* Removes a new database's side files that hold no transaction. SQLite overlooks empty ones and the -shm.
+ * `is_rolled_back`: the -journal has been played, and has emptied the database. */
+static int clear_sides(struct wrep_db *db, bool is_rolled_back, struct wrep_op *op)
 {
 	struct sides all;
 	int rc = sides_open(&all, db->w, db->name, op);
 
+	if (is_rolled_back)
+		wrep_input_close(&all.of[JOURNAL].content);
 	if (!rc && !all.is_barred && !has_transaction(&all)) {
 		rc = wrep_writers_may_go_on(db->w) ? sides_await(&all, op) : -EROFS;
 		if (!rc)
@@ -901,6 +907,15 @@ static bool is_empty(struct wrep_db *db)
 	return !db->state.sum.page_count && !wrep_db_is_plain(db) && db->life == WREP_LIVE;
 }
 
+/* Does the thread's process hold SQLite's EXCLUSIVE lock, as it does when it opens a hot journal for the rollback? */
+static bool is_locked_by(struct wrep_db *db, pid_t tid)
+{
+	LOCK_SCOPE(db->lock);
+
+	return db->files[WREP_DB] &&
+	       wrep_hold_is_exclusive(wrep_hold_of(db->w, tid, db->files[WREP_DB]));
+}
+
 /* Does SQLite open this side file of `db`? Its open of the database does not tell if it is read-only, as that of `cp -a` is, or
  * lacks O_NOFOLLOW, as before version 3.31. */
 static bool sqlite_opens_side(struct wrep_db *db, enum wrep_kind kind, int flags, pid_t tid)
@@ -915,13 +930,14 @@ static bool sqlite_opens_side(struct wrep_db *db, enum wrep_kind kind, int flags
 }
 
 /* Creates an empty -journal in place of a played one, because SQLite opens a journal that it found hot without O_CREAT. */
-static void replace_journal(struct wrep_db *db)
+static void replace_journal(struct wrep_db *db, bool rolls_back)
 {
 	char name[WREP_FILE_NAME_SIZE];
 	struct stat st;
 	LOCK_SCOPE(db->lock);
 
-	if (!wrep_db_holds_database(db) || !is_settled(db) || fstat(db->files[WREP_DB]->fd, &st))
+	if ((rolls_back ? wrep_db_is_plain(db) : !wrep_db_holds_database(db)) || !is_settled(db) ||
+	    fstat(db->files[WREP_DB]->fd, &st))
 		return;
 	wrep_db_backing_name(db, WREP_JOURNAL, name);
 	AUTO_CLOSE const int fd =
@@ -933,7 +949,7 @@ static void replace_journal(struct wrep_db *db)
 
 /* As may_join(), where a wrong "no" would give SQLite a replicated side file. SQLite may have read a sound header from the page
  * cache, whatever the backing file shows. */
-static enum header check_header(struct wrep_db *db)
+static enum header check_any_header(struct wrep_db *db)
 {
 	enum header header;
 	LOCK_SCOPE(db->lock);
@@ -945,6 +961,13 @@ static enum header check_header(struct wrep_db *db)
 	header = read_header(db);
 	wrep_db_unpin(db);
 	return header;
+}
+
+static enum header check_header(struct wrep_db *db)
+{
+	const enum header header = check_any_header(db);
+
+	return header == HEADER_BLANK ? HEADER_OTHER : header;
 }
 
 /* Refuses SQLite's open of the -wal of an empty database, which a copier just truncated. Other programs lock from byte 0. */
@@ -959,17 +982,36 @@ static int admit_truncated(struct wrep_db *db, enum wrep_kind kind, pid_t tid)
 	return refuse(db, "wait until its copy has ended");
 }
 
+/* May the side file hold a transaction? 1, 0 or WREP_AGAIN. A damaged or unreadable file may. */
+static int may_hold_transaction(struct wrep_db *db, enum wrep_kind kind, struct wrep_op *op)
+{
+	struct side side = {.db = db, .content.fd = -1};
+	const int rc = inspect(&side, kind, op);
+	const bool may = side.content.fd >= 0 || (rc && rc != -EPERM);
+
+	wrep_input_close(&side.content);
+	return rc == WREP_AGAIN ? rc : may;
+}
+
 /* Joins the pair when SQLite opens the replicated file `side`, which it must never get: it would commit into it. */
 static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum wrep_kind kind,
 				struct wrep_op *op)
 {
-	const enum header header = check_header(db);
-	const bool joins = header == HEADER_DATABASE;
+	const enum header header = check_any_header(db);
+	const bool rolls_back = kind == WREP_JOURNAL && is_locked_by(db, op->tid);
+	bool joins = header == HEADER_DATABASE;
 	int rc;
 
 	if (header == HEADER_UNCHECKED)
 		return for_sqlite(await_header(db, op));
-	rc = joins ? join(db, op) : is_empty(db) ? clear_sides(db, op) : 0;
+	/* A database's first transaction may spill other pages before it writes page 1. */
+	if (header == HEADER_BLANK && kind == WREP_JOURNAL) {
+		rc = may_hold_transaction(side, kind, op);
+		if (rc == WREP_AGAIN)
+			return rc;
+		joins = rc;
+	}
+	rc = joins ? join(db, op) : is_empty(db) ? clear_sides(db, rolls_back, op) : 0;
 	if (rc)
 		return for_sqlite(rc);
 	if (!wrep_db_is_removed(side) && wrep_side_is_taken(db->w, db->name, kind))
@@ -978,7 +1020,7 @@ static int open_side_for_sqlite(struct wrep_db *db, struct wrep_db *side, enum w
 	if (wrep_unqueried_report(db, op))
 		return WREP_AGAIN;
 	if (kind == WREP_JOURNAL)
-		replace_journal(db);
+		replace_journal(db, rolls_back);
 	return -ESTALE; /* the kernel looks the name up again */
 }
 
@@ -1080,17 +1122,6 @@ int wrep_pair_before_unlink(struct wrep_db *db, const char *name, struct wrep_op
 	return wrep_previous_may_have_writer(w, base, op->tid) ? refuse_previous(w, name, base) : 0;
 }
 
-/* May the side file hold a transaction? 1, 0 or WREP_AGAIN. A damaged or unreadable file may. */
-static int may_hold_transaction(struct wrep_db *db, enum wrep_kind kind, struct wrep_op *op)
-{
-	struct side side = {.db = db, .content.fd = -1};
-	const int rc = inspect(&side, kind, op);
-	const bool may = side.content.fd >= 0 || (rc && rc != -EPERM);
-
-	wrep_input_close(&side.content);
-	return rc == WREP_AGAIN ? rc : may;
-}
-
 /* Refuses a copier with SQLite's flags that overwrites a side file: its next open would play that into the old database. */
 static int admit_overwrite(const struct wrep_write *w)
 {
@@ -1176,5 +1207,5 @@ int wrep_pair_before_write(const struct wrep_write *w)
 		return header == HEADER_DATABASE ? join(db, w->op) : await_header(db, w->op);
 	if (w->off || !wrep_any_side_is_taken(db->w, db->name))
 		return 0;
-	return is_empty(db) && begins_database(w) ? clear_sides(db, w->op) : 0;
+	return is_empty(db) && begins_database(w) ? clear_sides(db, false, w->op) : 0;
 }
