@@ -30,7 +30,7 @@ struct wal {
 	struct wrep_wal_header header;
 	uint32_t count;	     /* of the frames that count: up to the last one that commits, */
 	uint32_t page_count; /* which says this */
-	bool keeps_journal;  /* its page 1 names a rollback journal, as in a -wal that RBU has built */
+	bool keeps_journal;  /* its page 1 names a rollback journal: RBU has built it */
 };
 
 /* Go through the valid frames, at most `max` of them: count them, and write them into `o`, unless it is NULL. */

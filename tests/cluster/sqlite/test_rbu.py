@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness import PATIENCE, TOP, Cluster, Connection, Workspace, sql, sql_file, until
+from harness import PATIENCE, TOP, Cluster, Connection, Node, Workspace, sql, sql_file, until
 
 OK, BUSY, IOERR, DONE = 0, 5, 10, 101
 FILL = """CREATE TABLE t(id INTEGER PRIMARY KEY, x, pad); CREATE INDEX i ON t(x);
@@ -170,3 +170,15 @@ def test_job_that_was_suspended_in_its_checkpoint_can_be_copied_in(shared_cluste
         shutil.copy(path, leader.mnt)
     assert Job(kind, leader.path(db)).step().close() == DONE
     check_everywhere(shared_cluster, db, AFTER[kind])
+
+
+def test_vacuum_beside_a_connection_of_its_node_changes_nothing(workspace):
+    node = Node(workspace, "n1", options=["--commit-timeout", "1"]).start().wait_settled()
+    prepare(node.path("a.db"))
+    with Connection(node, "a.db") as connection:
+        before = connection.value(STATE)
+        assert Job("vacuum", node.path("a.db")).step().close() == IOERR
+        assert "close the other connections on this node" in node.log_text()
+        assert connection.value(STATE) == before
+    assert Job("vacuum", node.path("a.db")).step().close() == DONE
+    assert sql(node, "a.db", STATE) == AFTER["vacuum"]
