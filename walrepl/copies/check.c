@@ -4,6 +4,9 @@
  * application. Then it compares rows with indexes and constraints. If it calls a placeholder there (connection.h), each table is
  * checked by itself, and a table that calls one is checked without its indexes and CHECK constraints.
  *
+ * Only the walk judges the file format, and so proves damage. The rest is the opinion of this SQLite: another version may compute
+ * another value for an index or a constraint, and another engine may have another syntax.
+ *
  * SQLite can check nothing of an encrypted database. But a plain one whose page 1 is damaged can look like one. So all other
  * pages have to look like ciphertext too (sqlite/cipher.h).
  */
@@ -16,14 +19,29 @@
 #include "scope.h"
 #include "sqlite/cipher.h"
 
+#define PAGE_FINDING "*** in database " /* begins the result of the walk */
+
 struct check {
 	sqlite3 *db;
 	char *problem;
-	unsigned unchecked; /* tables; `problem` names the first */
+	unsigned unchecked; /* tables; `problem` names the first, */
+	bool has_objection; /* or else SQLite's first objection */
 };
 
-/* Runs `pragma` on one table, or on all for NULL. Returns as wrep_check_database(), but only an error has a line. */
-static int run(const struct check *c, const char *pragma, const char *table)
+/* Notes what this SQLite objects to. The user learns of that rather than of a part that needs the application. */
+static int note_objection(struct check *c, const char *text)
+{
+	if (!c->has_objection)
+		snprintf(c->problem, WREP_PROBLEM_SIZE,
+			 "SQLite %s reports \"%.300s\", which is damage only if the application's "
+			 "own version or engine agrees",
+			 sqlite3_libversion(), text);
+	c->has_objection = true;
+	return WREP_CHECKED_IN_PART;
+}
+
+/* Runs `pragma` on one table, or on all for NULL. Returns as wrep_check_database(), but a placeholder's call gets no line. */
+static int run(struct check *c, const char *pragma, const char *table)
 {
 	char answer[WREP_PROBLEM_SIZE] = "";
 	char *sql = sqlite3_mprintf(table ? "PRAGMA %s(%Q)" : "PRAGMA %s(1)", pragma, table);
@@ -33,12 +51,17 @@ static int run(const struct check *c, const char *pragma, const char *table)
 		return wrep_connection_fail(NULL, SQLITE_NOMEM, c->problem);
 	rc = wrep_connection_ask(c->db, sql, answer, sizeof(answer));
 	sqlite3_free(sql);
-	if ((rc == SQLITE_OK || rc == SQLITE_ERROR) && wrep_connection_lacked(c->db))
-		return WREP_CHECKED_IN_PART;
-	if (rc != SQLITE_OK)
+	/* An expression may fail with these, or may not compile. */
+	const bool is_refused = (rc & 0xff) == SQLITE_ERROR || rc == SQLITE_TOOBIG;
+
+	if (rc != SQLITE_OK && !is_refused)
 		return wrep_connection_fail(c->db, rc, c->problem);
+	if (wrep_connection_lacked(c->db))
+		return WREP_CHECKED_IN_PART;
 	if (!strcmp(answer, "ok"))
 		return 0;
+	if (strncmp(answer, PAGE_FINDING, strlen(PAGE_FINDING)) != 0)
+		return note_objection(c, is_refused ? sqlite3_errmsg(c->db) : answer);
 	memcpy(c->problem, answer, sizeof(answer));
 	return -EUCLEAN;
 }
@@ -49,7 +72,7 @@ static int check_table(struct check *c, const char *table)
 
 	if (rv != WREP_CHECKED_IN_PART)
 		return rv;
-	if (!c->unchecked++)
+	if (!c->unchecked++ && !c->has_objection)
 		snprintf(c->problem, WREP_PROBLEM_SIZE,
 			 "the table %.200s needs the application's %.200s", table,
 			 wrep_connection_lacked(c->db));
@@ -62,7 +85,7 @@ static int check_table(struct check *c, const char *table)
 /* Counts a virtual table as unchecked: this SQLite has no extensions. It checks the ordinary tables that hold its data. */
 static int note_virtual_table(struct check *c, const char *table)
 {
-	if (!c->unchecked++)
+	if (!c->unchecked++ && !c->has_objection)
 		snprintf(c->problem, WREP_PROBLEM_SIZE,
 			 "the virtual table %.200s needs its extension", table);
 	return 0;
@@ -137,13 +160,19 @@ int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE])
 
 	if (!rv)
 		rv = wrep_raw_open(&raw, c.db, problem);
-	if (raw) {
+	if (raw && !raw->is_dialect) {
 		snprintf(problem, WREP_PROBLEM_SIZE,
 			 "its header names a file format that SQLite cannot read");
 		rv = raw->is_foreign ? WREP_CHECKED_IN_PART : check_ciphertext(raw, problem);
 		wrep_raw_close(raw);
 		sqlite3_close(c.db);
 		return rv;
+	}
+	if (raw) {
+		rv = note_objection(&c, sqlite3_errmsg(c.db));
+		/* SQLite then passes over such definitions. A check of all pages would call theirs unused. */
+		sqlite3_exec(c.db, "PRAGMA writable_schema=ON", NULL, NULL, NULL);
+		wrep_raw_close(raw);
 	}
 	if (!rv)
 		rv = run(&c, "integrity_check", NULL);
@@ -152,9 +181,9 @@ int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE])
 	if (!rv)
 		rv = each_table(&c, TABLES " AND rootpage = 0", note_virtual_table);
 	sqlite3_close(c.db);
-	if (rv || !c.unchecked)
+	if (rv || !(c.unchecked || c.has_objection))
 		return rv;
-	if (c.unchecked > 1) {
+	if (c.unchecked > 1 && !c.has_objection) {
 		const size_t len = strlen(problem);
 
 		snprintf(problem + len, WREP_PROBLEM_SIZE - len, " (the first of %u such tables)",

@@ -5,7 +5,7 @@
  * itself, and after some times the rest is copied without letting go.
  *
  * SQLite's own copy would change bytes of the header that may be ciphertext. So an encrypted database is copied page by page, as
- * it is stored (raw.h).
+ * it is stored (raw.h), and so is one whose schema this SQLite cannot parse.
  */
 #include "copies.h"
 

@@ -41,10 +41,29 @@ static sqlite3_file *wal_of(sqlite3 *db, const uint8_t *header)
 }
 
 // NOLINTBEGIN(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
+/* 1, 0 or -ENOMEM. */
+static int is_encrypted(const struct wrep_raw *r, const uint8_t *header)
+{
+	if (!wrep_cipher_header_has_room(header))
+		return 0;
+	AUTO_FREE uint8_t *page = malloc(r->page_size);
+
+	if (!page)
+		return -ENOMEM;
+	return !read_at(r->file, page, r->page_size, 0) &&
+	       wrep_cipher_page1_is_encrypted(page, r->page_size);
+}
+
+/* Has SQLite read the schema's pages, and failed with `rc` only because it does not understand a definition there? */
+static bool has_unknown_definition(sqlite3 *db, int rc)
+{
+	return rc == SQLITE_ERROR ||
+	       (rc == SQLITE_CORRUPT && strstr(sqlite3_errmsg(db), "malformed database schema"));
+}
+
 int wrep_raw_open(struct wrep_raw **out, sqlite3 *db, char problem[WREP_PROBLEM_SIZE])
 {
 	uint8_t header[WREP_DB_HEADER_BYTES];
-	AUTO_FREE uint8_t *page = NULL;
 	struct wrep_raw r = {.db = db};
 	int rc;
 
@@ -55,16 +74,18 @@ int wrep_raw_open(struct wrep_raw **out, sqlite3 *db, char problem[WREP_PROBLEM_
 	r.page_size = wrep_page1_page_size(header);
 	r.reserved_bytes = header[WREP_DB_RESERVED_AT];
 	r.is_foreign = is_unreadable(header);
-	if (!r.is_foreign && !wrep_cipher_header_has_room(header))
-		return 0;
-	page = malloc(r.page_size);
-	if (!page)
+	rc = r.is_foreign ? 0 : is_encrypted(&r, header);
+	if (rc < 0)
 		return wrep_connection_fail(NULL, SQLITE_NOMEM, problem);
-	if (!r.is_foreign && (read_at(r.file, page, r.page_size, 0) ||
-			      !wrep_cipher_page1_is_encrypted(page, r.page_size)))
-		return 0;
-	rc = r.is_foreign ? SQLITE_OK : sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL);
-	if (rc != SQLITE_OK)
+	if (rc) {
+		rc = sqlite3_exec(db, "PRAGMA schema_version", NULL, NULL, NULL);
+	} else if (!r.is_foreign) {
+		rc = wrep_connection_ask(db, "SELECT 1 FROM sqlite_schema LIMIT 0", NULL, 0);
+		if (rc == SQLITE_OK)
+			return 0;
+		r.is_dialect = has_unknown_definition(db, rc);
+	}
+	if (rc != SQLITE_OK && !r.is_dialect)
 		return wrep_connection_fail(db, rc, problem);
 	r.wal = wal_of(db, header);
 	*out = malloc(sizeof r);

@@ -4,8 +4,8 @@
  * only the header. Meanwhile this reader gets each page from the -wal or from the database file, through SQLite's own
  * descriptors: closing any other would end the process's locks.
  *
- * The same goes for a database in a foreign format (sqlite/formats.h). SQLite's SHARED lock stands in for its transaction, and
- * only the database file is read.
+ * The same goes for a schema in the dialect of another engine or version, and for a database in a foreign format
+ * (sqlite/formats.h). For the latter, SQLite's SHARED lock stands in for the transaction, and only the database file is read.
  */
 #ifndef WALREPL_COPIES_RAW_H
 #define WALREPL_COPIES_RAW_H
@@ -19,6 +19,7 @@ struct wrep_raw {
 	uint32_t page_count; /* from wrep_raw_begin() on */
 	uint8_t reserved_bytes;
 	bool is_foreign; /* and not encrypted */
+	bool is_dialect; /* neither of them; the connection's last error names the definition */
 	/* private */
 	sqlite3 *db;
 	sqlite3_file *file, *wal;	/* `wal` is NULL with a rollback journal */
@@ -26,7 +27,7 @@ struct wrep_raw {
 	uint32_t *newest;		/* by page number: 1 + its newest of these frames, or 0 */
 };
 
-/* Is the connection's database foreign, or encrypted with a plaintext header? Returns 0 if not, and then has run no statement.
+/* Is the connection's database foreign, in another dialect, or encrypted with a plaintext header? Returns 0 if not.
  * Returns 1 with `*out`, which holds no lock yet; or -errno with a line. The connection must outlast the reader. */
 int wrep_raw_open(struct wrep_raw **out, sqlite3 *db, char problem[WREP_PROBLEM_SIZE]);
 bool wrep_raw_is_in_wal_mode(const struct wrep_raw *r);

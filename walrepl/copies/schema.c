@@ -4,7 +4,9 @@
 #include "copies/connection.h"
 
 #define BUSY_MS 2000
-#define DEFINITIONS \
+/* With writable_schema, SQLite passes over definitions that it cannot parse. */
+#define DEFINITIONS                  \
+	"PRAGMA writable_schema=ON;" \
 	"SELECT sql FROM sqlite_schema WHERE name NOT GLOB 'sqlite_*'; PRAGMA user_version"
 
 static int add_row(void *sum, int count, char **values, char **names)

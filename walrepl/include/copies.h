@@ -62,8 +62,8 @@ typedef void wrep_progress_fn(void *ctx, uint64_t bytes);
 #define WREP_CHECKED_IN_PART 1
 
 /* SQLite's own check of the database at `path`. Returns 0 if it is sound. Every other result comes with a line:
- * WREP_CHECKED_IN_PART: no damage was found, but a part needs the application's collation, function, extension or key;
- * -EUCLEAN: it is damaged; another -errno: it could not be read. */
+ * WREP_CHECKED_IN_PART: only the application's SQLite, collation, function, extension or key can judge a part;
+ * -EUCLEAN: its pages violate the file format; another -errno: it could not be read. */
 int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE]);
 
 /* Make the file `to`, which is empty or missing, a copy of the database `from` as it is between two transactions.

@@ -371,8 +371,8 @@ bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const 
 	const int rv = wrep_check_database(fsd_name_path(to->dir_fd, to->name, full), problem);
 
 	if (rv == WREP_CHECKED_IN_PART)
-		fsd_complain("%s shows no damage, but was checked only in part: %s; run PRAGMA "
-			     "integrity_check in the application for the rest",
+		fsd_complain("%s was checked only in part: %s; run PRAGMA integrity_check in the "
+			     "application for the rest",
 			     path, problem);
 	else if (rv && done)
 		fsd_complain("%s was %s unchanged, but SQLite reports a problem: %s", path, done,

@@ -60,7 +60,7 @@ def test_database_that_needs_its_application_is_copied_with_a_note(workspace, no
         result = dqlitefs(*words)
         assert result.code == 0, result
         for i, ((_, lacked), line) in enumerate(zip(OWN, result.err.splitlines(), strict=True)):
-            assert f"own{i}.db shows no damage" in line and lacked in line
+            assert f"own{i}.db was checked only in part" in line and lacked in line
             with application(node.path(f"own{i}.db")) as db:
                 assert db.execute("SELECT count(*) FROM t").fetchall() == [(3,)]
                 assert db.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
@@ -73,18 +73,21 @@ def test_damage_is_found_beside_what_cannot_be_checked(workspace):
         "CREATE TABLE \"1'\"(x UNIQUE); INSERT INTO \"1'\" VALUES('plain');"
         "CREATE TABLE u(x CHECK(twice(x) > '')); INSERT INTO u VALUES('a')",
     )
-    for finding, damaged in (
-        ("page 3", sound[: 2 * PAGE] + bytes(PAGE) + sound[3 * PAGE:]),
-        ("missing from index", sound.replace(b"plain", b"plane", 1)),
-        ("NULL value in t.y", sound.replace(b"/*      */", b" NOT NULL ")),
+    torn = sound[: 2 * PAGE] + bytes(PAGE) + sound[3 * PAGE:]
+    for code, finding, content in (
+        (1, "page 3", torn),
+        (1, "page 3", torn.replace(b"TABLE u(x CHECK", b"TABLE u(x) NOVA")),
+        (0, "missing from index", sound.replace(b"plain", b"plane", 1)),
+        (0, "NULL value in t.y", sound.replace(b"/*      */", b" NOT NULL ")),
     ):
-        fails(finding, "restore", pack(workspace.base / "backup.tar", {"a.db": damaged}), "--check")
+        result = dqlitefs("restore", pack(workspace.base / "backup.tar", {"a.db": content}), "--check")
+        assert result.code == code and finding in result.err, result
 
 
 def test_damaged_database_keeps_no_other_file_from_being_restored(workspace, node):
     sound = make(workspace.base / "a.db", "CREATE TABLE t(x UNIQUE)")
     torn = {"cut.db": sound[:-PAGE], "odd.db": sound[:-1], "size.db": sound[:16] + b"\0\3" + sound[18:]}
-    schema = sound.replace(b"UNIQUE", b"((((((")
+    schema = sound[:100] + b"\xff" + sound[101:]  # the type of the schema's page
     file = pack(workspace.base / "backup.tar", {**torn, "schema.db": schema, "a.db": sound, "text": b"last"})
     for options in ([], ["--if-empty"]):
         empty(node.mnt)

@@ -64,7 +64,10 @@ def test_damaged_database_that_is_open_replaces_no_earlier_export(node, tmp_path
     with closing(sqlite3.connect(node.path(name), isolation_level=None)) as writer:
         writer.executescript("CREATE TABLE t(n); INSERT INTO t VALUES(7)")
         ok(PROGRAM, "export", node.mnt, tmp_path / "exported")
-        writer.executescript("PRAGMA writable_schema=ON; UPDATE sqlite_master SET sql = 'CREATE TABLE ('")
+    with open(node.path(name), "r+b") as file:
+        file.seek(100)
+        file.write(b"\xff")  # the type of the schema's page
+    with closing(sqlite3.connect(node.path(name))):
         result = run([PROGRAM, "export", node.mnt, tmp_path / "exported"])
     assert result.code == 1 and "malformed" in result.err, result
     assert sql_file(tmp_path / "exported" / name, "SELECT n FROM t") == "7"
