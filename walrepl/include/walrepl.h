@@ -474,6 +474,10 @@ int wrep_wal_index_spoil(int shm_fd);
 /* The bytes of a -shm that this sets to zero: `isInit` in both copies of the header. */
 #define WREP_WAL_INDEX_INIT_BYTE(copy) (12u + 48u * (copy))
 
+/* Makes both copies of a valid header with an unknown version. SQLite refuses that with SQLITE_CANTOPEN before it takes a lock. */
+#define WREP_WAL_INDEX_HEADERS_BYTES 96
+void wrep_wal_index_unusable(uint8_t out[static WREP_WAL_INDEX_HEADERS_BYTES]);
+
 /* Invalidates the wal-indexes of all revoked connections again. Call it periodically: a writer that was suspended within its
  * commit makes its wal-index valid without a request. [any thread, no lock held] */
 void wrep_spoil_revoked(struct wrep *w);

@@ -66,7 +66,7 @@ _Static_assert(sizeof(struct shm_header) == 48, "the layout of a wal-index heade
 _Static_assert(offsetof(struct shm_header, salt) == 32, "the layout of a wal-index header");
 
 /* As SQLite's walChecksumBytes() in native byte order. */
-static bool header_valid(const struct shm_header *h)
+static void header_checksum(const struct shm_header *h, uint32_t out[2])
 {
 	uint32_t words[offsetof(struct shm_header, checksum) / 4], s1 = 0, s2 = 0;
 
@@ -75,7 +75,16 @@ static bool header_valid(const struct shm_header *h)
 		s1 += words[i] + s2;
 		s2 += words[i + 1] + s1;
 	}
-	return h->is_init && h->checksum[0] == s1 && h->checksum[1] == s2;
+	out[0] = s1;
+	out[1] = s2;
+}
+
+static bool header_valid(const struct shm_header *h)
+{
+	uint32_t checksum[2];
+
+	header_checksum(h, checksum);
+	return h->is_init && memcmp(h->checksum, checksum, sizeof(checksum)) == 0;
 }
 
 static bool header_lags(const struct shm_header *h, uint32_t frames, const uint32_t salt[2])
@@ -190,6 +199,16 @@ bool wrep_wal_index_checkpoint_range(const struct wrep_wal_index_head *head, con
 	memcpy(&index, head->bytes, sizeof(index));
 	*out = (struct wrep_frame_range){index.backfill, index.backfill_attempted};
 	return memcmp(index.h[0].salt, salt, sizeof(index.h[0].salt)) == 0;
+}
+
+void wrep_wal_index_unusable(uint8_t out[static WREP_WAL_INDEX_HEADERS_BYTES])
+{
+	struct shm_header h = {.version = 0, .is_init = 1};
+
+	static_assert(2 * sizeof(h) == WREP_WAL_INDEX_HEADERS_BYTES);
+	header_checksum(&h, h.checksum);
+	memcpy(out, &h, sizeof(h));
+	memcpy(out + sizeof(h), &h, sizeof(h));
 }
 
 int wrep_wal_index_spoil(int shm_fd)
