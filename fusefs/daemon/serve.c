@@ -10,7 +10,7 @@
  *   2. Leadership goes to another node, so that the others do not wait for an election.
  *   3. The control socket closes, and applications' changes are refused.
  *   4. walrepl stops. The FUSE session still answers walrepl's own requests, and applications' reads.
- *   5. The visible mount goes, and all requests are refused.
+ *   5. Applications' descriptors get O_DIRECT (mount/numbers.h). The visible mount goes, and all requests are refused.
  *   6. walrepl closes, and the clone and the session go.
  *
  * The visible mount goes that late because of rollback journals. SQLite finds them by their path. A reader
@@ -55,6 +55,7 @@
 #include "daemon/starts.h"
 #include "daemon/wish.h"
 #include "mount/guard.h"
+#include "mount/numbers.h"
 #include "mount/place.h"
 #include "mount/status_socket.h"
 #include "node/log.h"
@@ -199,6 +200,8 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_handover_stop();
 	fsd_admission_restrict(fs, FSD_ADMITS_READING);
 	wrep_stop(fs->wrep);
+	if (fsd_app_opens(fs))
+		fsd_guard_bypass_cache(fs->guard, 0, true);
 	if (!fs->daemon->identity.is_tiebreaker)
 		fsd_place_detach(fs);
 	fsd_admission_restrict(fs, FSD_ADMITS_NONE);
@@ -290,6 +293,8 @@ int fsd_serve(struct fsd *fs, int control_fd)
 
 	if (fs->daemon->identity.is_tiebreaker)
 		fsd_guard_log_crashes();
+	if (fs->cluster_locks)
+		fsd_numbers_note_cluster_locks(fs->numbers);
 	start_threads(fs, &serving);
 	fsd_systemd_notify("READY=1");
 	while (!fsd_stop_is_asked(fs->stop)) {

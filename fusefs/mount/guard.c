@@ -59,19 +59,31 @@
 
 #define ANSWER_TIMEOUT_MS 5000
 #define PARENT_CHECK_MS 500
+#define BYPASS_TIMEOUT_S 2
 /* In a fork of a process with threads, ThreadSanitizer runs only the handlers of synchronous signals. */
 #define DEATH_SIGNAL SIGPIPE
 #define SOCKET 0 /* the guard's only descriptor, at first */
 
 /* The first byte of the daemon's messages to it. Others are an enum fsd_guarded, and come with the descriptor. */
-enum { CRASHING = 100, ABORT, STOPPED, PROBE };
+enum { CRASHING = 100, ABORT, STOPPED, PROBE, BYPASS, UNDO_BYPASS };
 
-/* Only PROBE, which comes with a descriptor, and its answer need more than `kind`. */
+/* Only PROBE and the bypasses, which come with a descriptor, and the answer to PROBE need more than `kind`. */
 struct message {
 	uint8_t kind;
 	int result;
 	uint64_t number, off;
 };
+
+/* Closes both ends of the pipe on which a bypass is reported, and waits for that report in between. */
+static void await_bypass(const int ends[2])
+{
+	struct pollfd pfd = {.fd = ends[0], .events = POLLIN};
+
+	close(ends[1]);
+	while (poll(&pfd, 1, BYPASS_TIMEOUT_S * 1000) < 0 && errno == EINTR)
+		;
+	close(ends[0]);
+}
 
 /* ---- in the guard ------------------------------------------------------------------------------ */
 
@@ -82,19 +94,44 @@ static int guarded[] =
 	{[FSD_GUARDED_MOUNT] = -1, [FSD_GUARDED_DEVICE] = -1, [FSD_GUARDED_SHM] = -1};
 static const struct fsd_numbers *numbers; /* in memory that it shares with the daemon */
 static pthread_mutex_t *parent_alive; /* shared too; robust, and held by the thread that forked */
+static struct fsd_bypass all_files;
+
+/* Calls fsd_bypass_cache() in a child, which closes its `report_fd` when that has returned. */
+static void start_bypass(uint64_t number, bool is_undone, int report_fd)
+{
+	struct fsd_bypass request = all_files;
+	sigset_t alarms;
+
+	if (_Fork())
+		return;
+	request.number = number;
+	request.is_undone = is_undone;
+	sigemptyset(&alarms);
+	sigaddset(&alarms, SIGALRM);
+	signal(SIGALRM, SIG_DFL);
+	sigprocmask(SIG_UNBLOCK, &alarms, NULL);
+	alarm(BYPASS_TIMEOUT_S);
+	fsd_bypass_cache(&request);
+	close(report_fd);
+	_exit(0);
+}
 
 /* 0 or -errno. */
 static int end_connection(void)
 {
-	int rv = 0;
+	int ends[2], rv = 0;
 
 	if (abort_fd < 0)
 		return 0;
+	if (!pipe2(ends, O_CLOEXEC)) {
+		start_bypass(0, false, ends[1]);
+		await_bypass(ends);
+	}
 	fsd_forget_databases(numbers, guarded[FSD_GUARDED_DEVICE]);
 	if (write(abort_fd, "1", 1) < 0)
 		rv = -errno;
 	fsd_forget_databases_end(numbers, guarded[FSD_GUARDED_DEVICE]);
-	fsd_forget_wal_indexes(guarded[FSD_GUARDED_SHM]);
+	fsd_forget_wal_indexes(numbers, guarded[FSD_GUARDED_SHM]);
 	return rv;
 }
 
@@ -184,12 +221,16 @@ static bool hold_until_dead(void)
 	int kind, fd;
 
 	while ((kind = next_message(&message, &fd)) >= 0 && kind != CRASHING && kind != STOPPED) {
-		if (kind == ABORT)
+		if (kind == ABORT) {
 			end_connection();
-		else if (kind == PROBE)
+		} else if (kind == PROBE) {
 			probe(&message, fd);
-		else
+		} else if (kind == BYPASS || kind == UNDO_BYPASS) {
+			start_bypass(message.number, kind == UNDO_BYPASS, fd);
+			close(fd);
+		} else {
 			guarded[kind] = fd;
+		}
 	}
 	return kind != STOPPED;
 }
@@ -245,6 +286,7 @@ static void guard_main(int socket)
 	daemon_fd = (int)syscall(SYS_pidfd_open, getppid(), 0);
 	look_different();
 	if (read(SOCKET, &connection, sizeof(connection)) == sizeof(connection)) {
+		all_files = (struct fsd_bypass){.device = connection, .daemon = getppid()};
 		abort_fd = fsd_kernel_open_abort(connection);
 		answer = abort_fd < 0 ? abort_fd : 0;
 		dead = write(SOCKET, &answer, sizeof(answer)) != sizeof(answer) ||
@@ -451,6 +493,23 @@ int fsd_guard_has_page(struct fsd_guard *guard, int fd, uint64_t off)
 			return -EPIPE;
 	} while (message.number != guard->probes);
 	return message.result;
+}
+
+void fsd_guard_bypass_cache(struct fsd_guard *guard, uint64_t number, bool on)
+{
+	int ends[2];
+
+	if (pipe2(ends, O_CLOEXEC))
+		return;
+	/* After a failure nobody has the pipe, so the wait ends at once. */
+	send_with(guard, &(struct message){.kind = on ? BYPASS : UNDO_BYPASS, .number = number},
+		  ends[1]);
+	await_bypass(ends);
+}
+
+bool fsd_guard_has_thread(const struct fsd_guard *guard, pid_t tid)
+{
+	return tid && getsid(tid) == guard->pid;
 }
 
 void fsd_guard_abort(struct fsd_guard *guard)

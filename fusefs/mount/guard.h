@@ -10,12 +10,13 @@
  * connection, never to a later one under the same number, and has no effect once the connection is
  * gone. The mount it keeps until the daemon is gone (guard.c says why).
  *
- * Then it makes the kernel forget the databases (numbers.h), however the daemon ended.
+ * However the daemon ended, the guard makes all descriptors bypass the cache, and the kernel forget the databases (numbers.h).
  */
 #ifndef FUSEFS_GUARD_H
 #define FUSEFS_GUARD_H
 
 #include <stdint.h>
+#include <sys/types.h>
 #include "node/log.h"
 
 #define FSD_GUARD_NAME "fsd-guard" /* of the process */
@@ -52,6 +53,15 @@ int fsd_guard_hold(struct fsd_guard *guard, enum fsd_guarded what, int fd);
  * thread of the process can allocate memory. In the daemon that is a deadlock, so a child of the guard looks.
  * [one thread at a time, which the mount does not wait for] */
 int fsd_guard_has_page(struct fsd_guard *guard, int fd, uint64_t off);
+
+/* Makes the applications' descriptors of the file with that number (0: of all files) bypass the kernel's cache, or use it
+ * again. numbers.h says why. A child of the guard does that, because it can get stuck; this call then gives up after two seconds.
+ * [any thread that serves no request] */
+void fsd_guard_bypass_cache(struct fsd_guard *guard, uint64_t number, bool on);
+
+/* Does that thread belong to the guard or its children? Their close of an application's handle is not the application's.
+ * [any thread] */
+bool fsd_guard_has_thread(const struct fsd_guard *guard, pid_t tid);
 
 /* Abort the connection, and make the kernel forget the databases: now. [any thread] */
 void fsd_guard_abort(struct fsd_guard *guard);

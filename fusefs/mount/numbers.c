@@ -8,16 +8,21 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <linux/fuse.h>
 #include <stdatomic.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 #include "node/process.h"
+#include "scope.h"
 #include "walrepl.h"
 
 #define TICK_NS 100
@@ -29,6 +34,7 @@
 struct fsd_numbers {
 	uint64_t first;
 	_Atomic uint64_t databases, others; /* so many have been given */
+	_Atomic bool has_cluster_locks;
 	_Atomic int shm_slots_used;
 	_Atomic uint64_t shms[SHM_SLOTS];
 };
@@ -70,6 +76,11 @@ int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number)
 	if (atomic_load(&n->shm_slots_used) <= slot)
 		atomic_store(&n->shm_slots_used, slot + 1);
 	return 0;
+}
+
+void fsd_numbers_note_cluster_locks(struct fsd_numbers *n)
+{
+	atomic_store(&n->has_cluster_locks, true);
 }
 
 /* What is in a slot. False: neither this one nor any later one was used. */
@@ -179,6 +190,22 @@ int fsd_forget_cached_wal_index(int device, uint64_t number)
 	return 0;
 }
 
+/* Ends the wal-index of inode `number` in the kernel's cache, as end_wal_index() does in a backing file. 0 or -errno. */
+static int end_cached_wal_index(const struct fsd_numbers *numbers, int device, uint64_t number)
+{
+	struct {
+		struct fuse_out_header header;
+		struct fuse_notify_store_out store;
+		uint8_t bytes[WREP_WAL_INDEX_HEADERS_BYTES];
+	} message = {.header = {.len = sizeof(message), .error = FUSE_NOTIFY_STORE},
+		     .store = {.nodeid = number, .size = sizeof(message.bytes)}};
+
+	if (!atomic_load(&numbers->has_cluster_locks))
+		return fsd_forget_cached_wal_index(device, number);
+	wrep_wal_index_unusable(message.bytes);
+	return write(device, &message, sizeof(message)) < 0 ? fsd_notify_result(device, -errno) : 0;
+}
+
 /* Drops the databases and then the cached -shm files. `*begun` counts those that any process has begun to drop. */
 static void forget_rest(const struct fsd_numbers *numbers, int device, _Atomic uint64_t *begun)
 {
@@ -192,7 +219,7 @@ static void forget_rest(const struct fsd_numbers *numbers, int device, _Atomic u
 		if (next < databases)
 			rv = fsd_forget_inode(device, first + next);
 		else if (numbers_get_shm(numbers, next - databases, &shm))
-			rv = shm ? fsd_forget_cached_wal_index(device, shm) : 0;
+			rv = shm ? end_cached_wal_index(numbers, device, shm) : 0;
 		else
 			return;
 	}
@@ -243,34 +270,105 @@ void fsd_forget_databases_end(const struct fsd_numbers *numbers, int device)
 	forget_rest(numbers, device, &begun);
 }
 
-/* Invalidates the wal-index of `name` in `dir`, which is a -shm or a directory of such. */
-static void forget_in(int dir, const char *name, bool is_dir)
-{
-	int fd = openat(dir, name, (is_dir ? O_RDONLY : O_RDWR) | O_CLOEXEC | O_NOFOLLOW);
+typedef void entry_visitor(int dir, const struct dirent64 *entry, const void *arg);
 
-	if (fd < 0)
-		return;
-	if (is_dir)
-		fsd_forget_wal_indexes(fd);
-	else
-		wrep_wal_index_spoil(fd);
-	close(fd);
-}
-
-void fsd_forget_wal_indexes(int dir)
+/* Visits the entries of the directory `path` below `parent`. Unlike opendir(3), it allocates nothing. */
+static void visit_entries(int parent, const char *path, entry_visitor *visit, const void *arg)
 {
-	_Alignas(struct dirent64) char entries[2048];
+	alignas(struct dirent64) char entries[2048];
 	const struct dirent64 *entry;
-	/* `dir` may only stand for the directory (O_PATH), as the descriptor of a new mount does. */
-	int names = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	const int dir = openat(parent, path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 	ssize_t len;
 
-	while ((len = getdents64(names, entries, sizeof(entries))) > 0) {
+	if (dir < 0)
+		return;
+	while ((len = getdents64(dir, entries, sizeof(entries))) > 0) {
 		for (ssize_t at = 0; at < len; at += entry->d_reclen) {
 			entry = (const void *)(entries + at);
 			if (strcmp(entry->d_name, ".") && strcmp(entry->d_name, ".."))
-				forget_in(dir, entry->d_name, entry->d_type == DT_DIR);
+				visit(dir, entry, arg);
 		}
 	}
-	close(names);
+	close(dir);
+}
+
+/* Ends the wal-index of `entry`, which is a -shm or a directory of such. */
+static void end_wal_index(int dir, const struct dirent64 *entry, const void *arg)
+{
+	const struct fsd_numbers *numbers = arg;
+	uint8_t headers[WREP_WAL_INDEX_HEADERS_BYTES];
+
+	if (entry->d_type == DT_DIR) {
+		visit_entries(dir, entry->d_name, end_wal_index, numbers);
+		return;
+	}
+	AUTO_CLOSE const int fd = openat(dir, entry->d_name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+
+	if (fd < 0 || wrep_wal_index_spoil(fd) != 1 || !atomic_load(&numbers->has_cluster_locks))
+		return;
+	wrep_wal_index_unusable(headers);
+	if (pwrite(fd, headers, sizeof(headers), 0) != sizeof(headers))
+		wrep_wal_index_spoil(fd);
+}
+
+void fsd_forget_wal_indexes(const struct fsd_numbers *numbers, int dir)
+{
+	visit_entries(dir, ".", end_wal_index, numbers);
+}
+
+/* ---- descriptors that bypass the kernel's cache ------------------------------------------------- */
+
+struct bypassing {
+	const struct fsd_bypass *request;
+	int pidfd; /* of the process whose descriptors are visited */
+};
+
+/* Asks no file system: it may be dead or hung. */
+static bool is_concerned(const struct fsd_bypass *request, int dir, const char *name)
+{
+	struct statx about;
+
+	return !statx(dir, name, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT | AT_EMPTY_PATH,
+		      STATX_TYPE | STATX_INO, &about) &&
+	       !about.stx_dev_major && about.stx_dev_minor == request->device &&
+	       S_ISREG(about.stx_mode) &&
+	       (!request->number || (about.stx_ino & ~FSD_LOST_ITS_NAME) == request->number);
+}
+
+static void bypass_descriptor(int dir, const struct dirent64 *entry, const void *arg)
+{
+	const struct bypassing *b = arg;
+
+	if (!is_concerned(b->request, dir, entry->d_name))
+		return;
+	const int copy =
+		(int)syscall(SYS_pidfd_getfd, b->pidfd, strtol(entry->d_name, NULL, 10), 0);
+
+	/* The process may have given the descriptor's number to another file meanwhile. */
+	if (copy < 0 || !is_concerned(b->request, copy, ""))
+		return;
+	const int flags = fcntl(copy, F_GETFL);
+
+	if (flags >= 0)
+		fcntl(copy, F_SETFL, b->request->is_undone ? flags & ~O_DIRECT : flags | O_DIRECT);
+}
+
+static void bypass_process(int proc, const struct dirent64 *entry, const void *arg)
+{
+	const struct fsd_bypass *request = arg;
+	const long pid = strtol(entry->d_name, NULL, 10);
+	char path[NAME_MAX + sizeof("/fd")];
+
+	if (pid <= 0 || pid == request->daemon || pid == getpid())
+		return;
+	AUTO_CLOSE const int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
+
+	memcpy(stpcpy(path, entry->d_name), "/fd", sizeof("/fd"));
+	if (pidfd >= 0)
+		visit_entries(proc, path, bypass_descriptor, &(struct bypassing){request, pidfd});
+}
+
+void fsd_bypass_cache(const struct fsd_bypass *request)
+{
+	visit_entries(AT_FDCWD, "/proc", bypass_process, request);
 }

@@ -13,6 +13,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 /* The number of a database whose name has gone, or is another one's, while somebody has it open. The kernel goes on to ask
  * for its attributes when it is asked for those of the name (ops/lookup.c). SQLite does that before it makes a journal, and
@@ -37,6 +38,9 @@ uint64_t fsd_numbers_place(uint64_t number);
 /* Records an open -shm without passthrough, for the guard: `slot` is the descriptor of its backing file, and
  * `number` is 0 when it is closed. 0, or -EMFILE beyond a million. [one thread at a time] */
 int fsd_numbers_set_shm(struct fsd_numbers *n, int slot, uint64_t number);
+
+/* Records for the guard that the kernel forwards lock calls, so that they all fail once the mount has ended. [any thread] */
+void fsd_numbers_note_cluster_locks(struct fsd_numbers *n);
 
 /* ---- emptying the kernel's cache of a mount that has ended -------------------------------------- */
 
@@ -80,11 +84,36 @@ int fsd_expire_name(int device, uint64_t parent, const char *name);
 int fsd_drop_name(int device, uint64_t parent, const char *name);
 
 /* Invalidates the wal-index in each -shm below `dir`, the directory of their backing files. In WAL
- * mode SQLite goes on using its own cache for as long as the wal-index is valid. */
-void fsd_forget_wal_indexes(int dir);
+ * mode SQLite goes on using its own cache for as long as the wal-index is valid.
+ *
+ * With cluster locks it gets an unusable header instead. To recover an invalid one, SQLite needs a lock, and it takes every
+ * failed lock call on a -shm for another connection's lock. Its application would try again forever. */
+void fsd_forget_wal_indexes(const struct fsd_numbers *numbers, int dir);
 
 /* Invalidates the wal-index of inode `number` in the kernel's cache, where it is without passthrough.
  * fsd_forget_databases() does so for all that are open. 0 or -errno; -ENOENT: the kernel does not know the inode. */
 int fsd_forget_cached_wal_index(int device, uint64_t number);
+
+/* ---- descriptors that bypass the kernel's cache ------------------------------------------------- */
+
+/* Where FUSE reads through iomap, as in Linux 7.3, a read through the page cache turns every error into EIO. SQLite reports
+ * that as a damaged database, and it makes no other call in the middle of a statement. A direct read keeps its error. So the
+ * applications' descriptors get O_DIRECT before their reads begin to fail.
+ *
+ * Nothing else reaches a running statement. The kernel asks for attributes only before a read beyond its size. A smaller size
+ * would give a concurrent read the end of the file, which SQLite takes for zeros.
+ */
+
+struct fsd_bypass {
+	uint64_t number; /* of the file; 0: all files of the mount */
+	unsigned device; /* the minor number of the mount */
+	pid_t daemon;	 /* its descriptors stay as they are */
+	bool is_undone;	 /* clear the flag: the handles stay valid after all */
+};
+
+/* Sets O_DIRECT on each descriptor of the file, in every process that the caller may trace. It can wait for a process that is
+ * in execve(2). The caller must exit afterwards: it is left with copies of the descriptors, whose close waits for the mount.
+ * Safe to call in the fork of a process with threads. */
+void fsd_bypass_cache(const struct fsd_bypass *request);
 
 #endif
