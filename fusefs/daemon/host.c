@@ -36,6 +36,7 @@
 #include "locks.h"
 #include "monitor/missed.h"
 #include "mount/clone.h"
+#include "mount/guard.h"
 #include "mount/locks.h"
 #include "mount/locktrace.h"
 #include "mount/lost_commits.h"
@@ -143,6 +144,19 @@ static void report(const char *what, const char *name, int rv)
 				strerror(-rv));
 }
 
+static void bypass_cache(void *ctx, struct wrep_file *file, bool on)
+{
+	struct fsd *fs = ctx;
+	struct fsd_inode *inode = fsd_inode_find(fs, fsd_inode_number(fs, file));
+
+	if (!inode)
+		return;
+	if ((inode->opens[false] || inode->opens[true]) &&
+	    (on || wrep_file_validity(file) != WREP_HANDLES_REVOKED))
+		fsd_guard_bypass_cache(fs->guard, inode->id, on);
+	fsd_inode_unref(fs, inode);
+}
+
 static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len)
 {
 	struct fsd *fs = ctx;
@@ -150,6 +164,9 @@ static void invalidate(void *ctx, struct wrep_file *file, uint64_t off, uint64_t
 	/* Before the clone is there, nothing is in the kernel's cache. It has never seen a file without a number. */
 	if (!fsd_clone_is_there(fs->clone) || !atomic_load(wrep_file_host_data(file)))
 		return;
+	if (!len && wrep_file_validity(file) == WREP_HANDLES_REVOKED &&
+	    !wrep_file_is_ordinary(file))
+		bypass_cache(fs, file, true);
 	if (!len)
 		fsd_cache_drop(fs, file);
 	else
@@ -526,6 +543,7 @@ static void contested(void *ctx)
 const struct wrep_host fsd_host_calls = {
 	.mounted_open = mounted_open,
 	.invalidate = invalidate,
+	.bypass_cache = bypass_cache,
 	.settle = settle,
 	.read_cached = read_cached,
 	.spoil_cached = spoil_cached,

@@ -632,6 +632,28 @@ void wrep_db_settled(struct wrep_db *db)
 	wrep_db_forget_files(db);
 }
 
+bool wrep_db_bypass_cache(struct wrep_db *db, bool on)
+{
+	const struct wrep_config *config = &db->w->config;
+	struct wrep_file *files[2] = {};
+
+	pthread_mutex_lock(&db->lock);
+	const bool applies = config->host.bypass_cache && db->opens && !wrep_db_is_plain(db) &&
+			     (!on || (!db->txn.kind && !db->pending));
+
+	if (applies) {
+		files[0] = wrep_db_file(db, WREP_DB);
+		files[1] = wrep_db_file(db, WREP_WAL);
+	}
+	pthread_mutex_unlock(&db->lock);
+	for (size_t i = 0; i < 2; i++) {
+		if (files[i])
+			config->host.bypass_cache(config->host_ctx, files[i], on);
+		wrep_file_unref(files[i]);
+	}
+	return applies;
+}
+
 /* ---- removed files ------------------------------------------------------------------------------ */
 
 #define LINGER_MS 5000
@@ -647,6 +669,12 @@ bool wrep_db_revoke_removed(struct wrep_db *db)
 {
 	struct wrep_file *f = NULL;
 
+	pthread_mutex_lock(&db->lock);
+	const bool is_readable = wrep_db_is_removed_and_readable(db);
+
+	pthread_mutex_unlock(&db->lock);
+	if (is_readable)
+		wrep_db_bypass_cache(db, true);
 	pthread_mutex_lock(&db->lock);
 	if (wrep_db_is_removed_and_readable(db)) {
 		f = wrep_db_file(db, WREP_DB);

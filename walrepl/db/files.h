@@ -83,6 +83,11 @@ bool wrep_db_is_removed_and_readable(const struct wrep_db *db) REQUIRES(db->lock
 /* Makes reads fail if wrep_db_is_removed_and_readable(), and returns whether it did. No lock held. [applier] */
 bool wrep_db_revoke_removed(struct wrep_db *db);
 
+/* Precedes a revocation, so that no read is on its way through the kernel's cache when reads begin to fail: as struct wrep_host's
+ * `bypass_cache`. If it has returned true and no revocation follows, call it again without `on`.
+ * It takes a moment, in which a writer could commit. So it does nothing beside a transaction. [applier; no lock held] */
+bool wrep_db_bypass_cache(struct wrep_db *db, bool on);
+
 /* The kernel looks a name up in one request, and opens the file in another. A regular file or link that is removed in between
  * *lingers*: its descriptor stays open, so the call goes on with the file that it has found, as on a local disk.
  *

@@ -86,8 +86,15 @@ static int take_from_all(struct wrep_db *db, struct wrep_former *old)
 
 int wrep_former_give_up(struct wrep_db *db, struct wrep_former *old)
 {
-	int rc = take_from_all(db, old);
+	pthread_mutex_lock(&db->lock);
+	const bool goes_on = wrep_former_goes_on(db);
 
+	pthread_mutex_unlock(&db->lock);
+	const bool bypasses = !goes_on && wrep_db_bypass_cache(db, true);
+	const int rc = take_from_all(db, old);
+
+	if (bypasses && (rc || old->goes_on))
+		wrep_db_bypass_cache(db, false);
 	if (rc)
 		return rc;
 	invalidate(db->w, old->files[WREP_DB]);

@@ -848,6 +848,7 @@ static void retire(struct wrep_db *db, const char *cause)
 	struct wrep_file *file[2];
 	struct wrep_parts *parts;
 
+	wrep_db_bypass_cache(db, true);
 	pthread_mutex_lock(&db->lock);
 	if (db->opens)
 		wrep_logf(w, 'W',

@@ -136,6 +136,7 @@ static int renew(struct wrep_db *db, struct wrep_file *old) REQUIRES(db->lock)
 
 static bool revoke_handles(struct wrep_db *db, bool if_shown)
 {
+	const bool bypasses = wrep_db_bypass_cache(db, true);
 	struct wrep *w = db->w;
 	struct wrep_file *old[2];
 	char name[WREP_NAME_MAX + 16];
@@ -147,6 +148,8 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 	if (db->pending || db->life == WREP_RETIRED ||
 	    (db->life == WREP_REMOVED && (!if_shown || db->names.removal_applied))) {
 		pthread_mutex_unlock(&db->lock);
+		if (bypasses)
+			wrep_db_bypass_cache(db, false);
 		return false;
 	}
 	wrep_txn_lose(db);
