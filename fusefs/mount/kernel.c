@@ -20,12 +20,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
-#include <sys/mman.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 #include "mount/fuse.h"
 #include "mount/syscalls.h"
 #include "raftlog.h"
+#include "scope.h"
 
 #define ENABLE_URING "/sys/module/fuse/parameters/enable_uring"
 #define FUSECTL_MAGIC 0x65735543 /* fs/fuse/control.c */
@@ -73,7 +73,7 @@ static int mount_detached(const char *type, const char *const *options, unsigned
 	return rv;
 }
 
-/* Say that passthrough is wanted, and try it. 0 or -errno. */
+/* Say that passthrough is wanted, and try it with a file like those of a -shm: newer kernels refuse a memfd. 0 or -errno. */
 static int try_passthrough(int device, uint64_t unique, uint32_t minor)
 {
 	const struct init_answer answer = {
@@ -86,15 +86,17 @@ static int try_passthrough(int device, uint64_t unique, uint32_t minor)
 		.flags2 = INIT_PASSTHROUGH >> 32,
 		.max_stack_depth = 1,
 	};
-	struct backing_map map = {.fd = memfd_create("dqlitefs-probe", MFD_CLOEXEC)};
-	int rv = 0;
+	char errmsg[FSD_ERRMSG_SIZE];
+	AUTO_CLOSE const int tmpfs = fsd_kernel_tmpfs(errmsg);
 
-	if (map.fd < 0 || write(device, &answer, sizeof(answer)) != sizeof(answer) ||
-	    ioctl(device, IOC_BACKING_OPEN, &map) < 0)
-		rv = -errno;
-	if (map.fd >= 0)
-		close(map.fd);
-	return rv;
+	if (tmpfs < 0)
+		return tmpfs;
+	AUTO_CLOSE const int file = openat(tmpfs, "probe", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+
+	if (file < 0 || write(device, &answer, sizeof(answer)) != sizeof(answer) ||
+	    ioctl(device, IOC_BACKING_OPEN, &(struct backing_map){.fd = file}) < 0)
+		return -errno;
+	return 0;
 }
 
 /* The flags of the INIT request that a new FUSE mount brings; `*passthrough` gets 0 or -errno. */
