@@ -18,12 +18,15 @@
 #include <poll.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/sysinfo.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 #include "mount/fuse.h"
 #include "mount/syscalls.h"
+#include "node/text.h"
 #include "raftlog.h"
 #include "scope.h"
 
@@ -209,10 +212,37 @@ static int check_libfuse_uring(char why[RLOG_ERRMSG_SIZE])
 	return -EOPNOTSUPP;
 }
 
+/* The number of processors in the kernel's list, such as "0-3,8", or -errno. A container may fake the list in its /sys. */
+static long count_possible_processors(void)
+{
+	AUTO_CLOSE const int fd =
+		fsd_kernel_open_in("sysfs", "devices/system/cpu/possible", O_RDONLY);
+	AUTO_FREE char *list = NULL;
+	long count = fd < 0 ? fd : fsd_text_read(fd, 4096, &list);
+
+	for (char *next = list; next; next = *next == ',' ? next + 1 : NULL) {
+		const long first = strtol(next, &next, 10);
+
+		count += 1 + (*next == '-' ? strtol(next + 1, &next, 10) - first : 0);
+	}
+	return count;
+}
+
+bool fsd_kernel_gets_all_queues(void)
+{
+	return get_nprocs_conf() == count_possible_processors();
+}
+
 int fsd_kernel_uring_check(char why[RLOG_ERRMSG_SIZE])
 {
 	const int rv = check_libfuse_uring(why);
 
+	if (!rv && !access(ENABLE_URING, F_OK) && !fsd_kernel_gets_all_queues()) {
+		snprintf(why, RLOG_ERRMSG_SIZE,
+			 "not every possible processor would get a queue; use glibc 2.36 or newer, "
+			 "and allow mounts of sysfs");
+		return -EOPNOTSUPP;
+	}
 	if (rv || is_uring_enabled() || !access(ENABLE_URING, W_OK))
 		return rv;
 	snprintf(why, RLOG_ERRMSG_SIZE, "%s",

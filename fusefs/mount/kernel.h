@@ -22,6 +22,10 @@ int fsd_kernel_uring_check(char why[RLOG_ERRMSG_SIZE]);
  * it on. `*use` gets the answer; 0, or -errno with one line when FSD_USE_ON was asked for and cannot be. */
 int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE]);
 
+/* Will libfuse make a queue for each possible processor? Once INIT has agreed on io_uring, the kernel holds every request
+ * back until it has them all, but glibc 2.34 counts only the processors that are present. */
+bool fsd_kernel_gets_all_queues(void);
+
 /* A directory on a tmpfs of our own, mounted nowhere: it goes with the process. A descriptor, or
  * -errno with one line. */
 int fsd_kernel_tmpfs(char errmsg[FSD_ERRMSG_SIZE]);

@@ -162,7 +162,7 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 	rv = fsd_session_start(fs, errmsg);
 	if (rv)
 		return rv;
-	rv = fs->uring ? fsd_transport_await(aside, fsd_session_device(fs->session)) : 0;
+	rv = fs->uring ? fsd_transport_await(aside) : 0;
 	if (rv)
 		return fsd_fail(errmsg, rv,
 				"FUSE over io_uring did not start (%s): mount with --fuse-uring=off",

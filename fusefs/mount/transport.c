@@ -1,22 +1,21 @@
-/* Once INIT has agreed on io_uring, the kernel holds every request back until each possible processor has a queue. Nothing limits
- * that wait, and libfuse may have made too few queues: glibc 2.34 counts only the processors that are present.
+/* Once INIT has agreed on io_uring, the kernel holds every request back until each queue is registered. Nothing limits that
+ * wait, and a security module may refuse the registrations.
  *
- * The kernel gives io_uring up for a connection when the registration of a queue's entry fails, and then uses /dev/fuse
- * (fuse_uring_cmd() in fs/fuse/dev_uring.c). So a registration without buffers is the way back.
+ * There is no safe way back to /dev/fuse. A bad registration ends the kernel's wait, but if the queues have become ready
+ * meanwhile, Linux 7.3 continues to send requests to them and refuses every reply.
  */
 #include "mount/transport.h"
 
 #include <errno.h>
-#include <liburing.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/vfs.h>
 #include <time.h>
 
-#define READY_S 3
-#define FALLBACK_S 20  /* the machine may only be slow */
-#define CMD_REGISTER 1 /* FUSE_IO_URING_CMD_REGISTER of linux/fuse.h */
+#define READY_S 23
+
+static _Atomic bool has_request;
 
 /* Any answer will do. Frees `path`. */
 static void *ask(void *path)
@@ -38,22 +37,12 @@ static int join_within(pthread_t thread, time_t seconds)
 	return -pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, &until);
 }
 
-static void give_up_uring(int device_fd)
+void fsd_transport_note_request(void)
 {
-	struct io_uring_sqe *sqe;
-	struct io_uring ring;
-
-	if (io_uring_queue_init(1, &ring, IORING_SETUP_SQE128))
-		return;
-	sqe = io_uring_get_sqe(&ring); /* a new ring's entries are zeros */
-	sqe->opcode = IORING_OP_URING_CMD;
-	sqe->fd = device_fd;
-	sqe->cmd_op = CMD_REGISTER;
-	io_uring_submit(&ring);
-	io_uring_queue_exit(&ring);
+	has_request = true;
 }
 
-int fsd_transport_await(const char *path, int device_fd)
+int fsd_transport_await(const char *path)
 {
 	char *copy = strdup(path); /* the thread may outlive this call */
 	pthread_t thread;
@@ -65,9 +54,8 @@ int fsd_transport_await(const char *path, int device_fd)
 	}
 	if (!join_within(thread, READY_S))
 		return 0;
-	give_up_uring(device_fd);
-	rv = join_within(thread, FALLBACK_S);
-	if (rv)
-		pthread_detach(thread);
-	return rv;
+	if (has_request) /* only the answer is late, which needs the data disk */
+		return -pthread_join(thread, NULL);
+	pthread_detach(thread);
+	return -ETIMEDOUT;
 }

@@ -33,7 +33,9 @@
 #include "core/name_cache.h"
 #include "core/shm.h"
 #include "core/signals.h"
+#include "mount/kernel.h"
 #include "mount/session.h"
+#include "mount/transport.h"
 #include "ops/announce.h"
 #include "ops/readers.h"
 #include "peer_disks.h"
@@ -60,7 +62,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	fuse_unset_feature_flag(conn, FUSE_CAP_SPLICE_READ);
 	if (!fs->cluster_locks)
 		fuse_unset_feature_flag(conn, FUSE_CAP_POSIX_LOCKS);
-	if (!fs->uring)
+	if (!fs->uring || !fsd_kernel_gets_all_queues())
 		fuse_unset_feature_flag(conn, FUSE_CAP_OVER_IO_URING);
 	fsd_cache_init(conn);
 	fsd_readers_init(fsd_op_locked_read);
@@ -86,6 +88,7 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 {
 	struct statvfs st;
 
+	fsd_transport_note_request();
 	if (fstatvfs(fsd_of(req)->data_fd, &st)) {
 		fuse_reply_err(req, errno);
 		return;

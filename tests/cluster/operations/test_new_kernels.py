@@ -1,6 +1,7 @@
 """What newer kernels refuse, count or limit. Each test runs on any kernel; tests/places repeats them on the newest."""
 
 import json
+import os
 
 import pytest
 from harness import PROGRAM, Node, run, sql
@@ -35,3 +36,11 @@ def check_serves_by_the_best_paths(node):
 
 def test_node_keeps_its_paths_if_passthrough_refuses_a_memfd(node_with):
     check_serves_by_the_best_paths(node_with(no_memfd=""))
+
+
+@pytest.mark.parametrize("seconds", [4, pytest.param(25, marks=pytest.mark.soak)])
+def test_node_keeps_its_paths_if_the_disk_delays_the_first_request(node_with, tmp_path, seconds):
+    node = node_with(statfs_s=seconds)
+    os.statvfs(node.mnt)  # the first request, unless the daemon has made one
+    assert not (tmp_path / "statfs_s").exists()
+    check_serves_by_the_best_paths(node)

@@ -18,6 +18,7 @@ def test_node_falls_back_if_a_processor_gets_no_queue(workspace, tmp_path_factor
     assert sql(node, "a.db", SCRIPT, busy_ms=5000).split() == ["wal", "7"]
     assert node.status()["paths"]["fuse"] == "/dev/fuse"
     assert "FUSE over io_uring did not become ready" in node.log_text()
+    assert "would get a queue" in run([*prefix, PROGRAM, "doctor", "--data", node.data]).out
     node.stop()
 
 
