@@ -14,6 +14,10 @@
 /* No completion is dropped when the queue overflows, and a waiting socket occupies no worker thread. */
 #define FEATURES (IORING_FEAT_NODROP | IORING_FEAT_FAST_POLL)
 
+/* Since Linux 6.15; Debian 12's liburing lacks them. */
+#define FEAT_NO_IOWAIT (1U << 17)
+#define ENTER_NO_IOWAIT (1U << 7)
+
 struct rlog_uring {
 	struct io_uring ring;
 	unsigned queued; /* entries that are not submitted yet */
@@ -210,12 +214,27 @@ void rlog_uring_submit(struct rlog_uring *u)
 	u->queued = 0;
 }
 
+/* Submits, and waits for one completion. A receive is always in flight, so Linux would count all idle time as iowait.
+ * liburing 2.3 cannot pass the flag against that, so this publishes the entries itself. Their count, or -errno. */
+static int submit_and_wait(struct io_uring *ring, struct __kernel_timespec *ts)
+{
+	struct io_uring_getevents_arg arg = {.ts = (uintptr_t)ts};
+	struct io_uring_cqe *cqe;
+
+	if (!(ring->features & FEAT_NO_IOWAIT))
+		return io_uring_submit_and_wait_timeout(ring, &cqe, 1, ts, NULL);
+	ring->sq.sqe_head = ring->sq.sqe_tail;
+	io_uring_smp_store_release(ring->sq.ktail, ring->sq.sqe_tail);
+	return io_uring_enter2((unsigned)ring->ring_fd, io_uring_sq_ready(ring), 1,
+			       IORING_ENTER_GETEVENTS | IORING_ENTER_EXT_ARG | ENTER_NO_IOWAIT,
+			       (void *)&arg, sizeof arg);
+}
+
 int rlog_uring_enter(struct rlog_uring *u, int wait_ms)
 {
 	struct __kernel_timespec ts = {.tv_sec = wait_ms / 1000,
 				       .tv_nsec = (long long)(wait_ms % 1000) * 1000000};
-	struct io_uring_cqe *cqe;
-	const int rv = io_uring_submit_and_wait_timeout(&u->ring, &cqe, 1, &ts, NULL);
+	const int rv = submit_and_wait(&u->ring, &ts);
 
 	u->queued = 0;
 	if (rv < 0 && rv != -ETIME && rv != -EINTR && rv != -EAGAIN && rv != -EBUSY)

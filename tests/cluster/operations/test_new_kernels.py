@@ -2,13 +2,18 @@
 
 import json
 import os
+import re
+from pathlib import Path
 
 import pytest
-from harness import PROGRAM, Node, run, sql
+from harness import PROGRAM, Node, run, sql, until
 from preloads import preloaded
 
 DEFAULTS = ["--fuse-uring=auto", "--io-uring=auto", "--passthrough=auto"]
 SCRIPT = "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(7); SELECT a FROM t"
+# It has request timeouts, and a flag against iowait.
+IS_6_15 = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 15)
+IO_URING_ENTER, ENTER_GETEVENTS, ENTER_NO_IOWAIT = "426", 1 << 0, 1 << 7
 
 
 @pytest.fixture
@@ -44,3 +49,24 @@ def test_node_keeps_its_paths_if_the_disk_delays_the_first_request(node_with, tm
     os.statvfs(node.mnt)  # the first request, unless the daemon has made one
     assert not (tmp_path / "statfs_s").exists()
     check_serves_by_the_best_paths(node)
+
+
+def test_no_thread_of_an_idle_node_sleeps_as_iowait(workspace):
+    """The kernel counts iowait only for a whole processor, so this looks at each thread's system call."""
+    node = Node(workspace, "n1", options=DEFAULTS).start()
+    assert sql(node, "a.db", SCRIPT, busy_ms=5000).split() == ["wal", "7"]
+    paths, flags = node.status()["paths"], {}
+    rings = (paths["log"] == "io_uring") + (paths["fuse"] == "io_uring") * os.sysconf("SC_NPROCESSORS_CONF")
+
+    def has_seen_each_ring_wait():
+        for path in Path(f"/proc/{node.process.pid}/task").glob("*/syscall"):
+            try:
+                call = path.read_text().split()
+            except (FileNotFoundError, ProcessLookupError):
+                continue
+            if call[0] == IO_URING_ENTER and int(call[3], 16) and int(call[4], 16) & ENTER_GETEVENTS:
+                flags[path] = int(call[4], 16)
+        return len(flags) >= rings
+
+    until("a thread waits in each ring", has_seen_each_ring_wait)
+    assert [bool(one & ENTER_NO_IOWAIT) for one in flags.values()] == [IS_6_15] * rings
