@@ -6,12 +6,17 @@
 #include <sys/param.h>
 #include "core/handle.h"
 #include "guarded.h"
+#include "mount/kernel.h"
+#include "node/log.h"
 #include "node/process.h"
 #include "scope.h"
 
 #define PATIENCE_STEP_MS 50U
 #define PATIENCE_MAX_MS 1000U
 #define EARLY_INTERRUPTS 256
+#define LAST_ATTEMPT_S 5U /* is left of the kernel's request timeout when a wait ends */
+
+static _Atomic unsigned request_timeout_s; /* or 0 */
 
 static struct {
 	pthread_mutex_t lock; /* a leaf */
@@ -20,6 +25,21 @@ static struct {
 	uint64_t early[EARLY_INTERRUPTS] GUARDED_BY(lock);
 	unsigned early_count GUARDED_BY(lock);
 } listeners = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+void fsd_signals_init(struct fuse_conn_info *conn)
+{
+	request_timeout_s = fsd_kernel_request_timeout_s();
+#if FUSE_VERSION >= 318
+	conn->request_timeout = (uint16_t)request_timeout_s;
+#endif
+}
+
+/* Would the kernel soon abort the whole connection for this request? */
+static bool is_overdue(const struct fsd_pend *pend)
+{
+	return request_timeout_s && rlog_clock_ms() - pend->request.arrived_ms >=
+					    1000ULL * (request_timeout_s - LAST_ATTEMPT_S);
+}
 
 void fsd_signals_interrupt(uint64_t unique)
 {
@@ -63,6 +83,8 @@ static void adjust_patience(struct fsd_handle *handle, int result)
 
 int fsd_signals_end(struct fsd_pend *pend, int result)
 {
+	static struct fsd_log_limit limit;
+
 	if (!pend->flock.listens)
 		return result;
 	pend->flock.listens = false;
@@ -72,6 +94,15 @@ int fsd_signals_end(struct fsd_pend *pend, int result)
 	}
 	if (pend->flock.has_ended_wait && (result == -EROFS || result == -ESTALE))
 		result = -EINTR; /* those are the results of a last attempt */
+	if (result == -EINTR && is_overdue(pend)) {
+		result = -ENOLCK;
+		fsd_log_limited(
+			&limit, 'W',
+			"a lock call fails with ENOLCK, because the kernel would abort the "
+			"mount if it waited longer: set the sysctls fs.fuse.*_request_timeout "
+			"to 0, and mount again timeout_s=%u thread=%d",
+			request_timeout_s, pend->tid);
+	}
 	adjust_patience(pend->handle, result);
 	return result;
 }
@@ -93,7 +124,7 @@ bool fsd_signals_has(struct fsd_pend *pend)
 	if (!pend->flock.listens ||
 	    rlog_clock_ms() < pend->request.arrived_ms + pend->handle->lock_patience_ms)
 		return fsd_process_has_fatal_signal(pend->tid);
-	if (is_interrupted(pend))
+	if (is_interrupted(pend) || is_overdue(pend))
 		pend->flock.has_ended_wait = true;
 	return pend->flock.has_ended_wait;
 }

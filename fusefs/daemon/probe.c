@@ -142,12 +142,27 @@ static void probe_fusectl(struct fsd_findings *f)
 				 "fusectl is mounted read-only");
 }
 
+/* Adds a finding if the kernel limits the time for a request. */
+static void probe_request_timeout(struct fsd_findings *f)
+{
+	static const char cost[] = "a lock call that waits so long fails with ENOLCK, and any "
+				   "other request that takes so long aborts the mount";
+	static const char remedy[] = "set the sysctls fs.fuse.default_request_timeout and "
+				     "fs.fuse.max_request_timeout to 0";
+	const unsigned seconds = fsd_kernel_request_timeout_s();
+
+	if (seconds)
+		fsd_findings_add(f, "request_timeout", limited(cost, remedy),
+				 "the kernel allows a FUSE request %u seconds", seconds);
+}
+
 void fsd_probe_needs(struct fsd_findings *f, struct fsd_fuse_support *fuse)
 {
 	probe_system(f);
 	probe_fuse(f, fuse);
 	if (fuse->works)
 		probe_fusectl(f);
+	probe_request_timeout(f);
 }
 
 /* ---- capabilities (node/privileges.c lists what each is for) ------------------------------------- */

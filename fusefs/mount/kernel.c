@@ -21,6 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/param.h>
 #include <sys/sysinfo.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -32,6 +33,7 @@
 
 #define ENABLE_URING "/sys/module/fuse/parameters/enable_uring"
 #define FUSECTL_MAGIC 0x65735543 /* fs/fuse/control.c */
+#define SHORTEST_TIMEOUT_S 15U	 /* fs/fuse/req_timeout.c */
 
 /* Since Linux 6.9; Debian 12's headers end at 6.1. */
 #define INIT_PASSTHROUGH (1ULL << 37)
@@ -271,6 +273,27 @@ int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
 				"cannot switch FUSE over io_uring on in " ENABLE_URING
 				": leave --fuse-uring=on out, or boot Linux 6.14 or newer");
 	return 0;
+}
+
+/* 0 if the kernel lacks the sysctl. */
+static unsigned read_sysctl(const char *path)
+{
+	AUTO_FREE char *text = NULL;
+
+	return fsd_text_read_file(path, 32, &text) ? 0 : (unsigned)strtoul(text, NULL, 10);
+}
+
+unsigned fsd_kernel_request_timeout_s(void)
+{
+	const unsigned most = read_sysctl("/proc/sys/fs/fuse/max_request_timeout");
+	unsigned seconds = read_sysctl("/proc/sys/fs/fuse/default_request_timeout");
+
+	/* INIT can replace the default, but not by "none". So it names a timeout only if one applies anyway. */
+	if (seconds && FUSE_VERSION >= 318)
+		seconds = UINT16_MAX;
+	if (most && (!seconds || most < seconds))
+		seconds = most;
+	return seconds ? MAX(seconds, SHORTEST_TIMEOUT_S) : 0;
 }
 
 int fsd_kernel_tmpfs(char errmsg[FSD_ERRMSG_SIZE])

@@ -26,6 +26,10 @@ int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
  * back until it has them all, but glibc 2.34 counts only the processors that are present. */
 bool fsd_kernel_gets_all_queues(void);
 
+/* The longest time for which the sysctls fs.fuse.*_request_timeout let a new connection leave a request unanswered, if
+ * its INIT names this value. Later the kernel aborts the connection. 0: there is no limit. */
+unsigned fsd_kernel_request_timeout_s(void);
+
 /* A directory on a tmpfs of our own, mounted nowhere: it goes with the process. A descriptor, or
  * -errno with one line. */
 int fsd_kernel_tmpfs(char errmsg[FSD_ERRMSG_SIZE]);

@@ -65,6 +65,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 	if (!fs->uring || !fsd_kernel_gets_all_queues())
 		fuse_unset_feature_flag(conn, FUSE_CAP_OVER_IO_URING);
 	fsd_cache_init(conn);
+	fsd_signals_init(conn);
 	fsd_readers_init(fsd_op_locked_read);
 	fsd_name_cache_init(fs, conn);
 	fs->can_omit_flush = FUSE_VERSION >= 311 && conn->proto_minor >= 35;

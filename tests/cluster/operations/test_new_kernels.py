@@ -1,12 +1,14 @@
 """What newer kernels refuse, count or limit. Each test runs on any kernel; tests/places repeats them on the newest."""
 
+import errno
+import fcntl
 import json
 import os
 import re
 from pathlib import Path
 
 import pytest
-from harness import PROGRAM, Node, run, sql, until
+from harness import PROGRAM, PYTHON, Node, run, sql, until
 from preloads import preloaded
 
 DEFAULTS = ["--fuse-uring=auto", "--io-uring=auto", "--passthrough=auto"]
@@ -70,3 +72,26 @@ def test_no_thread_of_an_idle_node_sleeps_as_iowait(workspace):
 
     until("a thread waits in each ring", has_seen_each_ring_wait)
     assert [bool(one & ENTER_NO_IOWAIT) for one in flags.values()] == [IS_6_15] * rings
+
+
+@pytest.mark.parametrize("default, most, named", [(0, 0, 0), (15, 0, 65535), (15, 600, 600), (0, 600, 600)])
+def test_node_names_the_longest_request_timeout_only_if_one_applies(node_with, tmp_path, default, most, named):
+    node = node_with(default_request_timeout=default, max_request_timeout=most, init="")
+    assert (tmp_path / "init").read_text() == str(named * IS_6_15)
+    report = doctor(node, node.prefix)
+    found = [check["found"] for check in report["checks"] if check["name"] == "request_timeout"]
+    assert report["ok"] and found == [f"the kernel allows a FUSE request {named} seconds"] * bool(named)
+
+
+@pytest.mark.parametrize("call", ["flock", "lockf"])
+def test_lock_call_fails_before_the_request_timeout_aborts_the_mount(node_with, call):
+    node = node_with("--mode=all", max_request_timeout=15)
+    waiter = [PYTHON, "-BS", "-c", f"import fcntl; fcntl.{call}(open('{node.path('file')}', 'a'), fcntl.LOCK_EX)"]
+    with open(node.path("file"), "wb", 0) as holder:
+        holder.write(b"held")
+        os.fsync(holder.fileno())
+        getattr(fcntl, call)(holder, fcntl.LOCK_EX)
+        assert f"[Errno {errno.ENOLCK}]" in run(waiter).err
+    assert "fs.fuse.*_request_timeout" in node.log_text()
+    assert run(waiter).code == 0
+    node.stop()
