@@ -1,7 +1,8 @@
 /* Finds the writes whose pages the kernel may have refilled with their previous content. Pure rules, one caller at a time.
  *
  * The kernel copies a write(2) into its cache, unlocks each page that is up to date, and only then sends the WRITE request
- * (fs/fuse/file.c, fuse_fill_write_pages()). It never looks at the cache again:
+ * (fs/fuse/file.c, fuse_fill_write_pages()). A few kernels drop a page afterwards that was read meanwhile. The
+ * others never look at the cache again:
  *
  *	writer    copy ----------- WRITE arrives ----------- takes effect --- reply
  *	anybody         drop              (or here: drop
