@@ -8,6 +8,7 @@ import contextlib
 import fcntl
 import functools
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -91,6 +92,11 @@ class Apt:
         }
         self.options = [f"-o{key}={value}" for key, value in settings.items()]
         output("apt-get", *self.options, "update")
+
+    def versions(self, package: str) -> dict[str, str]:
+        """{version: a suite that has it}"""
+        table = output("apt-cache", *self.options, "madison", package)
+        return dict(re.findall(r"\| +(\S+) \| \S+ (\S+)/main ", table))
 
     def dependencies(self, package):
         lines = output("apt-cache", *self.options, "depends", "--important", package).splitlines()

@@ -17,6 +17,17 @@ from harness import PROGRAM, TOP, until
 from machine import Machine
 from preloads import preloaded
 
+# The cluster tests that the newest kernel runs besides the forced races, as FILE or FILE::TEST below tests/cluster.
+# None may skip. The guest cannot compile, so each has the libraries of workers/ that it preloads.
+ON_THE_NEWEST_KERNEL = {
+    "operations/test_new_kernels.py": ["other_kernel"],
+    "operations/test_unusual_machines.py::test_node_falls_back_if_a_processor_gets_no_queue": ["fewer_processors"],
+}
+
+
+def check_untainted(machine):
+    assert scenario.succeeded(machine.sh("cat /proc/sys/kernel/tainted")) == "0", "the kernel has logged a warning"
+
 
 def check_main_job(machine, kernel):
     release = scenario.succeeded(machine.sh("uname -r"))
@@ -25,7 +36,7 @@ def check_main_job(machine, kernel):
     assert int(page_kib) << 10 == kernel.page_bytes
     print(scenario.succeeded(machine.sh("uname -rvm; sqlite3 --version")))
     scenario.run(machine)
-    assert scenario.succeeded(machine.sh("cat /proc/sys/kernel/tainted")) == "0", "the kernel has logged a warning"
+    check_untainted(machine)
 
 
 each_kernel = pytest.mark.parametrize(
@@ -40,6 +51,16 @@ def test_cluster_under_debians_kernel_loses_nothing(directory, kernel):
         check_main_job(machine, kernel)
 
 
+@pytest.mark.soak
+def test_cluster_under_the_newest_kernel_loses_nothing_on_the_fast_paths_and_idles_without_iowait(directory):
+    with Machine(directory, kernels.newest(), PROGRAM) as machine:
+        check_main_job(machine, kernels.newest())
+        for node in scenario.NODES:
+            paths = scenario.Scenario(machine).status(node)["paths"]
+            assert paths == {"shm": "passthrough", "fuse": "io_uring", "log": "io_uring", "lock_tracepoint": True}
+        scenario.wait("no thread counts as iowait", lambda: "procs_blocked 0\n" in machine.sh("cat /proc/stat").out)
+
+
 class MachineWithTests(Machine):
     """Can run cluster tests, because it reads the host's /usr and this source tree."""
 
@@ -52,13 +73,18 @@ class MachineWithTests(Machine):
 
     def __init__(self, directory, kernel):
         super().__init__(directory, kernel.with_shares(), PROGRAM)
+        self.series = kernel.series
 
-    def pytest(self, *words):
-        """Returns the last line of a run in which all tests have passed."""
+    def prepare(self):
+        assert scenario.succeeded(self.sh("uname -r")).startswith(self.series)
         for tag, path in self.shares.items():
             options = "trans=virtio,version=9p2000.L,msize=512000,cache=loose,ro"
             scenario.succeeded(self.sh(f"mkdir -p {path} && mount -t 9p -o {options} {tag} {path}"))
         scenario.succeeded(self.sh("mount -t fusectl fusectl /sys/fs/fuse/connections && ln -s /proc/self/fd /dev/fd"))
+
+    def pytest(self, *words):
+        """Runs tests of which none may fail. Returns the names of those that have skipped."""
+        self.prepare()
         settings = ["PATH=/usr/bin:/usr/sbin:/bin", "DQLITEFS=/bin/dqlitefs", "DQLITEFS_TMP=/tmp"]
         settings += ["PYTEST_DISABLE_PLUGIN_AUTOLOAD=1"]
         command = ["/usr/bin/python3", "-m", "pytest", "-v", "-p", "no:cacheprovider", "--tb=short", *map(str, words)]
@@ -71,19 +97,65 @@ class MachineWithTests(Machine):
                 print(news := self.log(1).removeprefix(seen), end="")
                 seen += news
         assert "pytest has ended with 0" in seen
-        return re.findall(r"^=+ (.*) =+$", seen, re.M)[-1]
+        check_untainted(self)
+        summary = re.findall(r"^=+ (.*) =+$", seen, re.M)[-1]
+        assert (counts := re.fullmatch(r"\d+ passed(, (?P<skips>\d+) skipped)?(, \d+ deselected)? in .*", summary))
+        skipped = re.findall(r"::(\S+) SKIPPED", seen)
+        assert len(skipped) == int(counts["skips"] or 0)
+        return skipped
+
+
+def run_races(directory, tmp_path_factory, kernel):
+    """Returns the names of the tests that have skipped."""
+    preloaded(tmp_path_factory, "fuse_gate")  # the guest only finds it
+    with MachineWithTests(directory, kernel) as machine:
+        skipped = machine.pytest(*sorted(TOP.glob("tests/cluster/*/test_races*.py")))
+        assert re.search(r"test_planted_fault_is_caught\S* PASSED", machine.log(1))
+        return skipped
 
 
 @pytest.mark.soak
 @each_kernel
 def test_forced_races_pass_and_catch_planted_faults_under_debians_kernel(directory, tmp_path_factory, kernel):
-    preloaded(tmp_path_factory, "fuse_gate")  # the guest only finds it
-    with MachineWithTests(directory, kernel) as machine:
-        assert scenario.succeeded(machine.sh("uname -r")).startswith(kernel.series)
-        summary = machine.pytest(*sorted(TOP.glob("tests/cluster/*/test_races*.py")))
-        assert re.fullmatch(r"\d+ passed(, \d+ deselected)? in .*", summary)
-        assert re.search(r"test_planted_fault_is_caught\S* PASSED", machine.log(1))
-        assert scenario.succeeded(machine.sh("cat /proc/sys/kernel/tainted")) == "0", "the kernel has logged a warning"
+    assert not run_races(directory, tmp_path_factory, kernel)
+
+
+@pytest.mark.soak
+def test_forced_races_pass_under_the_newest_kernel(directory, tmp_path_factory):
+    """The test of a planted fault skips only after it has shown that the kernel itself hides that fault."""
+    skipped = run_races(directory, tmp_path_factory, kernels.newest())
+    assert all(name.startswith("test_planted_fault_is_caught[") for name in skipped), skipped
+
+
+@pytest.mark.soak
+def test_cluster_tests_pass_under_the_newest_kernel(directory, tmp_path_factory):
+    for libraries in ON_THE_NEWEST_KERNEL.values():
+        for name in libraries:
+            preloaded(tmp_path_factory, name)
+    with MachineWithTests(directory, kernels.newest()) as machine:
+        assert not machine.pytest(*(TOP / "tests/cluster" / test for test in ON_THE_NEWEST_KERNEL))
+
+
+@pytest.mark.soak
+def test_mounts_under_the_newest_kernel_survive_its_request_timeouts(directory):
+    """The kernel checks every 15 seconds. A mount keeps the timeout of its start, so both kinds run side by side."""
+    with MachineWithTests(directory, kernels.newest()) as machine:
+        machine.prepare()
+        for node, sysctl in (1, "default_request_timeout"), (2, "max_request_timeout"):
+            mount = f"{scenario.mountpoint(node)} --data {scenario.data(node)} --listen 127.0.0.1:700{node}"
+            scenario.succeeded(machine.sh(f"echo 15 >/proc/sys/fs/fuse/{sysctl} && dqlitefs mount {mount}"))
+        script = """for node in 1 2; do
+            (exec 3>/srv/n$node/mnt/file && /usr/bin/flock 3 && {
+                /usr/bin/flock /srv/n$node/mnt/file echo locked >/tmp/waiter$node 2>&1 3>&- &
+                sleep 40; /usr/bin/flock -u 3; wait
+            }) &
+        done; wait"""
+        scenario.succeeded(machine.sh(script))
+        assert scenario.succeeded(machine.sh("cat /tmp/waiter1")) == "locked"
+        assert "No locks available" in scenario.succeeded(machine.sh("cat /tmp/waiter2"))
+        for node in 1, 2:
+            scenario.succeeded(machine.sh(f"/usr/bin/flock {scenario.mountpoint(node)}/file true"))
+        check_untainted(machine)
 
 
 @pytest.mark.soak
