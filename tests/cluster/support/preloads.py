@@ -10,12 +10,13 @@ import harness
 def preloaded(tmp_path_factory, name):
     """The library made of workers/NAME.c, for LD_PRELOAD. It is compiled once, into build/tests/preload."""
     library = tmp_path_factory.mktemp("preload") / f"{name}.so"
-    source = harness.WORKERS / f"{name}.c"
-    kept = harness.TOP / "build/tests/preload" / f"{name}-{hashlib.sha256(source.read_bytes()).hexdigest()[:16]}.so"
+    sources = [harness.WORKERS / f"{name}.c", harness.WORKERS / "fortified.c"]
+    digest = hashlib.sha256(b"".join(source.read_bytes() for source in sources)).hexdigest()
+    kept = harness.TOP / "build/tests/preload" / f"{name}-{digest[:16]}.so"
     if not kept.exists():
         kept.parent.mkdir(parents=True, exist_ok=True)
         new = kept.with_suffix(f".{os.getpid()}")  # other suites run beside this one
-        result = harness.run(["cc", "-shared", "-fPIC", "-O1", "-Wall", "-o", new, source, "-ldl"], timeout=60)
+        result = harness.run(["cc", "-shared", "-fPIC", "-O1", "-Wall", "-o", new, *sources, "-ldl"], timeout=60)
         assert result.code == 0, result.err
         new.rename(kept)
     shutil.copy(kept, library)

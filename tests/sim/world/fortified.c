@@ -1,4 +1,4 @@
-/* With _FORTIFY_SOURCE, which some distributions set by default, the compiler calls these in place of the plain functions. */
+/* With _FORTIFY_SOURCE, the compiler calls these in place of the plain functions. */
 #include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>

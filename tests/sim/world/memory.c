@@ -228,6 +228,22 @@ __attribute__((format(printf, 2, 3))) int __wrap_asprintf(char **out, const char
 	return len;
 }
 
+/* With _FORTIFY_SOURCE, the compiler calls this in place of asprintf(). */
+__attribute__((format(printf, 3, 4))) int __wrap___asprintf_chk(char **out, int level,
+								const char *format, ...);
+int __wrap___asprintf_chk(char **out, int level, const char *format, ...)
+{
+	va_list ap;
+	int len;
+
+	va_start(ap, format);
+	len = vasprintf(out, format, ap);
+	va_end(ap);
+	if (len >= 0)
+		note(*out, (size_t)len + 1, CALLER);
+	return len;
+}
+
 /* ---- SQLite's ---- */
 
 static sqlite3_mem_methods usual;

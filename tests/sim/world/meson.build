@@ -35,7 +35,8 @@ world_sources += files(
 # A system call that walrepl or raftlog newly makes must be simulated and listed here. Otherwise it fails: no simulated
 # descriptor or path exists on the real machine.
 world_wraps += [
-  '__open64_2', '__openat64_2', '__poll_chk', '__pread64_chk', '__read_chk', '__readlinkat_chk', '__recv_chk',
+  '__asprintf_chk', '__open64_2', '__openat64_2', '__poll_chk', '__pread64_chk', '__read_chk', '__readlinkat_chk',
+  '__recv_chk',
   'accept4', 'access', 'aligned_alloc', 'asprintf', 'calloc', 'clock_gettime', 'close', 'closedir', 'connect',
   'dirfd', 'dup', 'dup3', 'epoll_create1', 'epoll_ctl', 'epoll_wait', 'eventfd', 'faccessat', 'fallocate64', 'fchmod',
   'fchmodat', 'fchown', 'fchownat', 'fcntl64', 'fdatasync', 'fdopendir', 'free', 'freeaddrinfo', 'fstat64',
