@@ -50,6 +50,14 @@ if cc.get_id() == 'clang'
     '-Wno-string-concatenation', language: 'c')
 endif
 
+# For all that goes into the program.
+hardening = run_command(find_program('python3'), '-B', files('scripts/third_party/hardening.py'),
+  host_machine.cpu_family(),
+  get_option('optimization') == 'plain' ? [] : '-O' + get_option('optimization'),
+  get_option('b_sanitize') == 'none' ? [] : '-fsanitize=' + get_option('b_sanitize'),
+  get_option('c_args'),
+  check: true).stdout().split()
+
 threads = dependency('threads')
 dl = cc.find_library('dl', required: false)
 portable = get_option('portable')
@@ -111,8 +119,9 @@ commit = custom_target('commit_id.h', input: 'scripts/commit', output: 'commit_i
   command: ['sh', '@INPUT@', '@OUTPUT@', '@DEPFILE@'])
 
 program = executable('dqlitefs', 'fusefs/main.c', commit,
+  c_args: hardening,
   dependencies: fusefs,
-  link_args: ['-Wl,-z,now', '-Wl,--build-id'],
+  link_args: ['-Wl,-z,relro', '-Wl,-z,now', '-Wl,--build-id'],
   install: true,
   install_dir: get_option('sbindir'))
 

@@ -488,7 +488,7 @@ command_table = custom_target('command_table',
   command: [from_command_table, 'c', '@OUTPUT@'])
 
 fusefs_lib = static_library('fusefs', fusefs_sources, page, command_table,
-  c_args: lock_check,
+  c_args: [hardening, lock_check],
   dependencies: [walrepl, libfuse, liburing, libxxhash, jansson, libarchive, microhttpd, openssl, threads])
 
 fusefs = declare_dependency(

@@ -81,7 +81,7 @@ raftlog_sources = files(
 )
 
 raftlog_lib = static_library('raftlog', raftlog_sources,
-  c_args: lock_check,
+  c_args: [hardening, lock_check],
   include_directories: include_directories('include'),
   dependencies: [liblz4, libraft, liburing, libxxhash, openssl, threads])
 

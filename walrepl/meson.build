@@ -4,6 +4,7 @@
 # connections only: applications bring theirs.
 sqlite_lib = static_library('sqlite3', sqlite_source,
   c_args: [
+    hardening,
     '-w',
     '-DSQLITE_THREADSAFE=2', # one connection, one thread at a time
     '-DSQLITE_DEFAULT_MEMSTATUS=0',
@@ -275,7 +276,7 @@ walrepl_sources = files(
 )
 
 walrepl_lib = static_library('walrepl', walrepl_sources,
-  c_args: lock_check,
+  c_args: [hardening, lock_check],
   include_directories: include_directories('include'),
   dependencies: [raftlog, sqlite, libxxhash, threads])
 

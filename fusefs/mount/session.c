@@ -104,8 +104,11 @@ static void log_libfuse(enum fuse_log_level level, const char *format, va_list a
 	vsnprintf(line, sizeof(line), format, args);
 	if (atomic_load(&is_starting)) {
 		/* The first line is the cause; it may come in pieces. */
+		const size_t len = strlen(complaint);
+
 		if (!strchr(complaint, '\n') && level <= FUSE_LOG_WARNING)
-			strncat(complaint, line, sizeof(complaint) - strlen(complaint) - 1);
+			snprintf(complaint + len, sizeof(complaint) - len, "%.*s",
+				 (int)(sizeof(complaint) - len - 1), line);
 		return;
 	}
 	line[strcspn(line, "\n")] = '\0';

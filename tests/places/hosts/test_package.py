@@ -10,6 +10,7 @@ import tarfile
 from pathlib import Path
 
 import debian
+import hardened
 import pytest
 from debian import TOP, output
 
@@ -68,6 +69,10 @@ def test_program_needs_only_glibc_and_openssl(root):
     newest = max(int(minor) for minor in re.findall(r"Name: GLIBC_2\.(\d+)", text))
     own = int(platform.libc_ver()[1].split(".")[1])
     assert newest <= (34 if own <= 36 else own)
+
+
+def test_program_is_hardened_with_its_sqlite_libfuse_and_libraft(root):
+    assert hardened.lacks(root / "usr/sbin/dqlitefs", TOP / "build") == []
 
 
 def test_package_has_every_page_that_the_program_or_another_page_names(root):

@@ -4,6 +4,7 @@ import re
 import shutil
 from pathlib import Path
 
+import hardened
 import lan
 import pytest
 import release_files
@@ -139,6 +140,13 @@ def test_tar_file_refuses_what_cannot_work_and_leaves_no_outdated_file(files, di
 @pytest.mark.soak
 def test_release_has_all_kinds_for_both_processors(directory):
     check_files(release_files.build(), ["amd64", "arm64"], directory)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("architecture", ["amd64", "arm64"])
+def test_program_of_the_release_is_hardened(architecture):
+    build = release_files.CLONE / ("build" if architecture == NATIVE else f"build/cross-{architecture}")
+    assert hardened.lacks(release_files.program(architecture), build) == []
 
 
 @pytest.mark.soak
