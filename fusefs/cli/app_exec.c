@@ -377,9 +377,11 @@ static bool finish_record(struct exec *e)
 {
 	AUTO_CLOSE const int fd = open_data_directory(e);
 	const bool is_recorded = record_version(e);
+	const int rv = is_recorded && e->after ? rlog_remove_file(fd, RECORD) : 0;
 
-	if (is_recorded && e->after)
-		rlog_remove_file(fd, RECORD);
+	if (rv)
+		fsd_complain("warning: cannot remove %s/" RECORD " (%s): remove it by hand",
+			     e->query.mount.source, strerror(-rv));
 	return is_recorded;
 }
 

@@ -204,7 +204,8 @@ void fsd_last_mount_save(const struct fsd *fs, const struct fsd_options *options
 	json_decref(now);
 	if (!rv)
 		return;
-	rlog_remove_file(state_fd, RECORD);
+	/* If the outdated record stays, the warning and its remedy are the same. */
+	(void)rlog_remove_file(state_fd, RECORD);
 	fsd_notice(options, 'W',
 		   "cannot record the options in the data directory (%s): give them again at the "
 		   "next mount",

@@ -37,6 +37,7 @@ static struct copy {
 	const char *path;
 	char *bytes; /* NULL: the file has never been there */
 	ssize_t len;
+	int error; /* of the last attempt to create it again */
 } copies[] GUARDED_BY(lock) = {
 	{.path = OWN(FSD_NODE_FILE)},	   {.path = OWN(FSD_LAST_MOUNT_FILE)},
 	{.path = OWN(FSD_RECOVERED_FILE)}, {.path = OWN("origin")},
@@ -52,15 +53,25 @@ static bool keep_copy(const struct fsd *fs, struct copy *c)
 	const ssize_t len = fd < 0 ? -errno : rlog_stream_read_all(fd, COPY_BYTES_MAX, &bytes);
 
 	if (c->bytes && (len == -ENOENT || (len == 0 && c->len > 0))) {
+		const int rv = rlog_replace_file(fs->data_fd, OWN("lost.new"), c->path, c->bytes,
+						 (size_t)c->len);
+
+		if (rv && rv != c->error)
+			fsd_log('W', "a lost file cannot be stored again yet name=%s error=\"%s\"",
+				c->path, strerror(-rv));
+		c->error = rv;
 		free(bytes);
-		rlog_replace_file(fs->data_fd, OWN("lost.new"), c->path, c->bytes, (size_t)c->len);
 		return true;
 	}
 	if (len >= 0) {
 		free(c->bytes);
-		*c = (struct copy){c->path, bytes, len};
+		c->bytes = bytes;
+		c->len = len;
 	}
-	return false;
+	/* A failed attempt may have left a name that a power cut takes back. */
+	if (c->error)
+		c->error = rlog_sync_parent(fs->data_fd, c->path);
+	return c->error != 0;
 }
 
 /* Does `path` no longer lead to the open file `fd`, whose attributes `held` gets? */

@@ -80,8 +80,8 @@ int fsd_child_start(struct fsd_child *c)
 		rv = -errno;
 	if (!rv && !c->pid) {
 		rv = execute(c, input_fd, parent);
-		if (rv < 0)
-			rlog_write_all(c->fds[START_ERROR], &rv, sizeof(rv), 0);
+		if (rv < 0) /* without the cause, the exit code still reports a failure */
+			(void)rlog_write_all(c->fds[START_ERROR], &rv, sizeof(rv), 0);
 		_exit(rv < 0 ? EXIT_FAILURE : rv);
 	}
 	if (!rv)

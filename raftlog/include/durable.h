@@ -13,24 +13,25 @@
 
 /* Replaces or creates `name`, with mode 0600 less the umask. After an error the draft is gone. The name then has its old
  * content, unless the last sync failed: then it has the new content, which a crash may still take back. */
-int rlog_replace_file(int dir_fd, const char *draft, const char *name, const void *bytes,
-		      size_t len);
+[[nodiscard]] int rlog_replace_file(int dir_fd, const char *draft, const char *name,
+				    const void *bytes, size_t len);
 
 /* Replaces a file in two steps, for a caller that writes the content or sets the attributes itself.
  *
  * rlog_draft_open() returns a descriptor for writing the empty draft, or -errno. It follows no symbolic link in the last
  * component. rlog_draft_finish() closes `fd`, which may also be a draft that the caller has created, and renames the draft
  * as rlog_replace_file() does. If `result` is an error, it removes the draft and returns that error. */
-int rlog_draft_open(int dir_fd, const char *draft);
-int rlog_draft_finish(int dir_fd, const char *draft, const char *name, int fd, int result);
+[[nodiscard]] int rlog_draft_open(int dir_fd, const char *draft);
+[[nodiscard]] int rlog_draft_finish(int dir_fd, const char *draft, const char *name, int fd,
+				    int result);
 
 /* Syncs `fd` unless `result` is an error, and closes it. Returns the first error. */
-int rlog_sync_and_close(int fd, int result);
+[[nodiscard]] int rlog_sync_and_close(int fd, int result);
 
 /* Syncs the directory that contains `path`. */
-int rlog_sync_parent(int dir_fd, const char *path);
+[[nodiscard]] int rlog_sync_parent(int dir_fd, const char *path);
 
 /* Removes the file `name`, and syncs its directory. A missing file is no error, and its absence is synced too. */
-int rlog_remove_file(int dir_fd, const char *name);
+[[nodiscard]] int rlog_remove_file(int dir_fd, const char *name);
 
 #endif

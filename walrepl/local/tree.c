@@ -244,7 +244,14 @@ void wrep_locals_end_in(struct wrep *w, const char *path)
 	/* A power cut must not bring files back when no entry removes them again. */
 	if (unlinkat(l->fd, path, AT_REMOVEDIR) < 0 && errno != ENOENT) {
 		wrep_remove_tree(l->fd, path);
-		(void)rlog_sync_parent(l->fd, path);
+		const int rc = rlog_sync_parent(l->fd, path);
+
+		if (rc)
+			wrep_logf(
+				w, 'W',
+				"a power cut may bring back the local files of a removed directory "
+				"name=%s error=\"%s\"",
+				path, strerror(-rc));
 	}
 	for (struct wrep_local *one = l->by_path; one; one = next) {
 		next = one->hh.next;

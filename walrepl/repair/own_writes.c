@@ -69,12 +69,12 @@ static int admit_append(struct wrep_db *db, const struct wrep_conn_write *write)
 {
 	struct wrep_wal_position at = {0};
 	LOCK_SCOPE(db->lock);
+	const bool has_salt = !rlog_read_exact(write->fd, at.salt, sizeof at.salt, HEADER_SALT_AT);
 
-	rlog_read_exact(write->fd, at.salt, sizeof at.salt, HEADER_SALT_AT);
 	at.frame_count = db->extra->wal_frames;
 	at.page_size = db->state.sum.page_size;
 	/* The -wal may have further frames: padding, or a transaction whose append has failed. */
-	if (follows(write, &at) || (wrep_wal_load(db, &at) && follows(write, &at)))
+	if ((has_salt && follows(write, &at)) || (wrep_wal_load(db, &at) && follows(write, &at)))
 		return 0;
 	if (db->life != WREP_LIVE || !db->capture)
 		return 0;

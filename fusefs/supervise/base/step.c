@@ -146,15 +146,18 @@ bool fsd_step_file_has(const char *path, const char *text)
 	return !fsd_text_read_file(path, FILE_MAX_BYTES, &found) && !strcmp(found, text);
 }
 
-static void make_parents(const char *path)
+/* Returns the error of a sync. A directory that cannot be made shows when the file is created. */
+static int make_parents(const char *path)
 {
 	char parent[PATH_MAX];
+	int rv = 0;
 
-	for (const char *at = path; (at = strchr(at + 1, '/'));) {
+	for (const char *at = path; !rv && (at = strchr(at + 1, '/'));) {
 		snprintf(parent, sizeof(parent), "%.*s", (int)(at - path), path);
-		if (!mkdir(parent, 0755))
-			rlog_sync_parent(AT_FDCWD, parent);
+		if (!mkdir(parent, 0755) && (rv = rlog_sync_parent(AT_FDCWD, parent)))
+			rmdir(parent); /* so that the next attempt syncs it */
 	}
+	return rv;
 }
 
 int fsd_step_write(struct fsd_workload *w, const char *path, const char *text)
@@ -164,9 +167,9 @@ int fsd_step_write(struct fsd_workload *w, const char *path, const char *text)
 
 	if (fsd_step_file_has(path, text) || !announce_file(w, "write", path))
 		return 0;
-	make_parents(path);
+	rv = make_parents(path);
 	snprintf(draft, sizeof(draft), "%s~", path);
-	rv = fd = rlog_draft_open(AT_FDCWD, draft);
+	rv = fd = rv ? rv : rlog_draft_open(AT_FDCWD, draft);
 	if (fd >= 0)
 		rv = rlog_draft_finish(AT_FDCWD, draft, path, fd,
 				       fchmod(fd, 0644) || dprintf(fd, "%s", text) < 0 ? -errno
