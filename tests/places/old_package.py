@@ -11,6 +11,7 @@ COMMITS = {
     "0.5.0": "930a4d5957d0fa2dea95875950a743c502d48cdd",
     "0.6.0": former.RELEASES[9],
     **{version: commit for version, commit in former.RELEASES.items() if isinstance(version, str)},
+    "0.10.0": former.RELEASES[10],
 }
 
 
@@ -26,8 +27,8 @@ def make(commit, top, scratch):
 
 
 def of(release=former.LAST):
-    """Returns the file's path. The first call for a release takes some minutes."""
-    commit = COMMITS[release]
+    """Returns the file's path. `release` is a version, or a key of former.RELEASES. Its first call takes minutes."""
+    commit = (former.RELEASES | COMMITS)[release]
     return debian.cached(f"package-{commit}", functools.partial(make, commit)) / "old.deb"
 
 

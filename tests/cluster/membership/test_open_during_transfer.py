@@ -299,7 +299,7 @@ def test_full_disk_delays_the_transfer_and_leaves_the_previous_state(workspace, 
 
 
 @pytest.mark.limit(600)  # it may have to build the release
-@pytest.mark.parametrize("level", former.levels(7, 8, 9, "0.7.0", "0.8.0", former.LAST))
+@pytest.mark.parametrize("level", former.levels(7, 8, 9, "0.7.0", "0.8.0", "0.9.0", former.LAST))
 def test_member_of_the_previous_release_gives_and_takes_a_transfer(workspace, level):
     cluster = Cluster(workspace, options=OPTIONS)
     old, _, new = cluster.nodes

@@ -397,10 +397,12 @@ def test_one_server_among_tiebreakers_is_at_risk(workspace):
     seen_everywhere([server], "too-few-servers")
 
 
-def test_servers_of_the_previous_release_avoid_it_and_do_not_warn(workspace):
+@pytest.mark.limit(600)  # it may have to build the release
+@pytest.mark.parametrize("level", former.levels(8))
+def test_servers_of_a_release_without_tiebreakers_avoid_it_and_do_not_warn(workspace, level):
     trio = Trio(workspace, ["--mode=all"])
     for node in trio.servers:
-        node.program = former.program(former.LOWER)
+        node.program = former.program(level)
     leader, other = trio.start().leader_and_other()
     assert "WARNING" not in succeeds(run([leader.program, "status", leader.mnt, "--check=cluster"]))
     refuses(run([leader.program, "transfer", leader.mnt, "--to", trio.tiebreaker.address]), "is drained")

@@ -33,9 +33,10 @@ RELEASES = {
     "0.7.0": "e7335fc22531f10df1675d98cc0dfb5919a79c9f",
     "0.8.0": "4447b0384fef034a05f18db620a090f99235331a",
     "0.9.0": "2e3311472278d684397f15d27babcafab370d083",
+    10: "fcc2ff823a3c26e5b652781fdbe476bd9df2946c",  # 0.10.0
 }
-LAST = "0.9.0"
-LOWER = 8  # the newest of those that read a lower level than LAST
+LAST = 10
+LOWER = "0.9.0"  # the newest of those that read a lower level than LAST
 BUILT = TOP / "build" / "former"
 THIRD = TOP / "build" / "third-party"
 LIMIT = 900  # seconds, for one step on a busy machine

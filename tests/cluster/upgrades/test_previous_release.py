@@ -52,7 +52,7 @@ def check_all(cluster, folders, contents):
         assert in_each(node, contents, DIGEST) == [line for digest in contents.values() for line in (digest, "ok")]
 
 
-@pytest.mark.parametrize("level", former.levels(6, 7, 8, 9, "0.7.0", "0.8.0", former.LAST))
+@pytest.mark.parametrize("level", former.levels(6, 7, 8, 9, "0.7.0", "0.8.0", "0.9.0", former.LAST))
 def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release, level, soak):
     level = former.level_of(level)
     cluster = Cluster(workspace)
@@ -90,7 +90,7 @@ def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, r
     no_complaints(cluster.nodes)
 
 
-@pytest.mark.parametrize("level", [8])
+@pytest.mark.parametrize("level", former.levels(8))
 def test_run_of_the_release_obeys_maintenance_after_the_upgrade(workspace, release):
     node = Node(workspace, "n1", options=["--mode=single"])
     node.program = release
@@ -151,7 +151,7 @@ def test_application_fails_over_beside_a_member_of_the_release(workspace, releas
     no_complaints([old])
 
 
-@pytest.mark.parametrize("level", former.levels("0.7.0", "0.8.0", former.LAST))
+@pytest.mark.parametrize("level", former.levels("0.7.0", "0.8.0", "0.9.0", former.LAST))
 @pytest.mark.parametrize("has_old_daemon", [True, False])
 def test_application_fails_over_to_a_run_of_the_release_and_back(workspace, release, level, has_old_daemon):
     """The `run` of 0.7.0 knows no ranks."""

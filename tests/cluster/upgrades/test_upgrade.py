@@ -101,7 +101,7 @@ def restart_beside_a_writer(cluster, nodes, program, db):
 
 
 def test_held_upgrade_is_rolled_back_and_a_finalized_one_is_not(workspace, db):
-    release, level = former.program(former.LOWER), former.LOWER
+    release, level = former.program(former.LOWER), former.level_of(former.LOWER)
     cluster = Cluster(workspace)
     for node in cluster.nodes:
         node.program = release

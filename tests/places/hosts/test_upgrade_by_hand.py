@@ -100,7 +100,8 @@ def change_all(apps, before, after):
     first, second, third = apps
     for app in apps:
         install_release(app.machine, after)
-    assert first.status()["installed_is_newer"] == (after == "new")
+    has_own_version = version(first, "new") != version(first, "old")  # a tree gets it shortly before its release
+    assert first.status()["installed_is_newer"] == (after == "new" and has_own_version)
     if after == "new":
         hold_level(first)
     remount(third, apps)
