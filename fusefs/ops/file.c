@@ -27,6 +27,7 @@
 #include "core/request.h"
 #include "core/settle.h"
 #include "core/shm.h"
+#include "mount/guard.h"
 #include "node/log.h"
 #include "node/process.h"
 #include "ops/readers.h"
@@ -82,7 +83,8 @@ void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 
 	(void)ino;
 	/* Before Linux 5.16 the kernel sends it for the daemon's own files, too, although they were opened with `noflush`. */
-	if (handle->opener != FSD_BY_APPLICATION) {
+	if (handle->opener != FSD_BY_APPLICATION ||
+	    fsd_guard_has_thread(fsd_of(req)->guard, fuse_req_ctx(req)->pid)) {
 		fuse_reply_err(req, 0);
 		return;
 	}

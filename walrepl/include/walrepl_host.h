@@ -79,6 +79,10 @@ struct wrep_host {
 	 * kernel's cache; no read that starts after the return sees what was cached. It is safe beside a write. [applier;
 	 * for the attributes alone, any thread] */
 	void (*invalidate)(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len);
+	/* The handles of `file` are about to be revoked: makes their reads bypass the kernel's cache, which may turn any error
+	 * into EIO. Without `on`, they stay valid after all. `invalidate` does the same for a file that is revoked already.
+	 * May be NULL. [applier] */
+	void (*bypass_cache)(void *ctx, struct wrep_file *file, bool on);
 	/* Makes the kernel accept that `file` has grown: afterwards no late answer can bring a
 	 * former size back. `fd` is its descriptor from `mounted_open`. 0 or -errno. [applier] */
 	int (*settle)(void *ctx, struct wrep_file *file, int fd);
