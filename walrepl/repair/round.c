@@ -344,7 +344,8 @@ static bool read_is_blank(struct repair *r, uint32_t pgno) REQUIRES(r->db->lock)
 	uint8_t *page = r->round->page;
 
 	memset(page, 0, size);
-	rlog_read_some(r->db->files[WREP_DB]->fd, page, size, (uint64_t)(pgno - 1) * size);
+	/* The page's hash exposes a failed read. */
+	(void)rlog_read_some(r->db->files[WREP_DB]->fd, page, size, (uint64_t)(pgno - 1) * size);
 	return !page[0] && !memcmp(page, page + 1, size - 1);
 }
 
@@ -488,8 +489,9 @@ static int take_from_substitute(struct repair *r)
 		int rc;
 
 		memset(page, 0, r->page_size);
-		rlog_read_some(r->substitute_fd, page, r->page_size,
-			       (uint64_t)(pgno - 1) * r->page_size);
+		/* store_page() checks the hash, so a page that cannot be read stays wanted. */
+		(void)rlog_read_some(r->substitute_fd, page, r->page_size,
+				     (uint64_t)(pgno - 1) * r->page_size);
 		rc = store_page(r, pgno, page);
 		if (rc == -ENODATA)
 			r->wanted[r->wanted_count++] = pgno;

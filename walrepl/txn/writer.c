@@ -63,8 +63,8 @@ static void read_header(struct wrep_db *db, const struct wrep_write *w, struct w
 		return;
 	if (db->overlay)
 		wrep_overlay_read(db->overlay, w->file->fd, e->header, sizeof e->header, 0);
-	else
-		rlog_read_some(w->file->fd, e->header, sizeof e->header, 0);
+	else /* what cannot be read stays zeros, which is no header and so no evidence */
+		(void)rlog_read_some(w->file->fd, e->header, sizeof e->header, 0);
 }
 
 bool wrep_writer_is_sqlite(struct wrep_db *db, const struct wrep_write *w,
