@@ -485,6 +485,12 @@ static void view(void *ctx, const struct rlog_view *view)
 	*last = *view;
 }
 
+static void facts_told(uint64_t from, const struct fsd_note *note, const struct rlog_note *bytes)
+{
+	fsd_facts_told(from, note, bytes);
+	fsd_missed_bar_review();
+}
+
 static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 {
 	struct fsd *fs = ctx;
@@ -501,15 +507,13 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 	else if (note.kind == FSD_NOTE_ARCHIVER)
 		fsd_archivers_told(from, &note);
 	else if (note.kind == FSD_NOTE_FACTS)
-		fsd_facts_told(from, &note, bytes);
+		facts_told(from, &note, bytes);
 	else if (note.kind == FSD_NOTE_PROVE)
 		fsd_fitness_order(note.a);
 	else if (note.kind == FSD_NOTE_DISK)
 		fsd_disks_told(from, &note);
 	else if (note.kind == FSD_NOTE_CALL || note.kind == FSD_NOTE_RETURN)
 		fsd_peer_calls_told(from, &note, bytes);
-	if (note.kind == FSD_NOTE_FACTS)
-		fsd_missed_bar_review();
 	else
 		fsd_follow_told(fs->daemon->follow, from, &note);
 }

@@ -65,8 +65,11 @@ static int follow(void *arg)
 	}
 	pthread_mutex_lock(&lock);
 	replace(&heard, ids);
+	const bool has_records = json_array_size(records);
+
 	pthread_mutex_unlock(&lock);
-	fsd_missed_bar_load(fs);
+	if (has_records) /* else a shortage of descriptors would bar sound databases */
+		fsd_missed_bar_load(fs);
 	return bars_any ? LOOK_MS : FSD_TASK_IDLE;
 }
 

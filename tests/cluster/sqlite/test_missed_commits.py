@@ -2,6 +2,7 @@
 
 import json
 import os
+import resource
 import shutil
 import sqlite3
 import struct
@@ -10,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from conditions import provokes, seen_everywhere, strict
+from conditions import provokes, request, seen_everywhere, strict
 from harness import Connection, SqlError, run, sql, sql_file, until
 from preloads import preloaded
 from users import BOB, command, user
@@ -184,3 +185,21 @@ def test_handover_notices_it_and_the_condition_lasts_until_it_is_removed(cluster
     assert db not in json.dumps([public["missed_commits"], public["conditions"]])
     wal.parent.rename(leader.dir / "seen")
     until("the strict check passes", lambda: strict(leader.mnt)[0] == 0)
+
+
+def test_shortage_of_descriptors_bars_no_database(cluster, db):
+    """Each change of a member's facts makes the node review its bars."""
+    node = cluster.wait_follows()
+    other = next(each for each in cluster.nodes if each is not node)
+    sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(n)")
+    with Connection(node, db, busy_ms=20000) as writer:
+        writer.execute("INSERT INTO t VALUES(0)")
+        limits = resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (8, limits[1]))
+        try:
+            for n in range(50):
+                request(other, command="facts", topic="trial", value={"n": n}, valid_ms=600_000)
+                writer.execute("INSERT INTO t VALUES(1)")
+        finally:
+            resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, limits)
+    assert sql(other, db, "SELECT sum(n) FROM t", busy_ms=20000) == "50"
