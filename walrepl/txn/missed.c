@@ -242,6 +242,18 @@ static bool copies_frame(struct wrep_db *db, const struct wrep_wal_position *at,
 	return has;
 }
 
+/* Does `w` give a frame the salts of another generation? Its writer has missed a restart of the -wal. */
+static bool has_foreign_salt(const struct wrep_wal_position *at, const struct wrep_wal_write *w,
+			     uint32_t frame)
+{
+	const uint64_t off = wrep_wal_frame_offset(at->page_size, frame) + SALT_AT;
+	uint32_t own[2] = {at->salt[0], at->salt[1]}, deferred[2] = {};
+
+	wrep_wal_write_overlay(w, (uint8_t *)own, off, sizeof(own));
+	wrep_wal_write_overlay(w, (uint8_t *)deferred, off, sizeof(deferred));
+	return memcmp(own, at->salt, sizeof(own)) != 0 && (deferred[0] || deferred[1]);
+}
+
 /* A writer that has not been understood once may not be understood again, so no frame can be judged. */
 static bool is_barred(struct wrep_db *db) REQUIRES(db->lock)
 {
@@ -280,7 +292,7 @@ int wrep_missed_check_frames(struct wrep_db *db, const struct wrep_wal_write *w,
 	if (!believed && (suspect == a->gap ? range.first == suspect : range.first <= suspect) &&
 	    continues_commit(db, w, suspect))
 		believed = suspect;
-	if (!believed)
+	if (!believed && (!w->off || !has_foreign_salt(&at, w, range.first)))
 		return 0;
 	if (includes(a, believed))
 		return raise_alarm(db, op);

@@ -184,6 +184,30 @@ def test_reader_misses_no_commit_of_a_revoked_exclusive_connection(workspace, ga
     assert sql(node, "a.db", "PRAGMA user_version; PRAGMA integrity_check").split() == ["2", "ok"]
 
 
+@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
+def test_revoked_exclusive_connection_commits_nothing_behind_a_restart_of_the_wal(workspace, gate, locks):
+    """Its private wal-index leads it behind the end of the new generation, where no frame would count."""
+    node = Cluster(workspace, 1, options=[locks]).start().nodes[0]
+    for name in "a.db", "b.db":
+        sql(node, name, "PRAGMA journal_mode=WAL;" + TWO_TABLES)
+    script = """
+        reader = threading.Thread(target=attempt, args=(old, "PRAGMA locking_mode=EXCLUSIVE", "SELECT v FROM t"))
+        reader.start()
+        with open(os.environ["KILL_WAITS"], "w"):
+            pause()
+            new = connect()
+            attempt(new, "CREATE TABLE w(v)", *(f"UPDATE t SET v = {v}" for v in range(2, 8)))
+        reader.join()
+        attempt(new, "PRAGMA wal_checkpoint(RESTART)", "UPDATE u SET v = 2")
+        attempt(old, "UPDATE t SET v = 9")
+        """
+    process = start_until_pause(node, script, {**gate, "KILL_SUFFIX": "-wal"})
+    os.rename(node.path("b.db"), node.path("a.db"))
+
+    assert finish(process) == ["[]", "[(7,)]", "[]", IO_ERROR]
+    assert sql(node, "a.db", "SELECT * FROM t, u") == "7|2"
+
+
 @pytest.mark.soak(unless=["node-removed", "cluster-replaced"])
 @pytest.mark.parametrize("change", ["removed", "replaced"])
 @pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
