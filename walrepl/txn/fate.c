@@ -80,6 +80,29 @@ static void save_replaced(struct wrep_db *db, const uint8_t *bytes, size_t len, 
 		forget_replaced(p);
 }
 
+/* The size that the header names, as written. 0: it names none, or the file is shorter. */
+static uint64_t counted_bytes(struct wrep_db *db) REQUIRES(db->lock)
+{
+	struct wrep_base_header h;
+
+	if (wrep_base_header(db, true, &h) <= 0)
+		return 0;
+	const uint64_t size = wrep_overlay_size(db->overlay);
+	const uint64_t bytes = h.page_count ? (uint64_t)h.page_count * h.page_size : size;
+
+	return bytes <= size ? bytes : 0;
+}
+
+/* Has a writer that kept its lock extended the database, from page 1 to the new end? That commit is whole, although it has not raised
+ * the change counter. */
+static bool has_extended(struct wrep_db *db) REQUIRES(db->lock)
+{
+	const struct wrep_progress *p = &db->writing->progress;
+	const uint64_t end = p->kept_lock ? counted_bytes(db) : 0;
+
+	return end > wrep_version_bytes(&db->state) && p->top_end >= end;
+}
+
 void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, uint64_t off)
 {
 	const struct wrep_handle *owner = wrep_txn_owner(db);
@@ -94,6 +117,7 @@ void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, 
 	p->has_commit |= p->commit_end && !commits;
 	if (!off && len >= WREP_DB_HEADER_BYTES && wrep_base_header(db, true, &before) >= 0) {
 		commits = wrep_db_counter(bytes) == before.counter + 1;
+		p->has_commit |= has_extended(db);
 		p->top_end = 0;
 	} else if (!p->wrote_ms && may_keep_lock && owner && owner->counter) {
 		p->kept_lock = wrep_base_header(db, false, &before) > 0 &&
@@ -131,19 +155,6 @@ enum wrep_fate wrep_fate_of_writer(struct wrep_db *db)
 
 	return watch->process ? db->w->config.host.fate_of(db->w->config.host_ctx, watch)
 			      : WREP_FATE_UNKNOWN;
-}
-
-/* The size that the header names, as written. 0: it names none, or the file is shorter. */
-static uint64_t counted_bytes(struct wrep_db *db) REQUIRES(db->lock)
-{
-	struct wrep_base_header h;
-
-	if (wrep_base_header(db, true, &h) <= 0)
-		return 0;
-	const uint64_t size = wrep_overlay_size(db->overlay);
-	const uint64_t bytes = h.page_count ? (uint64_t)h.page_count * h.page_size : size;
-
-	return bytes <= size ? bytes : 0;
 }
 
 /* Opens and stats wait for this as for an abort. */
@@ -196,20 +207,21 @@ bool wrep_fate_holds_commit(struct wrep_db *db, bool has_exited)
 
 	if (db->txn.state != WREP_TXN_WRITING || db->txn.failed || !owner)
 		return false;
-	if (p->has_commit || (p->kept_lock && !owner->syncs))
+	if (p->has_commit || (p->kept_lock && !owner->syncs) || has_extended(db))
 		return true;
 	const uint64_t end = counted_bytes(db);
 
-	/* The writer may have turned fsync off since. Its commits then return to the same pages, and none lies behind the end. */
-	if (p->kept_lock && db->writing->rewrites_first && p->top_end <= end)
-		return true;
 	if (!p->commit_end || !end)
 		return false;
-	if (p->top_end >= end || p->has_paused)
+	if (p->top_end >= end)
 		return true;
 	/* The bytes do not tell. The commit counts as cut short if the writer may be one whose fsync, unlock or stat was due. */
+	const bool has_shown_an_end = owner->counter && db->sender.lacked_journal;
+
+	if (p->has_paused && !has_shown_an_end)
+		return true;
 	if (lock >= WREP_HOLD_KEPT)
-		return has_exited && !(owner->counter && db->sender.lacked_journal);
+		return has_exited && !has_shown_an_end;
 	return !owner->syncs;
 }
 

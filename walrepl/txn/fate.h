@@ -8,9 +8,11 @@
  * order. These facts show that it has ended:
  *
  *  - The writer goes back in the file, asks for its size, or unlocks.
- *  - The file has all pages that the header counts, and the writer has reached the last one, has exited, or has lived on.
+ *  - The file has all pages that the header counts, and the writer has reached the last one.
  *
- * A connection that has kept its lock since its last commit need not write page 1 again, so any of its writes may be a commit. Every
+ * A writer that has never shown the end of a commit also gets the benefit of the doubt if it has exited, or has lived on.
+ *
+ * A connection that has kept its lock since its last commit need not write page 1 again, so without fsync any of its writes may be a commit. Every
  * other connection asks for the file's size before its next transaction.
  */
 #ifndef WALREPL_TXN_FATE_H

@@ -4,6 +4,7 @@ Its commits outlive its program all the same, as on a local disk."""
 import os
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -114,10 +115,16 @@ def test_only_commit_in_place_outlives_an_idle_program(mount, db):
 
 
 @pytest.mark.parametrize("before", ["DELETE", "MEMORY", "WAL"])
-def test_commits_without_page_1_outlive_their_program(mount, db, before):
-    """Only the first commit under a lock raises the change counter, and that one is replicated already."""
+@pytest.mark.parametrize(
+    "synchronous, later",
+    [("OFF", ADD * 9), ("FULL", GROW + ADD * 8), ("FULL", (ADD + GROW + ADD) * 3)],
+    ids=["in_place", "grows_once", "grows"],
+)
+def test_commits_that_raise_no_counter_outlive_their_program(mount, db, before, synchronous, later):
+    """Only the first commit under a lock raises the change counter, and that one has other pragmas."""
     sql(mount, db, TABLE)
-    end(start(mount, db, f"{EXCLUSIVE} PRAGMA journal_mode={before}; {ADD} {UNSYNCED} {ADD * 9}"), "SIGKILL")
+    first = f"{EXCLUSIVE} PRAGMA synchronous={synchronous}; PRAGMA journal_mode={before}; {ADD}"
+    end(start(mount, db, f"{first} {UNSYNCED} {later}"), "SIGKILL")
     assert committed(mount, db) == "10\nok"
 
 
@@ -156,7 +163,20 @@ def test_death_after_a_visible_end_leaves_the_last_whole_state(mount, db, kill_a
         process = launch(mount, db, f"{before} UPDATE t SET v = 7;", env={**env, "KILL_N": str(2 + write)})
         assert process.wait(PATIENCE) == -signal.SIGKILL
     else:
-        end(start(mount, db, f"{before} PRAGMA cache_size=5; BEGIN; UPDATE t SET v = 7;"), "SIGKILL")
+        end(start(mount, db, f"{before} PRAGMA cache_size=5; BEGIN; {'UPDATE t SET v = v + 7;' * 2}"), "SIGKILL")
+    assert committed(mount, db) == "1\nok"
+
+
+@pytest.mark.parametrize("synchronous", ["FULL", "OFF"])
+def test_stall_in_a_commit_is_not_its_end_if_the_writer_has_shown_one(mount, db, kill_at, tmp_path, synchronous):
+    sql(mount, db, TABLE)
+    os.mkfifo(tmp_path / "gate")
+    env = {"LD_PRELOAD": str(kill_at), "KILL_CALL": "pwrite", "KILL_SUFFIX": db, "KILL_WHEN": "after", "KILL_N": "22"}
+    script = f"PRAGMA journal_mode=MEMORY; PRAGMA synchronous={synchronous}; {ADD} UPDATE t SET v = 7;"
+    process = launch(mount, db, script, env={**env, "KILL_WAITS": str(tmp_path / "gate")})
+    with open(tmp_path / "gate", "w"):
+        time.sleep(1)  # the stall
+        end(process, "SIGKILL")
     assert committed(mount, db) == "1\nok"
 
 
