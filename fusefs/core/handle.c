@@ -166,6 +166,10 @@ bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *
 						.is_writable = (h->wrep.flags & O_ACCMODE) != O_RDONLY,
 						.is_readable = (h->wrep.flags & O_ACCMODE) != O_WRONLY,
 						.stale_for = h->stale_for};
+		if (out->inode) {
+			out->opener = h->wrep.opener;
+			out->opener_process = h->wrep.opener_process;
+		}
 	}
 	return true;
 }

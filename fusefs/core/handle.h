@@ -79,6 +79,7 @@ struct fsd_open_handle {
 	uint64_t inode;
 	bool is_writable, is_readable;
 	pid_t stale_for;
+	pid_t opener, opener_process; /* as in struct wrep_handle */
 };
 bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *out);
 /* May the file have a shared mapping that can be written? That needs a handle with O_RDWR, and keeps it open. [any thread] */

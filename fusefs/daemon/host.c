@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <search.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -12,6 +13,7 @@
 #include <sys/stat.h>
 #include "core/admission.h"
 #include "core/cache.h"
+#include "core/handle.h"
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/pages.h"
@@ -48,6 +50,7 @@
 #include "node/process.h"
 #include "node/stop.h"
 #include "node/values.h"
+#include "scope.h"
 #include "watched.h"
 
 struct fsd_host {
@@ -144,6 +147,36 @@ static void report(const char *what, const char *name, int rv)
 				strerror(-rv));
 }
 
+static int compare_pids(const void *a, const void *b)
+{
+	return *(const pid_t *)a - *(const pid_t *)b;
+}
+
+/* Only the users of the mount's databases are searched for descriptors: the applier waits meanwhile. */
+static void bypass_in_openers(struct fsd *fs, uint64_t number, bool on)
+{
+	AUTO_FREE pid_t *pids = NULL;
+	struct fsd_open_handle handle;
+	size_t count = 0;
+
+	for (uint64_t cursor = 0; fsd_handles_next(fs, &cursor, &handle);) {
+		pid_t pid = handle.opener_process;
+
+		if (!pid && handle.opener && handle.inode == number)
+			pid = fsd_process_of(handle.opener);
+		if (!pid || (count && lfind(&pid, pids, &count, sizeof(*pids), compare_pids)))
+			continue;
+		pid_t *larger = reallocarray(pids, count + 1, sizeof(*pids));
+
+		if (!larger)
+			break;
+		pids = larger;
+		pids[count++] = pid;
+	}
+	if (count)
+		fsd_guard_bypass_cache(fs->guard, number, on, pids, count);
+}
+
 static void bypass_cache(void *ctx, struct wrep_file *file, bool on)
 {
 	struct fsd *fs = ctx;
@@ -153,7 +186,7 @@ static void bypass_cache(void *ctx, struct wrep_file *file, bool on)
 		return;
 	if ((inode->opens[false] || inode->opens[true]) &&
 	    (on || wrep_file_validity(file) != WREP_HANDLES_REVOKED))
-		fsd_guard_bypass_cache(fs->guard, inode->id, on);
+		bypass_in_openers(fs, inode->id, on);
 	fsd_inode_unref(fs, inode);
 }
 

@@ -201,7 +201,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_admission_restrict(fs, FSD_ADMITS_READING);
 	wrep_stop(fs->wrep);
 	if (fsd_app_opens(fs))
-		fsd_guard_bypass_cache(fs->guard, 0, true);
+		fsd_guard_bypass_cache(fs->guard, 0, true, NULL, 0);
 	if (!fs->daemon->identity.is_tiebreaker)
 		fsd_place_detach(fs);
 	fsd_admission_restrict(fs, FSD_ADMITS_NONE);

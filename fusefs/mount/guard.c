@@ -74,7 +74,7 @@ struct message {
 	uint64_t number, off;
 };
 
-/* Closes both ends of the pipe on which a bypass is reported, and waits for that report in between. */
+/* Closes both ends of the pipe or socket on which a bypass is reported, and waits for that report in between. */
 static void await_bypass(const int ends[2])
 {
 	struct pollfd pfd = {.fd = ends[0], .events = POLLIN};
@@ -106,6 +106,7 @@ static void start_bypass(uint64_t number, bool is_undone, int report_fd)
 		return;
 	request.number = number;
 	request.is_undone = is_undone;
+	request.processes_fd = report_fd;
 	sigemptyset(&alarms);
 	sigaddset(&alarms, SIGALRM);
 	signal(SIGALRM, SIG_DFL);
@@ -495,15 +496,17 @@ int fsd_guard_has_page(struct fsd_guard *guard, int fd, uint64_t off)
 	return message.result;
 }
 
-void fsd_guard_bypass_cache(struct fsd_guard *guard, uint64_t number, bool on)
+void fsd_guard_bypass_cache(struct fsd_guard *guard, uint64_t number, bool on,
+			    const pid_t *processes, size_t count)
 {
 	int ends[2];
 
-	if (pipe2(ends, O_CLOEXEC))
+	if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, ends))
 		return;
-	/* After a failure nobody has the pipe, so the wait ends at once. */
-	send_with(guard, &(struct message){.kind = on ? BYPASS : UNDO_BYPASS, .number = number},
-		  ends[1]);
+	/* The socket's buffer takes tens of thousands. After a failure nobody has the other end, so the wait ends at once. */
+	if (!count || send(ends[0], processes, count * sizeof(*processes), MSG_NOSIGNAL) > 0)
+		send_with(guard, &(struct message){.kind = on ? BYPASS : UNDO_BYPASS, .number = number},
+			  ends[1]);
 	await_bypass(ends);
 }
 

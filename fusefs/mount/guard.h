@@ -54,10 +54,11 @@ int fsd_guard_hold(struct fsd_guard *guard, enum fsd_guarded what, int fd);
  * [one thread at a time, which the mount does not wait for] */
 int fsd_guard_has_page(struct fsd_guard *guard, int fd, uint64_t off);
 
-/* Makes the applications' descriptors of the file with that number (0: of all files) bypass the kernel's cache, or use it
- * again. numbers.h says why. A child of the guard does that, because it can get stuck; this call then gives up after two seconds.
- * [any thread that serves no request] */
-void fsd_guard_bypass_cache(struct fsd_guard *guard, uint64_t number, bool on);
+/* Makes the descriptors of the file with that number bypass the kernel's cache, or use it again, in `count` processes. The number 0
+ * means all files in all processes. numbers.h says why. A child of the guard does that, because it can get stuck; this call then
+ * gives up after two seconds. [any thread that serves no request] */
+void fsd_guard_bypass_cache(struct fsd_guard *guard, uint64_t number, bool on,
+			    const pid_t *processes, size_t count);
 
 /* Does that thread belong to the guard or its children? Their close of an application's handle is not the application's.
  * [any thread] */

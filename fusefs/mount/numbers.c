@@ -8,7 +8,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <linux/fuse.h>
 #include <stdatomic.h>
 #include <stdint.h>
@@ -353,22 +352,34 @@ static void bypass_descriptor(int dir, const struct dirent64 *entry, const void 
 		fcntl(copy, F_SETFL, b->request->is_undone ? flags & ~O_DIRECT : flags | O_DIRECT);
 }
 
-static void bypass_process(int proc, const struct dirent64 *entry, const void *arg)
+static void bypass_process(const struct fsd_bypass *request, pid_t pid)
 {
-	const struct fsd_bypass *request = arg;
-	const long pid = strtol(entry->d_name, NULL, 10);
-	char path[NAME_MAX + sizeof("/fd")];
+	char path[sizeof("/proc/2147483647/fd")], digits[12] = {},
+						  *first = digits + sizeof(digits) - 1;
 
 	if (pid <= 0 || pid == request->daemon || pid == getpid())
 		return;
 	AUTO_CLOSE const int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
 
-	memcpy(stpcpy(path, entry->d_name), "/fd", sizeof("/fd"));
+	for (; pid; pid /= 10) /* printf(3) is not safe here */
+		*--first = (char)('0' + pid % 10);
+	memcpy(stpcpy(stpcpy(path, "/proc/"), first), "/fd", sizeof("/fd"));
 	if (pidfd >= 0)
-		visit_entries(proc, path, bypass_descriptor, &(struct bypassing){request, pidfd});
+		visit_entries(AT_FDCWD, path, bypass_descriptor,
+			      &(struct bypassing){request, pidfd});
+}
+
+static void bypass_entry(int proc, const struct dirent64 *entry, const void *request)
+{
+	bypass_process(request, (pid_t)strtol(entry->d_name, NULL, 10));
 }
 
 void fsd_bypass_cache(const struct fsd_bypass *request)
 {
-	visit_entries(AT_FDCWD, "/proc", bypass_process, request);
+	pid_t pid;
+
+	if (!request->number)
+		visit_entries(AT_FDCWD, "/proc", bypass_entry, request);
+	while (request->number && read(request->processes_fd, &pid, sizeof(pid)) == sizeof(pid))
+		bypass_process(request, pid);
 }

@@ -105,13 +105,14 @@ int fsd_forget_cached_wal_index(int device, uint64_t number);
  */
 
 struct fsd_bypass {
-	uint64_t number; /* of the file; 0: all files of the mount */
+	uint64_t number; /* of the file; 0: all files of the mount, in all processes */
+	int processes_fd; /* with a number: the IDs of the processes can be read from it without waiting */
 	unsigned device; /* the minor number of the mount */
 	pid_t daemon;	 /* its descriptors stay as they are */
 	bool is_undone;	 /* clear the flag: the handles stay valid after all */
 };
 
-/* Sets O_DIRECT on each descriptor of the file, in every process that the caller may trace. It can wait for a process that is
+/* Sets O_DIRECT on each descriptor of the file, in the processes that the caller may trace. It can wait for a process that is
  * in execve(2). The caller must exit afterwards: it is left with copies of the descriptors, whose close waits for the mount.
  * Safe to call in the fork of a process with threads. */
 void fsd_bypass_cache(const struct fsd_bypass *request);
