@@ -20,6 +20,7 @@ from preloads import preloaded
 # The cluster tests that the newest kernel runs besides the forced races, as FILE or FILE::TEST below tests/cluster.
 # None may skip. The guest cannot compile, so each has the libraries of workers/ that it preloads.
 ON_THE_NEWEST_KERNEL = {
+    "failures/test_dead_handles.py": [],
     "operations/test_new_kernels.py": ["other_kernel"],
     "operations/test_unusual_machines.py::test_node_falls_back_if_a_processor_gets_no_queue": ["fewer_processors"],
 }
