@@ -2,6 +2,7 @@
 #include "file/pair.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include "apply/last_close.h"
@@ -58,6 +59,7 @@ struct step {
 	struct wrep_op op; /* first */
 	struct wrep *w;
 	struct wrep_request *request;
+	int refusal;	/* ends the request after the step; 0: it is repeated */
 	char removed[]; /* a name that the kernel has to forget, or "" */
 };
 
@@ -67,7 +69,7 @@ static void step_done(struct wrep_op *op, int result)
 
 	if (!result && s->removed[0])
 		wrep_announce_name(s->w, s->removed);
-	wrep_wait_wake(s->w, s->request, result == WREP_OUTDATED ? 0 : result);
+	wrep_wait_wake(s->w, s->request, result == WREP_OUTDATED ? 0 : result ? result : s->refusal);
 	free(s);
 }
 
@@ -82,6 +84,7 @@ static struct wrep_op *step_new(struct wrep *w, const char *removed, struct wrep
 	s->op = (struct wrep_op){.done = step_done, .in_vain = op->in_vain};
 	s->w = w;
 	s->request = wrep_wait_for_step(op);
+	s->refusal = 0;
 	memcpy(s->removed, removed, size);
 	return &s->op;
 }
@@ -502,6 +505,48 @@ static int bring_side_file(struct wrep_file *f, struct wrep_db *base, struct wre
 	return rc ? rc : wrep_pair_before_copy(base, op);
 }
 
+#define OAL "-oal" /* see "RBU" below */
+
+/* The file in which RBU builds a job for the database `base`, with a reference; or NULL. */
+static struct wrep_db *oal_of(struct wrep *w, const char *base)
+{
+	char name[WREP_PATH_MAX + sizeof OAL];
+
+	return snprintf(name, sizeof name, "%s" OAL, base) < (int)sizeof name
+		       ? wrep_db_by_name(w, name)
+		       : NULL;
+}
+
+/* Has the database changed since the -oal was made? RBU works on no regular file, and on no database in WAL mode. */
+static bool is_outdated(const struct wrep_db *db, const struct wrep_db *oal) REQUIRES(db->lock)
+{
+	return db->state.index > oal->id || db->state.plain || db->state.wal_mode;
+}
+
+/* Makes `db` a regular file before it gets the name `to`, if the job of that name would take it for its unchanged database. */
+static int outdate_job(struct wrep_db *db, const char *to, struct wrep_op *op)
+{
+	struct wrep_db *oal = oal_of(db->w, to);
+	bool seems_unchanged;
+
+	if (!oal)
+		return 0;
+	pthread_mutex_lock(&db->lock);
+	seems_unchanged = wrep_db_holds_database(db) && !is_outdated(db, oal);
+	pthread_mutex_unlock(&db->lock);
+	wrep_db_unref(oal);
+	return seems_unchanged ? wrep_pair_before_copy(db, op) : 0;
+}
+
+bool wrep_pair_concerns_name(struct wrep *w, const char *to)
+{
+	struct wrep_db *oal = oal_of(w, to);
+	const bool concerns = oal || wrep_names_is_side(to) || wrep_any_side_is_taken(w, to);
+
+	wrep_db_unref(oal);
+	return concerns;
+}
+
 int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op)
 {
 	enum wrep_kind kind;
@@ -515,13 +560,19 @@ int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, s
 	if (base && wrep_name_is_reserved(w, to))
 		rc = bring_side_file(f, base, op);
 	wrep_db_unref(base);
+	if (!rc && f->kind == WREP_DB)
+		rc = outdate_job(f->db, to, op);
 	if (rc || f->kind != WREP_DB || !wrep_any_side_is_taken(w, to))
 		return rc;
 	rc = wrep_commit_data_first(f->db, NULL, op); /* that may make it a database */
 	return rc || !wrep_file_is_database(f) ? rc : bring_database(f->db, to, op);
 }
 
-/* ---- RBU --------------------------------------------------------------------------------------- */
+/* ---- RBU -----------------------------------------------------------------------------------------
+ *
+ * RBU relies on its SHARED lock, which keeps out no writer of another node. So the entry that creates the -oal, whose index is
+ * its ID, divides the database's commits: a job begins only if it sees all earlier ones, and ends only if there is no later one.
+ */
 
 static int refuse_update(const struct wrep_db *db, const char *why)
 {
@@ -529,23 +580,73 @@ static int refuse_update(const struct wrep_db *db, const char *why)
 	return -EBUSY;
 }
 
-/* Starts the commit of the -oal. 0: the rename is an ordinary one; WREP_AGAIN; -errno. */
-static int commit_update(struct wrep_db *db, const struct side *oal, struct wrep_op *op)
-	REQUIRES(db->lock)
+/* Removes the -oal, which the next vacuum would reuse, and refuses the request. Only for a job that has written nothing or
+ * everything: any other would resume without its earlier pages. WREP_AGAIN or -errno. */
+static int discard_job(struct wrep_db *db, struct wrep_db *oal, const char *name,
+		       struct wrep_op *op)
+{
+	struct wrep_entry e = {.type = WREP_ENTRY_UNLINK};
+	const int refusal = refuse_update(
+		db, "the database has changed since its -oal was made; start a new job");
+	struct wrep_op *step;
+	int rc = wrep_assume_source(db->w, name, &e);
+
+	if (rc)
+		return rc;
+	step = step_new(db->w, name, op);
+	((struct step *)step)->refusal = refusal;
+	rc = step_result(step, wrep_name_remove(oal, name, &e, step));
+	return rc ? rc : refusal;
+}
+
+/* Has the job of thread `tid` read the newest content? This node has the entry that made the -oal, and so all before it. They
+ * wait behind the job's lock, unless its handle was revoked or its file replaced. */
+static bool job_sees_all(struct wrep_db *db, const struct wrep_db *oal, pid_t tid)
+{
+	const bool has_previous = wrep_previous_is_open(db->w, db->name);
+	LOCK_SCOPE(db->lock);
+
+	return !is_outdated(db, oal) && is_settled(db) &&
+	       (!has_previous || wrep_users_include(db, tid, true));
+}
+
+/* Admits a write, which begins a job if it is that of the header of an -oal. 0, WREP_AGAIN or -errno. */
+static int admit_job(const struct wrep_write *w)
+{
+	const char *name = w->file->name;
+	const size_t len = strlen(name) - strlen(OAL);
+	struct wrep_db *oal = w->file->db, *db;
+	char base[WREP_PATH_MAX + 1];
+	int rc = 0;
+
+	if (w->off || len > WREP_PATH_MAX || strcmp(name + len, OAL) || !w->op->handle ||
+	    !wrep_opens_as(w->op->handle->flags, WREP_ANY_UPDATER) ||
+	    wrep_first_bytes(w->bytes, w->len, 0) != WREP_CONTENT_SIDE_FILE)
+		return 0;
+	memcpy(base, name, len);
+	base[len] = '\0';
+	db = wrep_db_by_name(oal->w, base);
+	if (db && !job_sees_all(db, oal, w->op->tid))
+		rc = discard_job(db, oal, name, w->op);
+	wrep_db_unref(db);
+	return rc;
+}
+
+/* Starts the commit of the -oal, or sets `*discards`. 0: the rename is an ordinary one; WREP_AGAIN; -errno. */
+static int commit_update(struct wrep_db *db, const struct side *oal, bool *discards,
+			 struct wrep_op *op) REQUIRES(db->lock)
 {
 	struct wrep_op *step;
 	int rc;
 
 	if (db->pending)
 		return wrep_wait_decided(op, db);
-	if (!wrep_db_holds_database(db) || db->local.wal_mode)
+	*discards = is_outdated(db, oal->db);
+	if (*discards || !wrep_db_holds_database(db))
 		return 0;
 	rc = admit_commit(db, op);
 	if (rc)
 		return rc;
-	/* RBU relies on its SHARED lock, which keeps out no writer of another node. */
-	if (db->state.index > oal->db->id && !db->state.is_copy)
-		return refuse_update(db, "the database has changed meanwhile; start it again");
 	if (db->opens && !wrep_hold_is_exclusive(wrep_hold_of(db->w, op->tid, db->files[WREP_DB])))
 		return wrep_wait_is_late(op)
 			       ? refuse_update(db, "close the other connections on this node")
@@ -562,9 +663,10 @@ static int commit_update(struct wrep_db *db, const struct side *oal, struct wrep
 	return rc == -EILSEQ ? check_again(db, op) : rc;
 }
 
-static int play_oal(struct wrep_db *db, struct side *oal, struct wrep_op *op)
+static int play_oal(struct wrep_db *db, struct side *oal, const char *name, struct wrep_op *op)
 {
 	int rc = wrep_commit_data_first(oal->db, NULL, op);
+	bool discards = false;
 
 	if (!rc)
 		rc = inspect(oal, WREP_WAL, op);
@@ -572,11 +674,11 @@ static int play_oal(struct wrep_db *db, struct side *oal, struct wrep_op *op)
 		rc = catch_up(oal->db, op);
 	if (!rc && oal->content.fd >= 0) {
 		pthread_mutex_lock(&db->lock);
-		rc = commit_update(db, oal, op);
+		rc = commit_update(db, oal, &discards, op);
 		wrep_txn_unlock(db);
 	}
 	wrep_input_close(&oal->content);
-	return rc;
+	return discards ? discard_job(db, oal->db, name, op) : rc;
 }
 
 int wrep_pair_before_rename(struct wrep *w, const char *from, const char *to, struct wrep_op *op)
@@ -587,10 +689,10 @@ int wrep_pair_before_rename(struct wrep *w, const char *from, const char *to, st
 	const size_t len = db ? strlen(to) - strlen("-wal") : 0;
 	int rc = 0;
 
-	if (db && kind == WREP_WAL && !strncmp(from, to, len) && !strcmp(from + len, "-oal"))
+	if (db && kind == WREP_WAL && !strncmp(from, to, len) && !strcmp(from + len, OAL))
 		oal.db = wrep_db_by_name(w, from);
 	if (oal.db)
-		rc = play_oal(db, &oal, op);
+		rc = play_oal(db, &oal, from, op);
 	wrep_db_unref(oal.db);
 	wrep_db_unref(db);
 	return rc;
@@ -1194,9 +1296,11 @@ int wrep_pair_before_write(const struct wrep_write *w)
 {
 	const struct wrep_handle *handle = w->op->handle;
 	struct wrep_db *db = w->file->db;
-	const int rc = admit_overwrite(w);
 	enum header header = HEADER_OTHER;
+	int rc = admit_overwrite(w);
 
+	if (!rc)
+		rc = admit_job(w);
 	if (rc)
 		return rc;
 	/* Without a journal and O_NOFOLLOW, this is the first sign of SQLite. */

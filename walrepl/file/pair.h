@@ -26,11 +26,15 @@
 bool wrep_pair_replaces(struct wrep_file *f, int flags);
 /* Makes `db` a regular file, before a copier creates a side file of it. */
 int wrep_pair_before_copy(struct wrep_db *db, struct wrep_op *op);
-/* Before any file `f` gets the name `to` by a rename or link: if that forms a pair, makes its database a regular file. */
+/* False: wrep_pair_before_name() has nothing to do for this name. */
+bool wrep_pair_concerns_name(struct wrep *w, const char *to);
+/* Before any file `f` gets the name `to` by a rename or link: if that forms a pair, makes its database a regular file. The same for
+ * a database that is older than the -oal of `to`. */
 int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op);
 /* SQLite's RBU extension builds an update in NAME-oal, and commits it by a rename to NAME-wal. Connections stay open meanwhile, so
  * that forms no pair: the pages are committed to the database at once, as if a checkpoint had followed the rename. If
- * `op->notes.joins_id` is set after 0, that has happened, and only the removal of `from` is left. */
+ * `op->notes.joins_id` is set after 0, that has happened, and only the removal of `from` is left. The host has checked that the
+ * caller may write the database. */
 int wrep_pair_before_rename(struct wrep *w, const char *from, const char *to, struct wrep_op *op);
 /* Refuses a rename over `name` if that database was joined with its copied side files, and has had no query since. */
 int wrep_pair_before_replace(struct wrep *w, const char *name, struct wrep_op *op);

@@ -1,8 +1,11 @@
 """SQLite's RBU extension builds an update or a vacuum in NAME-oal, and renames that to NAME-wal."""
 
+import contextlib
 import ctypes
 import functools
+import os
 import shutil
+import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -18,6 +21,8 @@ CHANGES = """CREATE TABLE data_t(id, x, pad, rbu_control);
     INSERT INTO data_t SELECT value, 2, NULL, '.x.' FROM generate_series(1, 20);
     INSERT INTO data_t SELECT value, 2, zeroblob(2000), 0 FROM generate_series(21, 300)"""
 STATE = "SELECT count(*) || ' ' || sum(x) || ' ' || (SELECT * FROM pragma_freelist_count) FROM t"
+OTHER = "CREATE TABLE t(id INTEGER PRIMARY KEY, x, pad); INSERT INTO t VALUES(1, 5, NULL)"  # has a low change counter
+NOBODY, STAFF = 65534, 50
 AFTER = {"update": "300 600 0", "vacuum": "20 20 0"}
 
 
@@ -48,8 +53,43 @@ class Job:
                 break
         return self
 
+    def build(self):
+        """Runs until only the rename is left."""
+        while library().sqlite3rbu_state(self.job) == 1:  # SQLITE_RBU_STATE_OAL
+            assert library().sqlite3rbu_step(self.job) == OK
+        return self
+
     def close(self):
         return library().sqlite3rbu_close(self.job, None) & 0xFF
+
+
+class Vfs(ctypes.Structure):
+    _fields_ = [
+        ("numbers", ctypes.c_int * 3),
+        ("pointers", ctypes.c_void_p * 16),
+        ("xSetSystemCall", ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_char_p, ctypes.c_void_p)),
+    ]
+
+
+@contextlib.contextmanager
+def before_oal_is_made(action):
+    """Calls `action` when a job is about to open its -oal. A vacuum then has its SHARED lock."""
+    due, done = [action], []
+
+    @ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_char_p, ctypes.c_int, ctypes.c_int)
+    def hook(path, flags, mode):
+        if path.endswith(b"-oal") and due:
+            done.append(due.pop()())
+        return ctypes.CDLL(None).open(path, flags, mode)
+
+    library().sqlite3_vfs_find.restype = ctypes.POINTER(Vfs)
+    vfs = library().sqlite3_vfs_find(None)
+    assert vfs.contents.xSetSystemCall(vfs, b"open", ctypes.cast(hook, ctypes.c_void_p)) == OK
+    try:
+        yield
+    finally:
+        vfs.contents.xSetSystemCall(vfs, b"open", None)
+    assert done
 
 
 def prepare(path):
@@ -61,6 +101,11 @@ def check_everywhere(cluster, db, state):
     for node in cluster.nodes:
         assert sql(node, db, f"{STATE}; PRAGMA integrity_check", busy_ms=10000) == f"{state}\nok"
         assert not node.path(f"{db}-oal").exists() and not node.path(f"{db}-wal").exists()
+
+
+def check_rows(cluster, db, rows):
+    for node in cluster.nodes:
+        assert sql(node, db, "SELECT count(*), sum(x) FROM t; PRAGMA integrity_check", busy_ms=10000) == f"{rows}\nok"
 
 
 @pytest.fixture(scope="module", params=[[], ["--mode=single"], ["--mode=all"]], ids=["default", "single", "all"])
@@ -145,17 +190,109 @@ def test_update_beside_running_queries_is_seen_whole(three, db):
 
 
 @pytest.mark.parametrize("kind", AFTER)
-def test_job_never_overwrites_a_later_commit(shared_cluster, db, kind):
+@pytest.mark.parametrize("is_built", [False, True], ids=["begun", "built"])
+def test_job_never_overwrites_a_later_commit(shared_cluster, db, kind, is_built):
     leader = shared_cluster.leader()
     prepare(leader.path(db))
-    job = Job(kind, leader.path(db)).step(5)
+    job = Job(kind, leader.path(db))
+    job = job.build() if is_built else job.step(5)
     with Connection(shared_cluster.followers()[0], db, busy_ms=10000) as other:
         other.execute("INSERT INTO t VALUES(1000, 7, NULL)")
-    # An update may fail earlier, at its lock. Its next run then notices the commit.
+    # An update may fail earlier, at its lock.
     assert job.step().close() in (BUSY, IOERR)
-    assert kind == "vacuum" or Job(kind, leader.path(db)).step().close() == BUSY
-    for node in shared_cluster.nodes:
-        assert sql(node, db, "SELECT count(*), sum(x) FROM t; PRAGMA integrity_check", busy_ms=10000) == "21|27\nok"
+    if is_built:  # RBU compares the change counter with its saved state, which a vacuum then drops
+        assert Job(kind, leader.path(db)).step().close() == BUSY
+    check_rows(shared_cluster, db, "21|27")
+    if kind == "vacuum" or not is_built:
+        assert Job(kind, leader.path(db)).step().close() == DONE
+        check_everywhere(shared_cluster, db, "21 27 0" if kind == "vacuum" else "301 607 0")
+
+
+@pytest.mark.parametrize("change, rows", [("commit", "21|27"), ("rename", "1|5")])
+def test_vacuum_never_overwrites_what_came_just_before_its_oal(shared_cluster, db, change, rows):
+    leader, other = shared_cluster.leader(), shared_cluster.followers()[0]
+    prepare(leader.path(db))
+    sql(other, f"new-{db}", OTHER, busy_ms=10000)
+    actions = {
+        "commit": lambda: sql(other, db, "INSERT INTO t VALUES(1000, 7, NULL)", busy_ms=10000),
+        "rename": lambda: other.path(f"new-{db}").rename(other.path(db)),
+    }
+    with before_oal_is_made(actions[change]):
+        result = Job("vacuum", leader.path(db)).step().close()
+    check_rows(shared_cluster, db, rows)
+    assert result == IOERR
+    assert Job("vacuum", leader.path(db)).step().close() == DONE
+    check_rows(shared_cluster, db, rows)
+
+
+@pytest.mark.parametrize("kind", AFTER)
+@pytest.mark.parametrize("how", ["copy", "rename", "removal and rename", "link"])
+def test_job_never_overwrites_a_replacement(shared_cluster, db, kind, how):
+    leader, other = shared_cluster.leader(), shared_cluster.followers()[0]
+    new, path = other.path(f"new-{db}"), other.path(db)
+    prepare(leader.path(db))
+    sql_file(new, OTHER, busy_ms=10000)
+    job = Job(kind, leader.path(db)).build()
+    if how == "copy":
+        subprocess.run(["cp", new, path], check=True)
+    elif how == "rename":
+        new.rename(path)
+    else:
+        path.unlink()
+        subprocess.run(["ln" if how == "link" else "mv", new, path], check=True)
+    result = job.step().close()
+    check_rows(shared_cluster, db, "1|5")
+    assert result == IOERR
+
+
+def test_vacuum_never_overwrites_a_database_that_went_into_wal_mode(shared_cluster, db):
+    leader = shared_cluster.leader()
+    prepare(leader.path(db))
+    assert Job("vacuum", leader.path(db)).build().close() == OK  # a running one also closes it before the rename
+    sql(leader, db, "PRAGMA journal_mode=WAL; INSERT INTO t VALUES(1000, 7, NULL)", busy_ms=10000)
+    with pytest.raises(OSError, match="busy"):
+        leader.path(f"{db}-oal").rename(leader.path(f"{db}-wal"))
+    check_rows(shared_cluster, db, "21|27")
+
+
+def test_vacuum_works_again_after_an_abandoned_one_and_a_commit(three, db):
+    node = writers(three)[-1]
+    prepare(node.path(db))
+    assert Job("vacuum", node.path(db)).step(5).close() == OK
+    sql(node, db, "INSERT INTO t VALUES(1000, 7, NULL)", busy_ms=10000)
+    # RBU drops its old state, and then the daemon removes the old -oal.
+    assert [Job("vacuum", node.path(db)).step().close() for _ in range(3)] == [BUSY, IOERR, DONE]
+    check_everywhere(three, db, "21 27 0")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
+@pytest.mark.parametrize(
+    "owner, mode, user, groups, may",
+    [
+        (0, 0o664, NOBODY, [], False),
+        (0, 0o644, NOBODY, [STAFF], False),
+        (NOBODY, 0o466, NOBODY, [], False),
+        (0, 0o664, NOBODY, [STAFF], True),
+        (0, 0o666, NOBODY, [], True),
+        (NOBODY, 0o600, NOBODY, [], True),
+        (NOBODY, 0o444, 0, [], True),
+    ],
+)
+def test_only_a_user_who_may_write_the_database_commits(shared_cluster, db, owner, mode, user, groups, may):
+    directory = shared_cluster.leader().path(f"dir-{db}")
+    directory.mkdir()
+    directory.chmod(0o1777)
+    prepare(directory / db)
+    assert Job("update", directory / db).build().close() == OK
+    os.chown(directory / f"{db}-oal", user, user)
+    os.chown(directory / db, owner, STAFF)
+    (directory / db).chmod(mode)
+    renamed = subprocess.run(
+        ["perl", "-e", "rename($ARGV[0], $ARGV[1]) or die $!", f"{db}-oal", f"{db}-wal"],
+        cwd=directory, user=user, group=user, extra_groups=groups, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    check_rows(shared_cluster, f"dir-{db}/{db}", "300|600" if may else "20|20")
+    assert renamed.returncode == 0 if may else "Permission denied" in renamed.stderr
 
 
 @pytest.mark.parametrize("kind", AFTER)
