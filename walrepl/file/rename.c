@@ -148,7 +148,7 @@ static int prepare_pair(struct wrep *w, const char *from, const char *to, struct
 	struct wrep_file *f;
 	int rc;
 
-	if ((!wrep_names_is_side(to) && !wrep_any_side_is_taken(w, to)) || wrep_lookup(w, from, &f))
+	if (!wrep_pair_concerns_name(w, to) || wrep_lookup(w, from, &f))
 		return 0;
 	rc = wrep_pair_before_name(w, f, to, op);
 	wrep_file_unref(f);
