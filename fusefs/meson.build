@@ -337,6 +337,7 @@ fusefs_sources = files(
   'ops/name.c',
   'ops/open.c',
   'ops/ops.c',
+  'ops/rbu.c',
   'ops/readers.c',
   'ops/seek.c',
   'ops/strict.c',

@@ -282,6 +282,7 @@ struct fsd_rights fsd_process_rights(pid_t tid, const struct stat *file)
 	status = fopen(path, "re");
 	if (!status)
 		return rights;
+	rights.is_complete = shares_user_namespace(tid);
 	while (getline(&line, &room, status) > 0) {
 		if (!strncmp(line, "Uid:", 4))
 			rights.is_owner = lists_id(line + 4, 3, file->st_uid);
@@ -289,11 +290,14 @@ struct fsd_rights fsd_process_rights(pid_t tid, const struct stat *file)
 			rights.is_in_group = lists_id(line + 4, 3, file->st_gid);
 		else if (!strncmp(line, "Groups:", 7))
 			rights.is_in_group |= lists_id(line + 7, 0, file->st_gid);
-		else if (!strncmp(line, "CapEff:", 7) && shares_user_namespace(tid))
+		else if (!strncmp(line, "CapEff:", 7) && rights.is_complete)
 			capabilities = strtoull(line + 7, NULL, 16);
 	}
 	free(line);
 	fclose(status);
+	const mode_t bit = rights.is_owner ? S_IWUSR : rights.is_in_group ? S_IWGRP : S_IWOTH;
+
+	rights.may_write = (file->st_mode & bit) || (capabilities & 1ULL << CAP_DAC_OVERRIDE);
 	rights.keeps_set_id = capabilities & 1ULL << CAP_FSETID;
 	rights.is_owner |= (capabilities & 1ULL << CAP_FOWNER) != 0;
 	return rights;

@@ -39,11 +39,13 @@ bool fsd_process_seeks_end(pid_t tid);
  * pwritev2(2) with RWF_APPEND or RWF_NOAPPEND. 1 or 0; -ETIMEDOUT: the thread has not gone to sleep in 10 s. */
 int fsd_process_appends(pid_t tid, ino_t ino, int open_flags);
 
-/* What decides whether a thread's changes leave the set-ID bits of a file. All false where /proc does not tell. */
+/* What decides whether a thread may change a file, and whether that leaves its set-ID bits. All false where /proc does not tell. */
 struct fsd_rights {
 	bool keeps_set_id; /* CAP_FSETID, in the daemon's user namespace */
 	bool is_owner;	   /* of the file, or CAP_FOWNER */
 	bool is_in_group;  /* of the file */
+	bool may_write;	   /* by the file's mode, or CAP_DAC_OVERRIDE */
+	bool is_complete;  /* its capabilities count: it is in the daemon's user namespace */
 };
 struct fsd_rights fsd_process_rights(pid_t tid, const struct stat *file);
 

@@ -19,6 +19,7 @@
 #include "node/bound_folder.h"
 #include "node/owners.h"
 #include "ops/lookup.h"
+#include "ops/rbu.h"
 
 /* Answer a request that has made a name. */
 static void reply_entry(struct fsd_pend *pend, int result)
@@ -353,6 +354,8 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 	rv = pin_source(pend, from);
 	if (!rv)
 		rv = pin_target(pend, to);
+	if (!rv)
+		rv = fsd_rbu_admit_rename(pend, from, to);
 	if (rv)
 		return rv;
 	rv = begin_change(pend, from, to);
