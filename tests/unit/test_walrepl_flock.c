@@ -606,12 +606,24 @@ static void only_an_unlock_whose_commit_has_failed_leaves_a_doubt(void **state)
 	release(6);
 	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
 	assert_true(claim_of(3)->doubt > 0);
+	const uint64_t doubt = claim_of(3)->doubt;
+
 	release(3);
-	elect(node_of(0), node_of(3));
 	assert_int_equal(ask_and_wait(6, EXCLUSIVE), 0);
 	release(6);
 	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
-	assert_int_equal(claim_of(3)->doubt, 0);
+	assert_int_equal(claim_of(3)->doubt, doubt);
+}
+
+static void doubt_of_a_failed_unlock_outlives_the_term(void **state)
+{
+	assert_int_equal(ask_and_wait(6, EXCLUSIVE), 0);
+	claim_of(6)->has_failed_commit = true;
+	release(6);
+	run_ms(100);
+	elect(node_of(0), node_of(3));
+	assert_int_equal(ask_and_wait(3, EXCLUSIVE), 0);
+	assert_true(claim_of(3)->doubt > 0);
 }
 
 static void range_lease_conflicts_only_with_those_of_other_nodes(void **state)
@@ -1087,6 +1099,7 @@ int main(void)
 		flock_test(leader_that_resumes_its_term_repeats_no_doubt),
 		flock_test(holder_that_restarts_within_its_lease_leaves_a_doubt),
 		flock_test(only_an_unlock_whose_commit_has_failed_leaves_a_doubt),
+		flock_test(doubt_of_a_failed_unlock_outlives_the_term),
 		flock_test(range_lease_conflicts_only_with_those_of_other_nodes),
 		flock_test(second_node_that_waits_to_raise_a_range_lease_is_denied),
 		flock_test(try_without_a_leader_fails),

@@ -1207,6 +1207,8 @@ void wrep_flock_claims_release(struct wrep_flock_claims *all, struct wrep_flock_
 		table_release(&all->local, local_key(c));
 	else if (was_listed)
 		send_to_leader(all, MSG_RELEASE, c, 0);
+	if (c->has_failed_commit) /* a later leader has to hear of it too */
+		all->lost_ms = now_ms;
 	c->has_failed_commit = false;
 	answer_probes(all);
 }
