@@ -179,6 +179,7 @@ walrepl_sources = files(
   'lock/flock_actions.c',
   'lock/flock_calls.c',
   'lock/flock_holders.c',
+  'lock/flock_names.c',
   'lock/flock_steps.c',
   'lock/flock_written.c',
   'lock/history.c',

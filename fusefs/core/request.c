@@ -206,6 +206,8 @@ static void start(struct fsd_pend *pend)
 		wrep_request_begin(pend->fs->wrep, &pend->request, &pend->op);
 	/* walrepl may still read the arguments when another thread has answered. */
 	fsd_pend_ref(pend);
+	if (pend->kind->begins)
+		pend->kind->begins(pend);
 	rv = pend->kind->enters == FSD_ENTERS_TO_WRITE ? wrep_flock_await(pend->fs->wrep, &pend->op)
 						       : 0;
 	if (!rv)

@@ -45,6 +45,8 @@ struct fsd_request_kind {
 	 * and wrep_paths_hold() is in force. With `start_at`, `waits_ms` begins as WREP_WAITS_LONG. */
 	int (*start)(struct fsd_pend *pend);
 	int (*start_at)(struct fsd_pend *pend, const char *path);
+	/* Comes first in each attempt, also in one that has to wait instead of starting. May be NULL. */
+	void (*begins)(struct fsd_pend *pend);
 	/* Answer with the final result, on any thread. NULL: the answer is nothing but an error, or none. Afterwards
 	 * `inode` is released, and so is `handle` if the record still owns it. */
 	void (*reply)(struct fsd_pend *pend, int result);

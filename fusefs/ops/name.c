@@ -15,6 +15,7 @@
 #include "core/recheck.h"
 #include "core/request.h"
 #include "core/settle.h"
+#include "locks.h"
 #include "mount/status_socket.h"
 #include "node/bound_folder.h"
 #include "node/owners.h"
@@ -42,6 +43,15 @@ static void reply_removal(struct fsd_pend *pend, int result)
 {
 	note_result(pend, result);
 	fuse_reply_err(pend->req, -result);
+}
+
+static void reply_change(struct fsd_pend *pend, int result)
+{
+	if (!result && pend->new_parent)
+		fsd_lookup_renamed(pend->fs, pend->new_parent, pend->new_name);
+	if (!result && (pend->flags & RENAME_EXCHANGE))
+		fsd_lookup_renamed(pend->fs, pend->parent, pend->name);
+	reply_removal(pend, result);
 }
 
 /* ---- sticky directories --------------------------------------------------------------------------
@@ -240,6 +250,39 @@ static void change_done(struct wrep_op *op, int result)
 	fsd_request_done(op, result);
 }
 
+/* A node that is cut off makes the request wait. It may then catch up with the work of the next holder of the caller's lock. */
+static void note_names(struct fsd_pend *pend)
+{
+	struct fsd *fs = pend->fs;
+	char from[FSD_PATH_SIZE], to[FSD_PATH_SIZE];
+
+	wrep_paths_hold(fs->wrep);
+	if (!fsd_path(fs, pend->parent, pend->name, from) &&
+	    (!pend->new_parent || !fsd_path(fs, pend->new_parent, pend->new_name, to)))
+		wrep_flock_note_names(fs->wrep, from, pend->new_parent ? to : nullptr,
+				      (unsigned)pend->flags, &pend->op);
+	wrep_paths_let_go(fs->wrep);
+}
+
+static int confirm_locks(struct fsd_pend *pend)
+{
+	return wrep_flock_confirm(pend->fs->wrep, NULL, &pend->op, true);
+}
+
+/* As change_done(), but success needs the locks of the process. The change is made, so further attempts only wait for those. */
+static void guarded_change_done(struct wrep_op *op, int result)
+{
+	static const struct fsd_request_kind confirms = {.start = confirm_locks,
+							 .reply = reply_change};
+	struct fsd_pend *pend = fsd_pend_of(op);
+
+	if (!result) {
+		pend->kind = &confirms;
+		result = confirm_locks(pend);
+	}
+	change_done(op, result);
+}
+
 /* -EAGAIN, or -ESTALE after `limit_ms`. The pause then lets the expiry take the lock before the retry does. */
 static int recheck(struct fsd_pend *pend, fuse_ino_t parent, const char *name, const char *path, unsigned limit_ms)
 {
@@ -284,16 +327,20 @@ static int withdraw_names(struct fsd_pend *pend, const char *from, const char *t
 	return source || target || fsd_name_cache_hides(pend->new_parent, pend->new_name) ? -ESTALE : 0;
 }
 
-/* `to`: NULL for a removal. 0, WREP_AGAIN or -ESTALE. change_begun() follows in any case. */
+/* `to`: NULL for a removal. 0, WREP_AGAIN, WREP_OUTDATED or -errno. change_begun() follows in any case. */
 static int begin_change(struct fsd_pend *pend, const char *from, const char *to)
 {
 	const bool moves_directory = to && !(pend->flags & RENAME_EXCHANGE) && fsd_is_directory(pend->fs, from);
+	struct wrep *w = pend->fs->wrep;
+	const bool is_guarded = !wrep_name_is_side_file(w, from);
 	const uint64_t rechecks = fsd_rechecks;
 	int rv;
 
-	pend->op.done = change_done;
+	pend->op.done = is_guarded ? guarded_change_done : change_done;
 	fsd_own_change_begin(pend, to && !moves_directory);
 	rv = moves_directory ? withdraw_directory(pend, from) : withdraw_names(pend, from, to);
+	if (!rv && is_guarded)
+		return wrep_flock_guard_names(w, from, to, (unsigned)pend->flags, &pend->op);
 	return rv == -EAGAIN ? wrep_wait_change(&pend->op, &fsd_rechecks, rechecks, 1) : rv;
 }
 
@@ -329,8 +376,8 @@ static int start_unlink(struct fsd_pend *pend, const char *path)
 
 void fsd_op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	static const struct fsd_request_kind kind = {.start_at = start_unlink,
-						     .reply = reply_removal};
+	static const struct fsd_request_kind kind = {
+		.begins = note_names, .start_at = start_unlink, .reply = reply_removal};
 
 	fsd_request_begin(req, &kind, &(struct fsd_pend){.parent = parent, .name = name});
 }
@@ -369,19 +416,10 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 	return change_begun(pend, rv);
 }
 
-static void reply_rename(struct fsd_pend *pend, int result)
-{
-	if (!result)
-		fsd_lookup_renamed(pend->fs, pend->new_parent, pend->new_name);
-	if (!result && (pend->flags & RENAME_EXCHANGE))
-		fsd_lookup_renamed(pend->fs, pend->parent, pend->name);
-	reply_removal(pend, result);
-}
-
 static void resume_rename(struct fsd_pend *pend, int result)
 {
-	static const struct fsd_request_kind kind = {.start_at = start_rename,
-						     .reply = reply_rename};
+	static const struct fsd_request_kind kind = {
+		.begins = note_names, .start_at = start_rename, .reply = reply_change};
 
 	if (!result) {
 		fsd_request_run(pend, &kind);

@@ -56,8 +56,17 @@ void wrep_flocks_each_dead(struct wrep *w, wrep_dead_lock_fn *each, void *arg);
 /* With `cluster_locks`: has the process of thread `tid` lost an exclusive lock, so that it must not create, rename or remove
  * `path`? Another program may have taken over the files that the lock guards. SQLite's side files are exempt. */
 bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path);
+/* If the process of `op` holds an exclusive lock, pins the files that this attempt removes (`to` is NULL) or renames, so that a
+ * late entry cannot undo the work of the lock's next holder. `flags`: of the rename. Call it after wrep_name_pin(). 0;
+ * WREP_OUTDATED; or -EIO if the lock is lost, and another node has changed such a file since the last attempt. [no lock held] */
+int wrep_flock_guard_names(struct wrep *w, const char *from, const char *to, unsigned flags,
+			   struct wrep_op *op);
+/* Notes the files with which wrep_flock_guard_names() compares, unless an attempt has. Call it before the request can wait. */
+void wrep_flock_note_names(struct wrep *w, const char *from, const char *to, unsigned flags,
+			   const struct wrep_op *op);
 /* With `cluster_locks`: may `op`, which has committed the writes of its handle to `file`, report success? Not for a regular file if
  * its process has lost an exclusive lock on another file: the next holder may have missed that commit, and overwrite it.
+ * The same holds for a committed removal or rename, whose `file` is NULL.
  * 0 or -EIO; with `may_wait` also WREP_AGAIN, while the node tries to regain the lock. [no lock held] */
 int wrep_flock_confirm(struct wrep *w, struct wrep_file *file, struct wrep_op *op, bool may_wait);
 /* Has the process of thread `tid` taken an exclusive lock on the file? [also under a database's lock] */

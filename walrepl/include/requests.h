@@ -108,6 +108,12 @@ struct wrep_request {
 	/* Private to walrepl/file/stale_name.c. */
 	const char *found_as[WREP_SUBJECT_COUNT];
 	bool knows_names; /* this node has the renames that came before the call */
+	/* Private to walrepl/lock/flock_names.c: what the last attempt has found, and how many attempts have met a change. */
+	struct wrep_guarded_name {
+		uint64_t id, version, foreign_version; /* of the file; 0: there is none */
+	} guarded[2];
+	bool is_guarded;
+	unsigned guarded_changes;
 };
 
 /* Begins an attempt that uses `op`. The host has filled that in, and has kept the `notes` of the previous attempt's. An

@@ -187,6 +187,7 @@ struct wrep_precondition {
 struct wrep_pinned_name {
 	bool is_set;
 	uint64_t id; /* of the replicated file or directory; 0: there is none */
+	uint64_t version_below; /* the file's version is lower; 0: any */
 };
 
 /* One open of a file by an application. The host provides the memory, zeroed but for `flags`, from the open until

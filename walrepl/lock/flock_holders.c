@@ -136,9 +136,11 @@ int wrep_flock_confirm(struct wrep *w, struct wrep_file *file, struct wrep_op *o
 		return 0;
 	const pid_t process = wrep_flock_process_of(w, op->tid);
 
+	if (!process || !is_barred(w, process))
+		return 0;
 	/* The next holder fences the locked file itself. */
-	if (!process || !is_barred(w, process) || wrep_flock_is_lost(w, op->handle) ||
-	    !wrep_file_is_regular(file) || !has_written(file, op->handle))
+	if (file && (wrep_flock_is_lost(w, op->handle) || !wrep_file_is_regular(file) ||
+		     !has_written(file, op->handle)))
 		return 0;
 	/* This limit holds even if the Raft loop hangs, and never suspends the lock. */
 	const uint64_t limit_ms = (uint64_t)wrep_commit_timeout_ms(w) + w->flocks->lease_ms;

@@ -191,6 +191,20 @@ static bool pin_target(struct wrep_entry *e, const struct wrep_pinned_name *targ
 	return true;
 }
 
+/* Lowers the limits that the UNLINK or RENAME `e` sets on the versions of its files to those of `op`. */
+static void pin_versions(struct wrep_entry *e, const struct wrep_op *op)
+{
+	struct wrep_precondition *p = &e->precondition;
+	const uint64_t source = op->source.version_below, target = op->target.version_below;
+	const bool has_limit =
+		e->type == WREP_ENTRY_UNLINK || (e->type == WREP_ENTRY_RENAME && p->has_long_names);
+
+	if (source && p->is_set && has_limit && (!p->version_below || source < p->version_below))
+		p->version_below = source;
+	if (target && e->condition.is_set && target <= e->condition.version)
+		e->condition.version = target - 1;
+}
+
 int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *asked, int open_flags,
 		 struct wrep_op *op)
 {
@@ -203,6 +217,7 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 		return WREP_OUTDATED;
 	if (op->target.is_set && e->condition.is_set && op->target.id != e->condition.id)
 		return -ESTALE; /* a lock file's condition names another file */
+	pin_versions(e, op);
 	if ((e->type == WREP_ENTRY_CREATE || (e->type == WREP_ENTRY_RENAME && db)) &&
 	    !e->precondition.has_long_names && !wrep_names_is_short(e->name))
 		return -ENAMETOOLONG;

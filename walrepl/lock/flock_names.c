@@ -1,0 +1,134 @@
+/* Keeps a late removal or rename from undoing the work of a lock's next holder.
+ *
+ * The entry of a node that is cut off can reach the log after its process has lost a lock. So while a process holds an exclusive
+ * lock, its entries name the versions of the files that they affect. The log refuses an entry whose file has changed, and the
+ * request is repeated. The next attempt fails if the lock is lost.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include "db/directory.h"
+#include "db/links.h"
+#include "db/table.h"
+#include "lock/flock.h"
+#include "requests.h"
+
+/* A file that changes more often during one request is not guarded by the lock. Its writers could starve a pinned request. */
+#define CHANGES_MAX 2
+
+/* About the cluster-wide exclusive locks of a process. */
+struct standing {
+	bool may_hold; /* one is held, or may be regained */
+	bool has_lost;
+};
+
+static struct standing standing_of(struct wrep *w, pid_t tid)
+{
+	const pid_t process = wrep_flock_process_of(w, tid);
+	struct standing s = {};
+
+	LOCK_SCOPE(*w->flocks->lock);
+	WREP_EACH_FLOCK(l, w->flocks) {
+		if (!process || l->claim.process != (uint32_t)process || !l->is_reported ||
+		    !l->claim.is_exclusive || l->claim.is_local)
+			continue;
+		s.may_hold |= l->loss != WREP_LOSS_FINAL;
+		s.has_lost |= l->loss || wrep_flock_claim_is_lost(&w->flocks->claims, &l->claim,
+								  rlog_clock_ms());
+	}
+	return s;
+}
+
+struct found {
+	struct wrep_guarded_name file;
+	uint64_t name_id; /* differs from that of the file for a hard link */
+	bool is_regular;
+};
+
+static struct found look(struct wrep *w, const char *name)
+{
+	struct wrep_db *record = name ? wrep_db_record(w, name) : nullptr;
+	struct wrep_db *db = wrep_links_follow(record);
+	struct found found = {};
+
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		found = (struct found){{db->id, db->state.version, db->local.foreign_version},
+				       record->id,
+				       db->state.plain};
+	}
+	wrep_db_unref(record);
+	return found;
+}
+
+static bool is_directory(struct wrep *w, const char *name)
+{
+	struct wrep_dir *dir;
+
+	if (!name || wrep_dir_lookup(w, name, &dir))
+		return false;
+	wrep_dir_unref(dir);
+	return true;
+}
+
+/* Compares the source and the target with those of the last attempt, and notes them. True: one is another file, or another
+ * node has written it. */
+static bool note_changes(struct wrep_request *r, const struct found now[2])
+{
+	bool has_changed = false, is_foreign = false;
+
+	for (int i = 0; i < 2; i++) {
+		const struct wrep_guarded_name was = r->guarded[i], is = now[i].file;
+
+		is_foreign |= is.id != was.id || is.foreign_version != was.foreign_version;
+		has_changed |= is_foreign || is.version != was.version;
+		r->guarded[i] = is;
+	}
+	r->guarded_changes += r->is_guarded && has_changed;
+	return r->is_guarded && is_foreign;
+}
+
+/* 0, or WREP_OUTDATED if the name is pinned to another file already. */
+static int pin(struct wrep_pinned_name *name, const struct found *found, bool with_version)
+{
+	if (name->is_set && name->id != found->name_id)
+		return WREP_OUTDATED;
+	*name = (struct wrep_pinned_name){
+		.is_set = true,
+		.id = found->name_id,
+		.version_below = found->name_id && with_version ? found->file.version + 1 : 0};
+	return 0;
+}
+
+int wrep_flock_guard_names(struct wrep *w, const char *from, const char *to, unsigned flags,
+			   struct wrep_op *op)
+{
+	struct wrep_request *r = op->request;
+
+	if (!w->flocks->count || is_directory(w, from) || is_directory(w, to))
+		return 0;
+	const bool replaces = to && !(flags & RENAME_NOREPLACE);
+	/* First the files: if the locks hold afterwards, no later holder has made these versions. */
+	const struct found now[2] = {look(w, from), look(w, replaces ? to : nullptr)};
+	const struct standing locks = standing_of(w, op->tid);
+
+	if (!locks.may_hold && !r->is_guarded)
+		return 0;
+	if (note_changes(r, now) && locks.has_lost)
+		return -EIO;
+	r->is_guarded = true;
+	if (r->guarded_changes > CHANGES_MAX)
+		return 0;
+	/* The rename of a database may itself commit to it first. */
+	const int rc = now[0].name_id ? pin(&op->source, &now[0], !to || now[0].is_regular) : 0;
+
+	return rc || !replaces ? rc : pin(&op->target, &now[1], true);
+}
+
+void wrep_flock_note_names(struct wrep *w, const char *from, const char *to, unsigned flags,
+			   const struct wrep_op *op)
+{
+	struct wrep_op unused = {.tid = op->tid, .request = op->request};
+
+	if (!op->request->is_guarded) /* there is nothing to compare with, so it cannot fail */
+		wrep_flock_guard_names(w, from, to, flags, &unused);
+}
