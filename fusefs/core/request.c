@@ -192,6 +192,14 @@ static int start_at_path(struct fsd_pend *pend)
 	return rv;
 }
 
+/* The file that the request names by its inode or handle, or NULL. */
+static const struct wrep_file *file_of(const struct fsd_pend *pend)
+{
+	const struct fsd_inode *inode = pend->handle ? pend->handle->inode : pend->inode;
+
+	return inode ? inode->file : NULL;
+}
+
 static void start(struct fsd_pend *pend)
 {
 	int rv;
@@ -208,8 +216,9 @@ static void start(struct fsd_pend *pend)
 	fsd_pend_ref(pend);
 	if (pend->kind->begins)
 		pend->kind->begins(pend);
-	rv = pend->kind->enters == FSD_ENTERS_TO_WRITE ? wrep_flock_await(pend->fs->wrep, &pend->op)
-						       : 0;
+	rv = pend->kind->enters == FSD_ENTERS_TO_WRITE
+		     ? wrep_flock_await(pend->fs->wrep, file_of(pend), &pend->op)
+		     : 0;
 	if (!rv)
 		rv = pend->kind->start ? pend->kind->start(pend) : start_at_path(pend);
 	if (rv != WREP_PENDING)

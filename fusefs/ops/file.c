@@ -482,7 +482,7 @@ static int write_file(struct fsd_pend *pend)
 		return fsd_pend_keep_bytes(pend) ? fsd_refusals_probe(pend)
 						 : wrep_file_refuse_bytes(file, pend->size, -ENOMEM, &pend->op);
 	prepare_write(pend, inode);
-	if (pend->request.waits_ms && wrep_flock_await(pend->fs->wrep, &pend->op))
+	if (pend->request.waits_ms && wrep_flock_await(pend->fs->wrep, file, &pend->op))
 		return WREP_AGAIN;
 	return fsd_killpriv_then(pend, inode, write_bytes);
 }

@@ -141,7 +141,7 @@ static bool has_lost_lock(fuse_req_t req, const struct fsd_handle *handle)
 /* Waits for a lost lock. If it stays lost: -EIO, or -EBADMSG for a database, as SQLite would take EIO for damage. */
 static int await_lock(struct fsd_pend *pend)
 {
-	const int rv = wrep_flock_await(pend->fs->wrep, &pend->op);
+	const int rv = wrep_flock_await(pend->fs->wrep, NULL, &pend->op);
 
 	if (rv || !wrep_flock_is_lost(pend->fs->wrep, pend->op.handle))
 		return rv;

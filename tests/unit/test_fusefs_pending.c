@@ -57,8 +57,8 @@ void __wrap_wrep_request_begin(struct wrep *w, struct wrep_request *request, str
 {
 }
 
-int __wrap_wrep_flock_await(struct wrep *w, struct wrep_op *op);
-int __wrap_wrep_flock_await(struct wrep *w, struct wrep_op *op)
+int __wrap_wrep_flock_await(struct wrep *w, const struct wrep_file *file, struct wrep_op *op);
+int __wrap_wrep_flock_await(struct wrep *w, const struct wrep_file *file, struct wrep_op *op)
 {
 	return 0;
 }

@@ -47,8 +47,9 @@ bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle);
 /* As wrep_flock_is_lost(), and a lost lock will then not be regained. For a caller that leaves writes uncommitted. */
 bool wrep_flock_forfeit_if_lost(struct wrep *w, const struct wrep_handle *handle);
 /* Delays an attempt (requests.h) that a lost lock would fail; call it first. WREP_AGAIN while the node tries to regain a lock
- * of op->handle or, with `cluster_locks`, of the caller's process, but for at most the length of a lease. Otherwise 0. */
-int wrep_flock_await(struct wrep *w, struct wrep_op *op);
+ * of op->handle, an exclusive flock on `file` (may be NULL) or, with `cluster_locks`, a lock of the caller's process, but for at most
+ * the length of a lease. Otherwise 0. */
+int wrep_flock_await(struct wrep *w, const struct wrep_file *file, struct wrep_op *op);
 /* Calls `each` for the handles that fail until their lock ends. `process` has taken the lock; 0: not known. The handle lasts
  * during the call, which must not block or call walrepl. */
 typedef void wrep_dead_lock_fn(void *arg, const struct wrep_handle *handle, pid_t process);

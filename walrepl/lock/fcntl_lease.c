@@ -505,7 +505,7 @@ int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op 
 		return wrep_lock(w, r, op);
 	is_leased = r->lease ||
 		    (r->lock.type != F_UNLCK && wrep_lease_is_needed(r->file, &r->lock.bytes));
-	if (is_leased && !r->lease && op->request && wrep_flock_await(w, op))
+	if (is_leased && !r->lease && op->request && wrep_flock_await(w, NULL, op))
 		return WREP_AGAIN;
 	if (r->command == WREP_LOCK_TEST) {
 		rc = wrep_lock(w, r, op);

@@ -85,15 +85,25 @@ static bool is_awaited(const struct wrep_flocks *all, const struct wrep_flock *l
 	       (!l->loss || rlog_clock_ms() < l->suspended_ms + all->claims.lease_ms);
 }
 
-/* Is a lost lock of `handle` about to be regained, or, with `cluster_locks`, one of `process` (0: any)? */
-static bool awaits(struct wrep *w, const struct wrep_handle *handle, pid_t process)
+/* Is it an exclusive flock that its program still has? Its file may be written through any descriptor: flock(1) only passes its
+ * own on, and a command opens the file again. */
+static bool covers_file(const struct wrep_flock *l)
+{
+	return !l->is_lease && l->is_reported && l->claim.is_exclusive && l->handle &&
+	       TAILQ_EMPTY(&l->calls);
+}
+
+/* Is a lost lock of `handle` or `file` about to be regained, or, with `cluster_locks`, one of `process` (0: any)? */
+static bool awaits(struct wrep *w, const struct wrep_file *file, const struct wrep_handle *handle,
+		   pid_t process)
 {
 	LOCK_SCOPE(*w->flocks->lock);
 	WREP_EACH_FLOCK(l, w->flocks) {
 		if (!is_awaited(w->flocks, l))
 			continue;
-		if (is_through(l, handle) || (w->config.cluster_locks &&
-					      (!process || l->claim.process == (uint32_t)process)))
+		if (is_through(l, handle) || (l->file == file && covers_file(l)) ||
+		    (w->config.cluster_locks &&
+		     (!process || l->claim.process == (uint32_t)process)))
 			return true;
 	}
 	return false;
@@ -109,17 +119,17 @@ static bool may_have_awaited(struct wrep_flocks *all)
 					      : now_ms < all->claims.lost_ms + all->claims.lease_ms;
 }
 
-int wrep_flock_await(struct wrep *w, struct wrep_op *op)
+int wrep_flock_await(struct wrep *w, const struct wrep_file *file, struct wrep_op *op)
 {
 	pid_t process;
 
-	if (!w->flocks->count || !may_have_awaited(w->flocks) || !awaits(w, op->handle, 0))
+	if (!w->flocks->count || !may_have_awaited(w->flocks) || !awaits(w, file, op->handle, 0))
 		return 0;
 	/* The second limit holds even if the Raft loop hangs, and never suspends the lock. */
 	if (wrep_closing(w) || rlog_clock_ms() >= op->request->arrived_ms + w->flocks->lease_ms)
 		return 0;
 	process = wrep_flock_process_of(w, op->tid);
-	return awaits(w, op->handle, process ? process : -1)
+	return awaits(w, file, op->handle, process ? process : -1)
 		       ? wrep_wait_change(op, NULL, 0, AWAIT_MS)
 		       : 0;
 }
@@ -146,7 +156,7 @@ int wrep_flock_confirm(struct wrep *w, struct wrep_file *file, struct wrep_op *o
 	const uint64_t limit_ms = (uint64_t)wrep_commit_timeout_ms(w) + w->flocks->lease_ms;
 
 	if (may_wait && !wrep_closing(w) && rlog_clock_ms() < op->request->arrived_ms + limit_ms &&
-	    awaits(w, NULL, process))
+	    awaits(w, NULL, NULL, process))
 		return wrep_wait_change(op, NULL, 0, AWAIT_MS);
 	return is_barred(w, process) ? -EIO : 0;
 }
@@ -168,6 +178,22 @@ static bool is_unfenced(const struct wrep_flock *l, const struct wrep_db *db)
 {
 	return l->late_version && l->is_reported && l->claim.is_exclusive &&
 	       WREP_FLOCK_ID(l->claim.file) == db->id;
+}
+
+/* Has a program of this node lost its flock on the regular file, and no other taken the lock since? */
+static bool has_lost_holder(const struct wrep_flocks *all, const struct wrep_db *db)
+	REQUIRES(*all->lock)
+{
+	bool has = false;
+
+	WREP_EACH_FLOCK(l, all) {
+		if (l->id != db->id || !covers_file(l))
+			continue;
+		if (!is_lost(all, l))
+			return false;
+		has = true;
+	}
+	return has && db->state.plain;
 }
 
 bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
@@ -197,6 +223,7 @@ bool wrep_flocks_admit_write(struct wrep_db *db, const struct wrep_op *op)
 			wrep_flock_note_written(l, db->id, rlog_clock_ns());
 		admits &= !process || !bars_process(w->flocks, l);
 	}
+	admits &= !op->tid || !has_lost_holder(w->flocks, db);
 	pthread_mutex_unlock(w->flocks->lock);
 	if (is_overtaken)
 		wrep_logf(w, 'W',

@@ -45,6 +45,28 @@ def test_holder_that_could_not_fence_does_not_overwrite_a_late_commit(workspace,
     wait_everywhere(cluster, "counter", "3")
 
 
+def test_lost_flock_bars_its_file_for_other_descriptors_too(workspace, agents):
+    """flock(1) holds the lock, and its command opens the file again."""
+    network = Network(workspace, 3)
+    options = "--election-timeout", "1250"
+    cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes()).start()
+    leader, cut_off, _ = cluster.nodes
+    cluster.have_lead(leader)
+    holder, command, successor, rival = agents(cut_off, cut_off, cut_off, leader, name="counter")
+    assert holder("flock(fd, EX)") == DONE
+    network.cut(1)
+    assert rival("flock(fd, EX), os.pwrite(fd, b'5', 0), os.fsync(fd), flock(fd, UN)") == "(None, 1, None, None)"
+    network.heal(1)
+    wait_everywhere(cluster, "counter", "5")
+    assert command("os.pwrite(fd, b'1', 0), os.fsync(fd)") == "EIO"
+    assert command("os.open('counter', os.O_WRONLY | os.O_TRUNC)") == "EIO"
+    assert successor("flock(fd, EX), os.pread(fd, 1, 0)") == "(None, b'5')"
+    assert successor("os.pwrite(fd, b'6', 0), os.fsync(fd), flock(fd, UN)") == "(1, None, None)"
+    assert holder("flock(fd, UN)") == "EIO"
+    assert command("os.pwrite(fd, b'7', 0), os.fsync(fd)") == "(1, None)"
+    wait_everywhere(cluster, "counter", "7")
+
+
 def test_holder_that_is_cut_off_reports_a_late_commit_only_if_nobody_had_its_lock(workspace, agents):
     """Each lock guards another file, which its next holder does not fence."""
     network = Network(workspace, 3)
