@@ -376,8 +376,9 @@ static int start_unlink(struct fsd_pend *pend, const char *path)
 
 void fsd_op_unlink(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
-	static const struct fsd_request_kind kind = {
-		.begins = note_names, .start_at = start_unlink, .reply = reply_removal};
+	static const struct fsd_request_kind kind = {.begins = note_names,
+						     .start_at = start_unlink,
+						     .reply = reply_removal};
 
 	fsd_request_begin(req, &kind, &(struct fsd_pend){.parent = parent, .name = name});
 }
@@ -418,8 +419,9 @@ static int start_rename(struct fsd_pend *pend, const char *from)
 
 static void resume_rename(struct fsd_pend *pend, int result)
 {
-	static const struct fsd_request_kind kind = {
-		.begins = note_names, .start_at = start_rename, .reply = reply_change};
+	static const struct fsd_request_kind kind = {.begins = note_names,
+						     .start_at = start_rename,
+						     .reply = reply_change};
 
 	if (!result) {
 		fsd_request_run(pend, &kind);

@@ -50,7 +50,7 @@ static struct found look(struct wrep *w, const char *name)
 	struct wrep_db *db = wrep_links_follow(record);
 	struct found found = {};
 
-	if (db) {
+	if (record) {
 		LOCK_SCOPE(db->lock);
 		found = (struct found){{db->id, db->state.version, db->local.foreign_version},
 				       record->id,
@@ -92,10 +92,11 @@ static int pin(struct wrep_pinned_name *name, const struct found *found, bool wi
 {
 	if (name->is_set && name->id != found->name_id)
 		return WREP_OUTDATED;
-	*name = (struct wrep_pinned_name){
-		.is_set = true,
-		.id = found->name_id,
-		.version_below = found->name_id && with_version ? found->file.version + 1 : 0};
+	*name = (struct wrep_pinned_name){.is_set = true,
+					  .id = found->name_id,
+					  .version_below = found->name_id && with_version
+								   ? found->file.version + 1
+								   : 0};
 	return 0;
 }
 
