@@ -15,26 +15,40 @@
 /* A file that changes more often during one request is not guarded by the lock. Its writers could starve a pinned request. */
 #define CHANGES_MAX 2
 
-/* About the cluster-wide exclusive locks of a process. */
+/* About the cluster-wide exclusive locks of a process and its ancestors. flock(1) holds the lock for its child. */
 struct standing {
 	bool may_hold; /* one is held, or may be regained */
 	bool has_lost;
 };
 
-static struct standing standing_of(struct wrep *w, pid_t tid)
+/* Returns whether another process has such a lock. */
+static bool add_standing(struct wrep *w, pid_t process, struct standing *s)
 {
-	const pid_t process = wrep_flock_process_of(w, tid);
-	struct standing s = {};
+	bool has_other = false;
 
 	LOCK_SCOPE(*w->flocks->lock);
 	WREP_EACH_FLOCK(l, w->flocks) {
-		if (!process || l->claim.process != (uint32_t)process || !l->is_reported ||
-		    !l->claim.is_exclusive || l->claim.is_local)
+		if (!l->is_reported || !l->claim.is_exclusive || l->claim.is_local)
 			continue;
-		s.may_hold |= l->loss != WREP_LOSS_FINAL;
-		s.has_lost |= l->loss || wrep_flock_claim_is_lost(&w->flocks->claims, &l->claim,
-								  rlog_clock_ms());
+		if (l->claim.process != (uint32_t)process) {
+			has_other = true;
+			continue;
+		}
+		s->may_hold |= l->loss != WREP_LOSS_FINAL;
+		s->has_lost |= l->loss || wrep_flock_claim_is_lost(&w->flocks->claims, &l->claim,
+								   rlog_clock_ms());
 	}
+	return has_other;
+}
+
+static struct standing standing_of(struct wrep *w, pid_t tid)
+{
+	const struct wrep_config *config = &w->config;
+	pid_t process = wrep_flock_process_of(w, tid);
+	struct standing s = {};
+
+	while (process && add_standing(w, process, &s) && config->host.parent_of)
+		process = config->host.parent_of(config->host_ctx, process);
 	return s;
 }
 

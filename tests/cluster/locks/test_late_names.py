@@ -13,6 +13,9 @@ agents = lock_agents.agents  # a fixture
 RENAME = "os.rename('new', 'data')"
 EXCHANGE = "None if __import__('ctypes').CDLL(None).renameat2(-100, b'new', -100, b'data', 2) == 0 else 'EIO'"
 UNLINK = "os.unlink('data')"
+BY_CHILD = (
+    "('EIO' if os.wait()[1] else None) if os.fork() else os._exit(__import__('ctypes').CDLL(None).rename(b'new', b'data'))"
+)
 
 
 def put(path, text):
@@ -43,6 +46,7 @@ def contents(folder):
 CONFLICTS = {
     "replaced": (RENAME, replace),
     "rewritten": (RENAME, rewrite),
+    "child": (BY_CHILD, replace),
     "created": (RENAME, rewrite),
     "source": (RENAME, rewrite_source),
     "exchange": (EXCHANGE, rewrite),
