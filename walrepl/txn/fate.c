@@ -218,7 +218,7 @@ bool wrep_fate_holds_commit(struct wrep_db *db, bool has_exited)
 	/* The bytes do not tell. The commit counts as cut short if the writer may be one whose fsync, unlock or stat was due. */
 	const bool has_shown_an_end = owner->counter && db->sender.lacked_journal;
 
-	if (p->has_paused && !has_shown_an_end)
+	if (p->has_paused && !(has_shown_an_end && owner->syncs))
 		return true;
 	if (lock >= WREP_HOLD_KEPT)
 		return has_exited && !has_shown_an_end;

@@ -11,6 +11,7 @@
  *  - The file has all pages that the header counts, and the writer has reached the last one.
  *
  * A writer that has never shown the end of a commit also gets the benefit of the doubt if it has exited, or has lived on.
+ * So does a writer without fsync that has lived on: it may have turned to locking_mode=EXCLUSIVE since.
  *
  * A connection that has kept its lock since its last commit need not write page 1 again, so without fsync any of its writes may be a commit. Every
  * other connection asks for the file's size before its next transaction.

@@ -106,12 +106,13 @@ def test_only_commit_outlives_a_program_that_ends_at_once(mount, db, style, chan
     assert committed(mount, db) == "1\nok"
 
 
-def test_only_commit_in_place_outlives_an_idle_program(mount, db):
+@pytest.mark.parametrize("earlier", [0, 1], ids=["first", "after_an_unlock"])
+def test_only_commit_in_place_outlives_an_idle_program(mount, db, earlier):
     sql(mount, db, TABLE)
-    process = start(mount, db, f"{EXCLUSIVE} {UNSYNCED} {ADD}")
+    process = start(mount, db, f"{UNSYNCED} {ADD * earlier} {EXCLUSIVE} {ADD}")
     until("the daemon has seen it idle", lambda: f"synchronous=NORMAL database={db}" in mount.log_text())
     end(process, "SIGKILL")
-    assert committed(mount, db) == "1\nok"
+    assert committed(mount, db) == f"{earlier + 1}\nok"
 
 
 @pytest.mark.parametrize("before", ["DELETE", "MEMORY", "WAL"])
@@ -167,12 +168,11 @@ def test_death_after_a_visible_end_leaves_the_last_whole_state(mount, db, kill_a
     assert committed(mount, db) == "1\nok"
 
 
-@pytest.mark.parametrize("synchronous", ["FULL", "OFF"])
-def test_stall_in_a_commit_is_not_its_end_if_the_writer_has_shown_one(mount, db, kill_at, tmp_path, synchronous):
+def test_stall_in_a_commit_is_not_its_end_if_the_writer_has_synced_one(mount, db, kill_at, tmp_path):
     sql(mount, db, TABLE)
     os.mkfifo(tmp_path / "gate")
     env = {"LD_PRELOAD": str(kill_at), "KILL_CALL": "pwrite", "KILL_SUFFIX": db, "KILL_WHEN": "after", "KILL_N": "22"}
-    script = f"PRAGMA journal_mode=MEMORY; PRAGMA synchronous={synchronous}; {ADD} UPDATE t SET v = 7;"
+    script = f"PRAGMA journal_mode=MEMORY; PRAGMA synchronous=FULL; {ADD} UPDATE t SET v = 7;"
     process = launch(mount, db, script, env={**env, "KILL_WAITS": str(tmp_path / "gate")})
     with open(tmp_path / "gate", "w"):
         time.sleep(1)  # the stall
