@@ -31,6 +31,23 @@ static void replace(json_t **kept, json_t *value) REQUIRES(lock)
 	bars_any = json_array_size(records) || json_object_size(heard);
 }
 
+/* A folder that cannot be read lifts no bar. If nothing is known of it, it counts like a record that cannot be read. */
+static void add_unread(json_t *loaded)
+{
+	LOCK_SCOPE(lock);
+
+	FSD_EACH(record, records) {
+		bool is_listed = false;
+
+		FSD_EACH(other, loaded)
+			is_listed |= json_equal(record, other);
+		if (!is_listed)
+			json_array_append(loaded, record);
+	}
+	if (!json_array_size(loaded))
+		json_array_append_new(loaded, json_object());
+}
+
 void fsd_missed_bar_load(const struct fsd *fs)
 {
 	LOCK_SCOPE(load_lock);
@@ -38,9 +55,8 @@ void fsd_missed_bar_load(const struct fsd *fs)
 	json_auto_t *ids = json_object();
 
 	fsd_missed_store(fs->daemon->state_fd);
-	/* A folder that cannot be read counts like a record that cannot be read. */
 	if (!fsd_missed_load(fs->daemon->state_fd, loaded))
-		json_array_append_new(loaded, json_object());
+		add_unread(loaded);
 	FSD_EACH(record, loaded)
 		if (fsd_string_at(record, "id"))
 			json_object_set_new(ids, fsd_string_at(record, "id"), json_true());
