@@ -187,6 +187,24 @@ def test_handover_notices_it_and_the_condition_lasts_until_it_is_removed(cluster
     until("the strict check passes", lambda: strict(leader.mnt)[0] == 0)
 
 
+def test_records_that_cannot_be_read_lift_no_bar(cluster, db, tmp_path_factory):
+    first = cluster.wait_follows()
+    other = next(node for node in cluster.nodes if node is not first)
+    writer = miss_commit(first, db, tmp_path_factory)
+    writer.close()
+    check_alarm(first, db, writer)
+    first_id = first.status()["node"]
+    until("the other node has heard", lambda: "missed" in other.status()["facts"][first_id])
+    limits = resource.prlimit(first.process.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(first.process.pid, resource.RLIMIT_NOFILE, (8, limits[1]))
+    try:
+        for n in range(50):  # each fact makes the first node read its records again
+            request(other, command="facts", topic="trial", value={"n": n}, valid_ms=600_000)
+            assert "missed" in other.status()["facts"][first_id]
+    finally:
+        resource.prlimit(first.process.pid, resource.RLIMIT_NOFILE, limits)
+
+
 def test_shortage_of_descriptors_bars_no_database(cluster, db):
     """Each change of a member's facts makes the node review its bars."""
     node = cluster.wait_follows()
