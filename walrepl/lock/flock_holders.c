@@ -182,7 +182,7 @@ static bool is_unfenced(const struct wrep_flock *l, const struct wrep_db *db)
 
 /* Has a program of this node lost its flock on the regular file, and no other taken the lock since? */
 static bool has_lost_holder(const struct wrep_flocks *all, const struct wrep_db *db)
-	REQUIRES(*all->lock)
+	REQUIRES(*all->lock) REQUIRES(db->lock)
 {
 	bool has = false;
 
