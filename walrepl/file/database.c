@@ -391,6 +391,7 @@ static int sync_beside_writer(struct wrep_db *db, struct wrep_op *op) REQUIRES(d
 		return wrep_unjournaled_commit(db, WREP_TRIGGER_SYNC, op);
 	if (!db->txn.kind)
 		return 0;
+	wrep_fate_note_refusal(db);
 	wrep_logf(db->w, 'W',
 		  "fsync refused: without a journal, only an fsync of the descriptor that has "
 		  "written commits database=%s",

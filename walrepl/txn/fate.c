@@ -138,6 +138,11 @@ void wrep_fate_note_stat(struct wrep_db *db, pid_t tid)
 	p->has_commit |= p->commit_end && tid == db->txn.tid;
 }
 
+void wrep_fate_note_refusal(struct wrep_db *db)
+{
+	db->writing->progress.commit_end = 0;
+}
+
 void wrep_fate_note_pause(struct wrep_db *db)
 {
 	const struct wrep_config *config = &db->w->config;

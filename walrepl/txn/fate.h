@@ -29,6 +29,8 @@ bool wrep_fate_is_unseen(const struct wrep_db *db) REQUIRES(db->lock);
 /* After a write: has the host watch the owner's process until wrep_fate_forget(), if the owner's handle gets no FLUSH. */
 void wrep_fate_watch(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_fate_forget(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
+/* Notes that the owner's process was told that its last commit has failed. */
+void wrep_fate_note_refusal(struct wrep_db *db) REQUIRES(db->lock);
 /* Notes that the owner's process lives, unless the host knows better. */
 void wrep_fate_note_pause(struct wrep_db *db) REQUIRES(db->lock);
 /* Notes whether the owner's coming write of `len` bytes at `off` belongs to a commit. */
