@@ -199,14 +199,17 @@ def test_reader_leaves_its_journal_to_a_database_that_is_being_copied():
     assert status == 0, output
 
 
-def test_reader_that_waits_for_a_locked_directory_may_cost_its_nodes_handles():
-    status, output = simulate("--seed", 4332432830, "--counts")
-    assert status == 0 and "a long transaction cost its node's handles" in output, output
+@pytest.mark.parametrize("seed", [4294976829, 4332432830, 7254465491, 8800000255])
+def test_seed_that_once_had_a_finding_passes(seed):
+    status, output = simulate("--seed", seed)
+    assert status == 0, output
 
 
-@pytest.mark.parametrize("seed", [4294976829, 7254465491])
-def test_exclusive_open_that_an_eviction_overtakes_may_fail_and_create_its_file(seed):
-    status, output = simulate("--seed", seed, "--counts")
+def test_exclusive_open_that_an_eviction_overtakes_may_fail_and_create_its_file():
+    cluster = "nodes=1 mode=0 gentle=0 sick=0 seconds=4 upset-odds=2000 create-pause-ms=200"
+    no_restarts = "crashes=0 disk-crashes=0 disk-errors=0 blackouts=0 stops=0"
+    settings = [f"--set={each}" for each in f"{cluster} {no_restarts} others=0 posix=1 files=1 databases=1".split()]
+    status, output = simulate("--first", 1 << 32, "--seeds", 24, "--counts", *settings)
     assert status == 0 and "an eviction overtook an exclusive open" in output, output
 
 

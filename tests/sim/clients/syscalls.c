@@ -459,15 +459,19 @@ static int open_inode(struct inode *inode, int flags, struct open_file **out)
 }
 
 /* A node that is removed revokes all handles. If that overtakes an exclusive open, the kernel's second try meets the caller's own
- * file, and gives EEXIST (docs/reference/consistency.md). The checkers get EIO instead, which tells them that the outcome is unknown. */
+ * file, and gives EEXIST (docs/reference/consistency.md). The checkers get EIO instead, which tells them that the outcome is unknown.
+ * `--set create-pause-ms=N` widens that window. */
 static int create(const struct place *at, int flags, mode_t mode, struct open_file **out)
 {
 	const struct mount *m = at->parent->mount;
 	const unsigned evictions_done = m->evictions_done;
+	const uint64_t pause_ms = flags & O_EXCL ? sim_setting("create-pause-ms", 0) : 0;
 	int rv = request_create(at, flags, mode, out);
 
 	if (rv)
 		return rv;
+	if (pause_ms)
+		sim_sleep(pause_ms * SIM_MS);
 	rv = inode_stat((*out)->inode, true, &(struct stat){0});
 	if (rv)
 		file_put(*out);
