@@ -79,7 +79,7 @@ def test_units_start_in_order_stop_in_reverse_and_fail_alone(machines, app):
     assert other.pid() == before
 
     m2.sh(f"systemctl stop {web}")
-    wait("a part is down", lambda: "part-down" in [condition["name"] for condition in other.status()["conditions"]])
+    wait("the stop is reported", lambda: f"an operator has stopped {web}" in str(other.status()["conditions"]))
     other.must("--notify true")
 
     other.must("--undo")
