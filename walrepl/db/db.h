@@ -146,6 +146,7 @@ struct wrep_progress {
 	uint64_t wrote_ms;   /* of the last write, or 0 */
 	bool has_commit;     /* one has certainly ended */
 	bool has_paused;     /* the writer has lived on after its last write */
+	bool is_refused;     /* an fsync has failed since the last write */
 	bool kept_lock;	     /* it has not unlocked since its commit before these writes */
 	/* What a commit that extends the file has overwritten, or NULL. */
 	struct wrep_overlay *replaced;

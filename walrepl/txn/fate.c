@@ -127,7 +127,7 @@ void wrep_fate_note_write(struct wrep_db *db, const uint8_t *bytes, size_t len, 
 		p->top_end = off + len;
 	p->commit_end = commits ? off + len : 0;
 	p->wrote_ms = wrep_now_ms();
-	p->has_paused = false;
+	p->has_paused = p->is_refused = false;
 	save_replaced(db, bytes, len, off);
 }
 
@@ -135,12 +135,12 @@ void wrep_fate_note_stat(struct wrep_db *db, pid_t tid)
 {
 	struct wrep_progress *p = &db->writing->progress;
 
-	p->has_commit |= p->commit_end && tid == db->txn.tid;
+	p->has_commit |= p->commit_end && !p->is_refused && tid == db->txn.tid;
 }
 
 void wrep_fate_note_refusal(struct wrep_db *db)
 {
-	db->writing->progress.commit_end = 0;
+	db->writing->progress.is_refused = true;
 }
 
 void wrep_fate_note_pause(struct wrep_db *db)
@@ -216,7 +216,7 @@ bool wrep_fate_holds_commit(struct wrep_db *db, bool has_exited)
 		return true;
 	const uint64_t end = counted_bytes(db);
 
-	if (!p->commit_end || !end)
+	if (!p->commit_end || p->is_refused || !end)
 		return false;
 	if (p->top_end >= end)
 		return true;

@@ -115,6 +115,22 @@ def test_only_commit_in_place_outlives_an_idle_program(mount, db, earlier):
     assert committed(mount, db) == f"{earlier + 1}\nok"
 
 
+def test_commits_after_a_refused_fsync_of_another_descriptor_outlive_their_program(mount, db):
+    sql(mount, db, TABLE)
+    program = f"""if True:
+        import os, sqlite3, sys
+        other, c = os.open(sys.argv[1], os.O_RDWR), sqlite3.connect(sys.argv[1], isolation_level=None, timeout=30)
+        c.executescript("{EXCLUSIVE} {UNSYNCED} {ADD}")
+        try:
+            os.fsync(other)
+        except OSError:
+            c.executescript("{ADD * 9}")
+        os._exit(0)
+        """
+    subprocess.run([PYTHON, "-Sc", program, mount.path(db)], check=True, timeout=PATIENCE)
+    assert committed(mount, db) == "10\nok"
+
+
 @pytest.mark.parametrize("before", ["DELETE", "MEMORY", "WAL"])
 @pytest.mark.parametrize(
     "synchronous, later",
