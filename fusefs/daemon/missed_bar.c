@@ -31,7 +31,7 @@ static void replace(json_t **kept, json_t *value) REQUIRES(lock)
 	bars_any = json_array_size(records) || json_object_size(heard);
 }
 
-/* A folder that cannot be read lifts no bar. If nothing is known of it, it counts like a record that cannot be read. */
+/* What cannot be read lifts no bar. If nothing is known of an unreadable folder, it counts like an unreadable record. */
 static void add_unread(json_t *loaded)
 {
 	LOCK_SCOPE(lock);
@@ -55,7 +55,11 @@ void fsd_missed_bar_load(const struct fsd *fs)
 	json_auto_t *ids = json_object();
 
 	fsd_missed_store(fs->daemon->state_fd);
-	if (!fsd_missed_load(fs->daemon->state_fd, loaded))
+	bool is_whole = fsd_missed_load(fs->daemon->state_fd, loaded);
+
+	FSD_EACH(record, loaded)
+		is_whole &= json_object_size(record) > 0;
+	if (!is_whole)
 		add_unread(loaded);
 	FSD_EACH(record, loaded)
 		if (fsd_string_at(record, "id"))
