@@ -69,7 +69,10 @@ static void step_done(struct wrep_op *op, int result)
 
 	if (!result && s->removed[0])
 		wrep_announce_name(s->w, s->removed);
-	wrep_wait_wake(s->w, s->request, result == WREP_OUTDATED ? 0 : result ? result : s->refusal);
+	wrep_wait_wake(s->w, s->request,
+		       result == WREP_OUTDATED ? 0
+		       : result		       ? result
+					       : s->refusal);
 	free(s);
 }
 
@@ -586,8 +589,9 @@ static int discard_job(struct wrep_db *db, struct wrep_db *oal, const char *name
 		       struct wrep_op *op)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_UNLINK};
-	const int refusal = refuse_update(
-		db, "the database has changed since its -oal was made; start a new job");
+	const int refusal =
+		refuse_update(db,
+			      "the database has changed since its -oal was made; start a new job");
 	struct wrep_op *step;
 	int rc = wrep_assume_source(db->w, name, &e);
 

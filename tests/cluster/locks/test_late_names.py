@@ -14,7 +14,8 @@ RENAME = "os.rename('new', 'data')"
 EXCHANGE = "None if __import__('ctypes').CDLL(None).renameat2(-100, b'new', -100, b'data', 2) == 0 else 'EIO'"
 UNLINK = "os.unlink('data')"
 BY_CHILD = (
-    "('EIO' if os.wait()[1] else None) if os.fork() else os._exit(__import__('ctypes').CDLL(None).rename(b'new', b'data'))"
+    "('EIO' if os.wait()[1] else None) if os.fork() else "
+    "os._exit(__import__('ctypes').CDLL(None).rename(b'new', b'data'))"
 )
 
 
