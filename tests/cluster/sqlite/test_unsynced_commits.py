@@ -5,7 +5,7 @@ import signal
 import subprocess
 
 import pytest
-from harness import PATIENCE, PYTHON, Node, Workspace, sql, until
+from harness import PATIENCE, PYTHON, Node, Workspace, sql, sql_file, until
 
 TABLE = "CREATE TABLE t AS SELECT 2 AS v, zeroblob(1000) AS pad FROM generate_series(1, 200)"
 ADD = "UPDATE t SET v = v + 1"  # from 2 on it changes no row's size, and so leaves page 1 alone
@@ -94,5 +94,15 @@ def test_kill_between_the_writes_of_a_commit_leaves_nothing(node, db, kill_at, s
 
 
 def test_stat_after_a_spill_is_no_close(node, db):
-    write_and_die(node, db, "nolock=1", f"{UNSYNCED}; {ADD}; PRAGMA cache_size=5; BEGIN; {ADD}")
+    write_and_die(node, db, "nolock=1", f"{UNSYNCED}; PRAGMA cache_size=5; BEGIN; {ADD}")
     assert sql(node, db, VALUES, busy_ms=10000) == "2\nok"
+
+
+def test_death_after_a_commit_and_a_spill_leaves_the_rows_of_a_local_disk(node, db, tmp_path):
+    script = f"{UNSYNCED}; {ADD}; PRAGMA cache_size=5; BEGIN; {ADD}"
+    sql_file(tmp_path / db, TABLE)
+    subprocess.run([PYTHON, "-c", DYING, tmp_path / db, "nolock=1", script], input="", text=True, check=False)
+    write_and_die(node, db, "nolock=1", script)
+    query = "SELECT v, count(*) FROM t GROUP BY v; PRAGMA integrity_check"
+    assert sql(node, db, query, busy_ms=10000) == sql_file(tmp_path / db, query)
+    assert sql(node, db, "SELECT min(v) FROM t") == "3"
