@@ -117,7 +117,8 @@ def test_archived_marker_of_the_restore_is_no_rival(workspace, node):
 def test_if_empty_tells_that_a_damaged_database_fails_it_only_once(workspace, node):
     store, rebuilt = workspace.base / "store", start(workspace, "rebuilt")
     sql_file(workspace.base / "b.db", "CREATE TABLE t(x UNIQUE)")
-    node.path("b.db").write_bytes((workspace.base / "b.db").read_bytes().replace(b"UNIQUE", b"(((((("))
+    sound = (workspace.base / "b.db").read_bytes()
+    node.path("b.db").write_bytes(sound[:-4096] + b"\xff" * 4096)  # the index's page
     archive_row(node, store, "sound")
     result = restore(store, rebuilt.mnt, "--if-empty")
     assert result.code == 1 and "b.db" in result.err and "the next --if-empty will exit with 0" in result.err, result
