@@ -249,6 +249,7 @@ fusefs_sources = files(
   'daemon/questions.c',
   'daemon/refused_writers.c',
   'daemon/revoked.c',
+  'daemon/run.c',
   'daemon/self_check.c',
   'daemon/serve.c',
   'daemon/server.c',

@@ -28,11 +28,9 @@
 #include "client/client.h"
 #include "client/layout.h"
 #include "client/units.h"
-#include "daemon/daemon.h"
-#include "daemon/serve.h"
+#include "daemon/run.h"
 #include "daemon/start.h"
 #include "daemon/tiebreaker.h"
-#include "mount/guard.h"
 #include "node/addr.h"
 #include "node/json.h"
 #include "node/log.h"
@@ -842,43 +840,38 @@ static void become_quiet(void)
 		close(fd);
 }
 
+/* `arg` points to the pipe to the parent, or to -1 in the foreground. */
+static void tell_parent(void *arg)
+{
+	const int ready_fd = *(int *)arg;
+
+	if (ready_fd < 0)
+		return;
+	/* Not earlier: autofs lets only the caller's process group reach the mount point. */
+	setsid();
+	prctl(PR_SET_PDEATHSIG, 0);
+	become_quiet();
+	if (write(ready_fd, "", 1) != 1)
+		fsd_log('W', "the command that started the daemon no longer waits for the mount");
+	close(ready_fd);
+}
+
 /* The daemon's life. `ready_fd` is the pipe to the parent, -1 in the foreground. */
 static int run(const struct fsd_options *options, int ready_fd)
 {
 	char errmsg[FSD_ERRMSG_SIZE] = "";
-	struct fsd *fs;
-	int control_fd, rv;
+	int rv;
 
 	prepare_process();
-	fs = fsd_new();
-	rv = fs ? fsd_guard_start(&fs->guard, fs->numbers, errmsg) : -ENOMEM;
-	if (!rv) {
-		rv = fsd_start(fs, options, &control_fd, errmsg);
-		if (rv)
-			fsd_guard_stop(fs->guard);
-	}
-	if (rv) {
-		fsd_complain("%s", errmsg[0] ? errmsg : strerror(-rv));
-		if (rv == -ENOMEDIUM && fsd_units_is_set_up(options->mountpoint))
-			fsd_complain("'dqlitefs setup' manages this node: to join again, use 'dqlitefs "
-				     "setup --join' with another member's invitation instead");
-		/* The unit does not retry after FSD_EXIT_USAGE. */
-		return rv == -ENOKEY && options->starter == FSD_BY_UNIT ? FSD_EXIT_USAGE
-									: FSD_EXIT_FAILED;
-	}
-	if (ready_fd >= 0) {
-		/* Not earlier: autofs lets only the caller's process group reach the mount point. */
-		setsid();
-		prctl(PR_SET_PDEATHSIG, 0);
-		become_quiet();
-		if (write(ready_fd, "", 1) != 1)
-			fsd_log('W', "the command that started the daemon no longer waits for the "
-				     "mount");
-		close(ready_fd);
-	}
-	rv = fsd_serve(fs, control_fd);
-	fsd_guard_stop(fs->guard);
-	return rv;
+	rv = fsd_run_daemon(options, tell_parent, &ready_fd, errmsg);
+	if (rv >= 0)
+		return rv;
+	fsd_complain("%s", errmsg[0] ? errmsg : strerror(-rv));
+	if (rv == -ENOMEDIUM && fsd_units_is_set_up(options->mountpoint))
+		fsd_complain("'dqlitefs setup' manages this node: to join again, use 'dqlitefs "
+			     "setup --join' with another member's invitation instead");
+	/* The unit does not retry after FSD_EXIT_USAGE. */
+	return rv == -ENOKEY && options->starter == FSD_BY_UNIT ? FSD_EXIT_USAGE : FSD_EXIT_FAILED;
 }
 
 static int wait_until_ready(pid_t child, int ready_fd)

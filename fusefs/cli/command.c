@@ -12,7 +12,7 @@
 #include "client/cli.h"
 #include "engine.h"
 #include "libraries.h"
-#include "mount/fuse.h"
+#include "daemon/run.h"
 #include "node/text.h"
 #include "node/version.h"
 
@@ -25,7 +25,7 @@ void fsd_about_print(const char *commit)
 	char libraft[RLOG_VERSION_SIZE];
 
 	printf("dqlitefs %s (commit %s, SQLite %s, libfuse %s, libraft %s, OpenSSL %s)\n",
-	       FSD_VERSION, commit, wrep_sqlite_version(), fuse_pkgversion(),
+	       FSD_VERSION, commit, wrep_sqlite_version(), fsd_libfuse_version(),
 	       rlog_libraft_version(libraft), OpenSSL_version(OPENSSL_VERSION_STRING));
 }
 

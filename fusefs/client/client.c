@@ -19,7 +19,6 @@
 #include "client/units.h"
 #include "daemon/data_disk.h"
 #include "mount/beneath.h"
-#include "mount/status_socket.h"
 #include "node/identity.h"
 #include "node/paths.h"
 #include "node/process.h"

@@ -5,8 +5,10 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <string.h>
+#include "daemon/notes.h"
 #include "format.h"
 #include "guarded.h"
+#include "mount/mount.h"
 #include "node/json.h"
 #include "node/parse.h"
 #include "node/task.h"

@@ -10,8 +10,10 @@
 #define FUSEFS_DAEMON_FACTS_H
 
 #include <jansson.h>
-#include "daemon/notes.h"
-#include "mount/mount.h"
+#include "raftlog.h"
+
+struct fsd;
+struct fsd_note;
 
 #define FSD_FACT_BYTES 4000 /* of one topic's name and compact JSON */
 #define FSD_FACT_TOPICS 20

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include "mount/mount.h"
 #include "node/json.h"
 #include "node/values.h"
 #include "policy.h"

@@ -11,7 +11,8 @@
 #define FUSEFS_POLICY_REQUEST_H
 
 #include <jansson.h>
-#include "mount/mount.h"
+
+struct fsd;
 
 #define FSD_POLICY_FILE "policy" /* in the state directory */
 

@@ -7,8 +7,9 @@
 
 #include <jansson.h>
 #include <stdbool.h>
-#include "mount/mount.h"
 #include "node/log.h"
+
+struct fsd;
 
 /* ---- findings ----------------------------------------------------------------------------------- */
 

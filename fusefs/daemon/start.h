@@ -4,9 +4,11 @@
 
 #include <jansson.h>
 #include "mount/kernel.h"
-#include "mount/mount.h"
+#include "node/identity.h"
 #include "node/starter.h"
 #include "token.h"
+
+struct fsd;
 
 #define FSD_MATCH_MAX 64
 #define FSD_PEERS_MAX 32

@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include "daemon/data_disk.h"
+#include "mount/mount.h"
 #include "node/log.h"
 #include "node/paths.h"
 #include "node/values.h"

@@ -12,7 +12,6 @@
 #include "reads.h"
 #include "tls.h"
 
-#define FSD_ZONE_SIZE 33 /* of the name of a zone, with the terminating zero */
 #define FSD_HASTY_MAX 8
 
 struct fsd_trouble {

@@ -6,6 +6,8 @@
 #include <stdbool.h>
 
 #define FSD_FSTYPE "fuse.dqlitefs"
+#define FSD_STATUS_SOCKET ".dqlitefs-status" /* in the top directory of such a mount: status_socket.h */
+#define FSD_STATUS_SOCKET_ID 3		     /* its inode number, below those of mount/numbers.h */
 
 struct fsd_mountinfo {
 	int id, parent;

@@ -11,9 +11,7 @@
 
 #include "mount/fuse.h"
 #include "mount/mount.h"
-
-#define FSD_STATUS_SOCKET ".dqlitefs-status" /* in the top directory of the mount */
-#define FSD_STATUS_SOCKET_ID 3		     /* its inode number, below those of mount/numbers.h */
+#include "mount/mountinfo.h"
 
 /* Binds the socket in the clone (clone.h) and sets fs->status_fd. A failure is logged and leaves it at -1. Call it before
  * applications see the mount: bind(2) locks the top directory. [main thread] */

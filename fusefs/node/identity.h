@@ -8,6 +8,8 @@
 #include "node/addr.h"
 #include "walrepl.h"
 
+#define FSD_ZONE_SIZE 33 /* of the name of a zone, with the terminating zero */
+
 #define FSD_STATE_DIR WREP_STATE_DIR /* within the data directory; 0700 */
 #define FSD_NODE_FILE "node"
 #define FSD_LOCK_FILE "lock"

@@ -6,7 +6,9 @@
 #include <stdio.h>
 #include <string.h>
 #include "daemon/facts.h"
+#include "daemon/notes.h"
 #include "guarded.h"
+#include "mount/mount.h"
 #include "node/identity.h"
 #include "node/json.h"
 #include "node/values.h"

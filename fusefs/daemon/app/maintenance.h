@@ -9,7 +9,10 @@
 #define FUSEFS_DAEMON_APP_MAINTENANCE_H
 
 #include <jansson.h>
-#include "mount/mount.h"
+#include <stdint.h>
+#include "walrepl.h"
+
+struct fsd;
 
 enum fsd_reason { FSD_REASON_RESTORE, FSD_REASON_OPERATOR, FSD_REASONS };
 
