@@ -1,6 +1,6 @@
 project('dqlitefs', 'c',
   version: run_command('sed', '-n', 's/^#define FSD_VERSION "\\(.*\\)"$/\\1/p',
-    'fusefs/node/version.h', check: true).stdout().strip(),
+    'fusefs/include/base/version.h', check: true).stdout().strip(),
   license: 'MIT',
   meson_version: '>= 1.0',
   default_options: [
@@ -40,7 +40,7 @@ add_project_arguments(
   ),
   language: 'c')
 
-# clang checks the lock annotations of raftlog/include/guarded.h in the three libraries.
+# clang checks the lock annotations of raftlog/include/guarded.h in the four libraries.
 lock_check = []
 if cc.get_id() == 'clang'
   lock_check = ['-Werror=thread-safety', '-Wno-thread-safety-attributes', # pthread_mutex_t has none
@@ -109,18 +109,19 @@ sqlite_source = files(meson.current_build_dir() / 'third-party/sqlite/sqlite3.c'
 sqlite_include = include_directories('third-party/sqlite', is_system: true)
 
 # Each folder is a library with a dependency named after it that publishes its headers to the
-# folders above: fusefs -> walrepl -> raftlog.
+# folders above: commands -> fusefs -> walrepl -> raftlog.
 subdir('raftlog')
 subdir('walrepl')
 subdir('fusefs')
+subdir('commands')
 
-import('fs').read('fusefs/node/version.h') # a new version configures the build again
+import('fs').read('fusefs/include/base/version.h') # a new version configures the build again
 commit = custom_target('commit_id.h', input: 'scripts/commit', output: 'commit_id.h', depfile: 'commit_id.d',
   command: ['sh', '@INPUT@', '@OUTPUT@', '@DEPFILE@'])
 
-program = executable('dqlitefs', 'fusefs/main.c', commit,
+program = executable('dqlitefs', 'commands/main.c', commit,
   c_args: hardening,
-  dependencies: fusefs,
+  dependencies: commands,
   link_args: ['-Wl,-z,relro', '-Wl,-z,now', '-Wl,--build-id'],
   install: true,
   install_dir: get_option('sbindir'))

@@ -53,7 +53,7 @@ def section(row: dict[str, str], codes: dict[str, str]) -> str:
 
 
 def page() -> str:
-    codes = dict(re.findall(r"(FSD_\w+) = (\d+)", (TOP / "fusefs/conditions/conditions.h").read_text()))
+    codes = dict(re.findall(r"(FSD_\w+) = (\d+)", (TOP / "fusefs/include/conditions/conditions.h").read_text()))
     return HEAD + "".join(section(row, codes) for row in sorted(rows(), key=lambda row: row["name"]))
 
 

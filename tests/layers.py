@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks how the files of raftlog/, walrepl/ and fusefs/ hang together.
+"""Checks how the files of raftlog/, walrepl/, fusefs/ and commands/ hang together.
 
     python3 -B tests/layers.py [--all] [--update] [BUILD]
 
@@ -22,7 +22,8 @@ from pathlib import Path
 
 TOP = Path(__file__).resolve().parents[1]
 # The floors, lowest first. A folder sees itself and the folders of lower lines. Folders of one line do not
-# see each other. "." is a library's own folder; "include" holds its public headers.
+# see each other. "." is a library's own folder; "include" holds its public headers. A header in
+# include/FOLDER/ counts as a file of FOLDER.
 FLOORS = {
     "raftlog": ["include", "base", "wire log ring", "server net offline", "loop", "."],
     "walrepl": [
@@ -43,22 +44,23 @@ FLOORS = {
         "lock",
         ".",
     ],
-    "fusefs": ["node", "placement", "conditions mount", "core", "ops monitor daemon/leadership", "daemon", "client", "address backup notify", "supervise", "setup", "cli", "."],
+    "fusefs": ["base", "placement", "conditions mount", "core", "ops monitor daemon/leadership", "daemon"],
+    "commands": ["client", "address backup notify", "supervise", "setup", "cli", "."],
 }
 
 # The order within a folder that has subfolders, lowest first. To all other folders they are one.
 ROOMS = {
-    "fusefs/cli": ". drill",
-    "fusefs/backup": "tree archive . take restore copy",
-    "fusefs/supervise": "base containers systemd . run",
-    "fusefs/setup": "base data units binds survey .",
+    "commands/cli": ". drill",
+    "commands/backup": "tree archive . take restore copy",
+    "commands/supervise": "base containers systemd . run",
+    "commands/setup": "base data units binds survey .",
 }
 
 # A subfolder that only gathers files by their subject. All rules count them as files of the folder above.
 ANNEXES = {"fusefs/daemon/app"}
 
 # What is visible outside its file begins with one of these.
-PREFIXES = {"raftlog": ("rlog_",), "walrepl": ("wrep_", "walrepl_"), "fusefs": ("fsd_",)}
+PREFIXES = {"raftlog": ("rlog_",), "walrepl": ("wrep_", "walrepl_"), "fusefs": ("fsd_",), "commands": ("fsd_",)}
 
 # Functions whose parameters others decided.
 GIVEN = r"(fsd_)?op_\w+|fsd_http_handle"  # libfuse, libmicrohttpd
@@ -113,12 +115,9 @@ class Tree:
             return self.room[one] >= self.room[other]
         return one == other or self.floor.get(one, 0) > self.floor.get(other, 0)
 
-    def public(self, file):
-        return folder(file).endswith("/include")
-
 
 def folder(file):
-    path = file.rpartition("/")[0]
+    path = file.rpartition("/")[0].replace("/include/", "/")
     return folder(path) if path in ANNEXES else path
 
 

@@ -1,9 +1,9 @@
 /* The predicates about the application: does it run, and could another node take it over? */
 #include <time.h>
+#include "base/report_json.h"
 #include "conditions/predicates.h"
 #include "conditions/prospects.h"
 #include "conditions/takeover.h"
-#include "node/report_json.h"
 
 static size_t count_in_state(const json_t *status, const char *state)
 {

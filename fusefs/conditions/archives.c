@@ -1,11 +1,11 @@
 /* The predicates about archives. Each node judges its own, because the same path is another disk on another machine. */
 #include <string.h>
+#include "base/archive.h"
+#include "base/escape.h"
+#include "base/frozen_texts.h"
+#include "base/instance.h"
+#include "base/values.h"
 #include "conditions/predicates.h"
-#include "node/archive.h"
-#include "node/escape.h"
-#include "node/frozen_texts.h"
-#include "node/instance.h"
-#include "node/values.h"
 #include "scope.h"
 
 /* Adds an entry about a stopped archiver. The remedy needs the directory, which only root's status has. */

@@ -1,6 +1,6 @@
 /* The predicates about a node's databases, and the processes that use them. */
+#include "base/values.h"
 #include "conditions/predicates.h"
-#include "node/values.h"
 
 /* Adds an entry for `db`. If that is NULL, the status' flag named `unlisted` tells of the databases that a redacted or a brief
  * status leaves out; "": there is no such flag. */

@@ -3,9 +3,9 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/instance.h"
+#include "base/values.h"
 #include "conditions/starts.h"
-#include "node/instance.h"
-#include "node/values.h"
 #include "scope.h"
 
 bool fsd_is_same_node(const json_t *a, const json_t *b)

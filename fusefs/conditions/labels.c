@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include "node/addr.h"
-#include "node/json.h"
+#include "base/addr.h"
+#include "base/json.h"
 #include "scope.h"
 
 json_t *fsd_label_name(const json_t *status, const char *address)

@@ -1,9 +1,9 @@
 /* The predicates about the members and their majority. They read the connections, and the voters' last answers in "quorum". */
 #include <string.h>
+#include "base/contact.h"
+#include "base/frozen_texts.h"
 #include "conditions/predicates.h"
 #include "conditions/starts.h"
-#include "node/contact.h"
-#include "node/frozen_texts.h"
 
 /* Returns why a connected voter is not healthy, or "". */
 static const char *why_unhealthy(const json_t *status, const json_t *member)

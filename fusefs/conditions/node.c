@@ -1,10 +1,10 @@
 /* The predicates about a node's daemon, its disk and its configuration. */
 #include <string.h>
+#include "base/secret.h"
+#include "base/space.h"
+#include "base/version.h"
 #include "conditions/predicates.h"
 #include "format.h"
-#include "node/secret.h"
-#include "node/space.h"
-#include "node/version.h"
 
 #define WRITER_WAITS_MS 10000
 

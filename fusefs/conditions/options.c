@@ -1,9 +1,9 @@
 /* Conditions of setup's shared options. They read the topic "options": daemon/app/shared_options.h. */
 #include <stdio.h>
 #include <string.h>
+#include "base/addr.h"
+#include "base/instance.h"
 #include "conditions/predicates.h"
-#include "node/addr.h"
-#include "node/instance.h"
 
 #define HOST_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.:-_%"
 #define COMMAND_SIZE 1024

@@ -1,9 +1,9 @@
 /* See prospects.h. */
 #include "conditions/prospects.h"
 
+#include "base/report_json.h"
 #include "conditions/labels.h"
 #include "conditions/takeover.h"
-#include "node/report_json.h"
 #include "placement/backoff.h"
 
 #define IF_OTHERS_FAIL "tries if the better machines fail: "

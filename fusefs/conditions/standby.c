@@ -1,9 +1,9 @@
 /* The predicates about the proofs that each `run` reports: supervise/run/prover.h. */
 #include <stdio.h>
 #include <string.h>
+#include "base/outdated.h"
 #include "conditions/predicates.h"
 #include "conditions/uses.h"
-#include "node/outdated.h"
 
 static const json_t *proof_of(const struct fsd_inquiry *q, const json_t *member)
 {

@@ -3,9 +3,9 @@
 
 #include <stdio.h>
 #include <string.h>
-#include "node/instance.h"
-#include "node/starter.h"
-#include "node/values.h"
+#include "base/instance.h"
+#include "base/starter.h"
+#include "base/values.h"
 #include "scope.h"
 
 #define PLAIN_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._-"

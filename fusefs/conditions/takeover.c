@@ -1,9 +1,9 @@
 /* See takeover.h. */
 #include "conditions/takeover.h"
 
+#include "base/report_json.h"
+#include "base/strv.h"
 #include "conditions/predicates.h"
-#include "node/report_json.h"
-#include "node/strv.h"
 
 typedef void predicate_fn(struct fsd_inquiry *q);
 

@@ -1,8 +1,8 @@
 /* See url.h. Also has the predicates of `url-down` and `claim-failed`. */
 #include "conditions/url.h"
 
+#include "base/report_json.h"
 #include "conditions/predicates.h"
-#include "node/report_json.h"
 
 static int badness_of(const json_t *fact)
 {

@@ -3,8 +3,8 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/outdated.h"
 #include "conditions/predicates.h"
-#include "node/outdated.h"
 
 #define NAMES_SIZE 400
 

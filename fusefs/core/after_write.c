@@ -8,6 +8,8 @@
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/task.h"
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
@@ -15,8 +17,6 @@
 #include "core/pending.h"
 #include "mount/guard.h"
 #include "mount/session.h"
-#include "node/log.h"
-#include "node/task.h"
 
 /* ---- dropping pages ----------------------------------------------------------------------------- */
 

@@ -33,6 +33,7 @@
 #include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
+#include "base/log.h"
 #include "closes.h"
 #include "core/admission.h"
 #include "core/inode.h"
@@ -40,7 +41,6 @@
 #include "core/settle.h"
 #include "guarded.h"
 #include "mount/session.h"
-#include "node/log.h"
 #include "scope.h"
 
 /* The kernel may hold back a drop for a request that has yet to reach the daemon. */

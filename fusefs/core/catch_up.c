@@ -8,12 +8,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include "base/log.h"
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/request.h"
 #include "guarded.h"
-#include "node/log.h"
 #include "reads.h"
 
 /* ---- after the start ---------------------------------------------------------------------------- */

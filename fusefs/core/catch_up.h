@@ -2,9 +2,9 @@
 #ifndef FUSEFS_CORE_CATCH_UP_H
 #define FUSEFS_CORE_CATCH_UP_H
 
+#include "base/contact.h"
 #include "core/request.h"
 #include "mount/mount.h"
-#include "node/contact.h"
 
 /* ---- after the start ---------------------------------------------------------------------------- */
 

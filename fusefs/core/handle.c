@@ -5,11 +5,11 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include "base/stop.h"
 #include "core/inode.h"
 #include "core/pages.h"
 #include "core/shm.h"
 #include "guarded.h"
-#include "node/stop.h"
 #include "scope.h"
 
 #define BLOCK_HANDLES 1024

@@ -3,9 +3,9 @@
 
 #include <stdatomic.h>
 #include <stdio.h>
+#include "base/log.h"
+#include "base/process.h"
 #include "locks.h"
-#include "node/log.h"
-#include "node/process.h"
 
 #define THIS_NODE_ONLY ", which excludes no program on another node: "
 #define REMEDY "mount all nodes with --locks=cluster"

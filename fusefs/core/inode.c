@@ -9,12 +9,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "base/identity.h"
+#include "base/owners.h"
 #include "core/admission.h"
 #include "guarded.h"
 #include "map.h"
 #include "mount/numbers.h"
-#include "node/identity.h"
-#include "node/owners.h"
 #include "scope.h"
 
 /* ---- the table ---------------------------------------------------------------------------------- */

@@ -11,11 +11,11 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include "base/owners.h"
+#include "base/process.h"
 #include "core/inode.h"
 #include "core/request.h"
 #include "mount/session.h"
-#include "node/owners.h"
-#include "node/process.h"
 
 static atomic_bool kernel_tells;
 

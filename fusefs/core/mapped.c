@@ -17,6 +17,8 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/open_files.h"
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
@@ -24,8 +26,6 @@
 #include "core/settle.h"
 #include "guarded.h"
 #include "mount/place.h"
-#include "node/log.h"
-#include "node/open_files.h"
 
 #define HANDLES_MAX 1024 /* with more, a thread is faster than a look at each */
 

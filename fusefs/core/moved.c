@@ -24,6 +24,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <xxhash.h>
+#include "base/log.h"
 #include "core/caller.h"
 #include "core/inode.h"
 #include "core/reparent.h"
@@ -31,7 +32,6 @@
 #include "mount/clone.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
-#include "node/log.h"
 #include "reads.h"
 #include "scope.h"
 

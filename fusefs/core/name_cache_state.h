@@ -4,10 +4,10 @@
 #define FUSEFS_CORE_NAME_CACHE_STATE_H
 
 #include <sys/queue.h>
+#include "base/task.h"
 #include "core/name_cache.h"
 #include "guarded.h"
 #include "map.h"
-#include "node/task.h"
 #include "watched.h"
 
 #define WORKERS_MAX 64

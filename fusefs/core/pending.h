@@ -5,12 +5,12 @@
 #include <stdbool.h>
 #include <sys/queue.h>
 #include <sys/stat.h>
+#include "base/task.h"
 #include "core/killpriv.h"
 #include "core/refill.h"
 #include "locks.h"
 #include "mount/fuse.h"
 #include "mount/mount.h"
-#include "node/task.h"
 #include "requests.h"
 
 /* ---- the record --------------------------------------------------------------------------------- */

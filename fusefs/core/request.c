@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <stddef.h>
+#include "base/log.h"
 #include "core/admission.h"
 #include "core/after_write.h"
 #include "core/handle.h"
@@ -11,7 +12,6 @@
 #include "core/moved.h"
 #include "core/signals.h"
 #include "locks.h"
-#include "node/log.h"
 #include "walrepl.h"
 
 /* ---- common replies ----------------------------------------------------------------------------- */

@@ -7,11 +7,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/log.h"
 #include "core/inode.h"
 #include "guarded.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
-#include "node/log.h"
 
 #define RETRIEVE_TIMEOUT_NS (5 * RLOG_NS_PER_S)
 

@@ -4,11 +4,11 @@
 #include <errno.h>
 #include <pthread.h>
 #include <sys/param.h>
+#include "base/log.h"
+#include "base/process.h"
 #include "core/handle.h"
 #include "guarded.h"
 #include "mount/kernel.h"
-#include "node/log.h"
-#include "node/process.h"
 #include "scope.h"
 
 #define PATIENCE_STEP_MS 50U

@@ -7,14 +7,14 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include "base/process.h"
+#include "base/task.h"
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/settle.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
-#include "node/process.h"
-#include "node/task.h"
 #include "scope.h"
 
 #define LOOK_MS 20

@@ -7,8 +7,8 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/log.h"
 #include "cluster_settings.h"
-#include "node/log.h"
 #include "scope.h"
 #include "watched.h"
 

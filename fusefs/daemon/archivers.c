@@ -6,14 +6,14 @@
 #include <stdio.h>
 #include <string.h>
 #include <xxhash.h>
+#include "base/archive.h"
+#include "base/contact.h"
+#include "base/json.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "daemon/daemon.h"
 #include "daemon/settings.h"
 #include "guarded.h"
-#include "node/archive.h"
-#include "node/contact.h"
-#include "node/json.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define SLOTS 8u

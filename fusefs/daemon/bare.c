@@ -14,15 +14,15 @@
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
+#include "base/addr.h"
+#include "base/escape.h"
+#include "base/owners.h"
+#include "base/paths.h"
 #include "core/top.h"
 #include "daemon/hidden.h"
 #include "daemon/notice.h"
 #include "daemon/settings.h"
 #include "mount/beneath.h"
-#include "node/addr.h"
-#include "node/escape.h"
-#include "node/owners.h"
-#include "node/paths.h"
 
 #define OWNER_PATIENCE_MS 3000 /* for a node that has joined to learn the cluster's */
 #define OWNER_PAUSE_MS 20

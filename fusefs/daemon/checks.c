@@ -10,6 +10,10 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/addr.h"
+#include "base/log.h"
+#include "base/paths.h"
+#include "base/split.h"
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/encryption.h"
@@ -21,10 +25,6 @@
 #include "mount/place.h"
 #include "mount/session.h"
 #include "mount/users.h"
-#include "node/addr.h"
-#include "node/log.h"
-#include "node/paths.h"
-#include "node/split.h"
 #include "ops/ops.h"
 #include "ops/strict.h"
 #include "scope.h"

@@ -3,9 +3,9 @@
 #define FUSEFS_CHECKS_H
 
 #include <limits.h>
+#include "base/addr.h"
 #include "daemon/data_disk.h"
 #include "daemon/start.h"
-#include "node/addr.h"
 
 #define FSD_JOIN_TIMEOUT_MS 15000
 

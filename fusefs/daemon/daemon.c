@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include "base/stop.h"
 #include "cluster_settings.h"
 #include "core/admission.h"
 #include "core/after_write.h"
@@ -36,7 +37,6 @@
 #include "mount/place.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
-#include "node/stop.h"
 #include "ops/readers.h"
 
 static void read_daemon(struct fsd *fs, struct fsd_readings *r)

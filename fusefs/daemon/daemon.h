@@ -2,8 +2,8 @@
 #ifndef FUSEFS_DAEMON_H
 #define FUSEFS_DAEMON_H
 
+#include "base/starter.h"
 #include "monitor/monitor.h"
-#include "node/starter.h"
 
 /* The part of a mount that only this folder knows: the node as a member of its cluster. */
 struct fsd_daemon {

@@ -18,15 +18,15 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#include "base/escape.h"
+#include "base/log.h"
+#include "base/paths.h"
 #include "daemon/daemon.h"
 #include "daemon/last_mount.h"
 #include "daemon/notice.h"
 #include "mount/beneath.h"
 #include "mount/mountinfo.h"
 #include "mount/place.h"
-#include "node/escape.h"
-#include "node/log.h"
-#include "node/paths.h"
 #include "scope.h"
 
 #define ID_SIZE 24

@@ -4,8 +4,8 @@
 #include <stdatomic.h>
 #include <sys/param.h>
 #include <sys/statvfs.h>
+#include "base/task.h"
 #include "daemon/daemon.h"
-#include "node/task.h"
 #include "peer_disks.h"
 
 #define PERIOD_MS 1000

@@ -12,10 +12,10 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/paths.h"
+#include "base/secret.h"
 #include "daemon/daemon.h"
-#include "node/log.h"
-#include "node/paths.h"
-#include "node/secret.h"
 
 /* Threads of raftlog use it until the process ends. */
 static struct source {

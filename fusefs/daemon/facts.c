@@ -5,14 +5,14 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <string.h>
+#include "base/json.h"
+#include "base/parse.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "daemon/notes.h"
 #include "format.h"
 #include "guarded.h"
 #include "mount/mount.h"
-#include "node/json.h"
-#include "node/parse.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define LOOK_MS 1000

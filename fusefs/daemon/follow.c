@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <pthread.h>
 #include <stdlib.h>
+#include "base/task.h"
 #include "daemon/app/application.h"
 #include "daemon/app/move.h"
 #include "daemon/daemon.h"
@@ -13,7 +14,6 @@
 #include "daemon/handover.h"
 #include "daemon/leadership/leadership.h"
 #include "guarded.h"
-#include "node/task.h"
 
 #define TRANSFER_MS 1000
 

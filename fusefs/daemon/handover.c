@@ -2,10 +2,10 @@
 
 #include <errno.h>
 #include <string.h>
+#include "base/log.h"
+#include "base/task.h"
 #include "closes.h"
 #include "daemon/daemon.h"
-#include "node/log.h"
-#include "node/task.h"
 
 #define TRANSFER_TIMEOUT_MS 2000
 #define RETRY_MS 1000 /* after nobody took it */

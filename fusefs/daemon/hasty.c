@@ -8,10 +8,10 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/process.h"
+#include "base/task.h"
 #include "guarded.h"
-#include "node/log.h"
-#include "node/process.h"
-#include "node/task.h"
 #include "scope.h"
 
 #define STEP_MS 10

@@ -8,10 +8,10 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/task.h"
+#include "base/values.h"
 #include "guarded.h"
 #include "mount/beneath.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 #include "walrepl.h"
 

@@ -12,13 +12,13 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "base/escape.h"
+#include "base/json.h"
+#include "base/paths.h"
+#include "base/values.h"
 #include "daemon/daemon.h"
 #include "daemon/notice.h"
 #include "durable.h"
-#include "node/escape.h"
-#include "node/json.h"
-#include "node/paths.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define RECORD FSD_LAST_MOUNT_FILE

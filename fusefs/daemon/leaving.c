@@ -1,12 +1,12 @@
 /* Keeps the time until which the node is leaving; see leaving.h. */
 #include "daemon/leaving.h"
 
+#include "base/json.h"
+#include "base/values.h"
 #include "core/handle.h"
 #include "daemon/app/runs.h"
 #include "daemon/daemon.h"
 #include "mount/place.h"
-#include "node/json.h"
-#include "node/values.h"
 #include "rest.h"
 
 #define LEASE_MS 3000

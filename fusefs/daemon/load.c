@@ -4,12 +4,12 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/sysmacros.h>
+#include "base/json.h"
+#include "base/owners.h"
+#include "base/values.h"
 #include "core/inode.h"
 #include "daemon/store.h"
 #include "mount/place.h"
-#include "node/json.h"
-#include "node/owners.h"
-#include "node/values.h"
 #include "publish.h"
 #include "scope.h"
 #include "watched.h"

@@ -4,6 +4,10 @@
 #include <inttypes.h>
 #include <string.h>
 #include <time.h>
+#include "base/json.h"
+#include "base/log.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "core/handle.h"
 #include "core/hints.h"
 #include "core/inode.h"
@@ -15,10 +19,6 @@
 #include "locks.h"
 #include "mount/locks.h"
 #include "mount/place.h"
-#include "node/json.h"
-#include "node/log.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 /* ---- locks that the kernel keeps ---------------------------------------------------------------- */

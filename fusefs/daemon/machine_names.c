@@ -6,13 +6,13 @@
 #include <pthread.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/addr.h"
+#include "base/parse.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "conditions/inquiry.h"
 #include "daemon/facts.h"
 #include "guarded.h"
-#include "node/addr.h"
-#include "node/parse.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define TOPIC "machine"

@@ -3,13 +3,13 @@
 
 #include <pthread.h>
 #include <stdatomic.h>
+#include "base/json.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
 #include "guarded.h"
 #include "monitor/missed.h"
-#include "node/json.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define TOPIC "missed" /* {ID: true}, with each ID in hexadecimal */

@@ -2,7 +2,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
-#include "node/log.h"
+#include "base/log.h"
 
 void fsd_notice(const struct fsd_options *options, char level, const char *format, ...)
 {

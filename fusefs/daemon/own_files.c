@@ -6,14 +6,14 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "base/log.h"
+#include "base/split.h"
+#include "base/task.h"
 #include "daemon/daemon.h"
 #include "daemon/last_mount.h"
 #include "durable.h"
 #include "locals.h"
 #include "log_check.h"
-#include "node/log.h"
-#include "node/split.h"
-#include "node/task.h"
 #include "rename_notes.h"
 #include "scope.h"
 #include "whole.h"

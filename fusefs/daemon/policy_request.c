@@ -3,9 +3,9 @@
 
 #include <errno.h>
 #include <string.h>
+#include "base/json.h"
+#include "base/values.h"
 #include "mount/mount.h"
-#include "node/json.h"
-#include "node/values.h"
 #include "policy.h"
 
 static json_t *member_json(const struct rlog_member *member)

@@ -14,13 +14,13 @@
 #include <sys/syscall.h>
 #include <sys/utsname.h>
 #include <unistd.h>
+#include "base/space.h"
 #include "daemon/daemon.h"
 #include "daemon/wish.h"
 #include "mount/kernel.h"
 #include "mount/locktrace.h"
 #include "mount/mountinfo.h"
 #include "mount/session.h"
-#include "node/space.h"
 #include "peer_disks.h"
 #include "raftlog.h"
 #include "scope.h"
@@ -165,7 +165,7 @@ void fsd_probe_needs(struct fsd_findings *f, struct fsd_fuse_support *fuse)
 	probe_request_timeout(f);
 }
 
-/* ---- capabilities (node/privileges.c lists what each is for) ------------------------------------- */
+/* ---- capabilities (base/privileges.c lists what each is for) ------------------------------------- */
 
 #define GRANT(names) \
 	"grant " names " (--cap-add of a container, CapabilityBoundingSet= of a service)"

@@ -15,12 +15,12 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/log.h"
 #include "conditions/conditions.h"
 #include "daemon/app/application.h"
-#include "daemon/daemon.h"
 #include "daemon/app/runs.h"
+#include "daemon/daemon.h"
 #include "guarded.h"
-#include "node/log.h"
 #include "strict_reads.h"
 #include "tls.h"
 

@@ -6,11 +6,11 @@
 #ifndef FUSEFS_QUESTIONS_H
 #define FUSEFS_QUESTIONS_H
 
-#include "daemon/daemon.h"
+#include "base/origin.h"
 #include "daemon/app/move.h"
+#include "daemon/daemon.h"
 #include "daemon/notes.h"
 #include "mount/mount.h"
-#include "node/origin.h"
 
 struct fsd_questions;
 

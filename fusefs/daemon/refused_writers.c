@@ -9,10 +9,10 @@
 
 #include <fcntl.h>
 #include <string.h>
+#include "base/process.h"
+#include "base/task.h"
 #include "core/hints.h"
 #include "core/inode.h"
-#include "node/process.h"
-#include "node/task.h"
 
 #define PROMPT_MS 10   /* for a first retry */
 #define HANDLER_MS 250 /* for any retry */

@@ -14,7 +14,7 @@
  * is in use where it is open for writing, because SQLite refuses those writes without a call. A backup tool may read it to the end.
  * A dead handle is always in use, because a program relies on a lock without any call.
  *
- * Step 2 can block (node/open_files.h), so nothing waits for the task, not even the end of the daemon. Step 1 therefore
+ * Step 2 can block (base/open_files.h), so nothing waits for the task, not even the end of the daemon. Step 1 therefore
  * reaches walrepl through admission, as a request does.
  */
 #include "daemon/revoked.h"
@@ -25,6 +25,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include "base/log.h"
+#include "base/open_files.h"
+#include "base/stop.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
@@ -35,11 +40,6 @@
 #include "mount/former.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
-#include "node/log.h"
-#include "node/open_files.h"
-#include "node/stop.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define LOOK_MS 1000

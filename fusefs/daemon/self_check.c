@@ -3,12 +3,12 @@
 
 #include <errno.h>
 #include <time.h>
+#include "base/task.h"
 #include "conditions/inquiry.h"
 #include "daemon/app/run_history.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
 #include "monitor/verdict.h"
-#include "node/task.h"
 
 #define ROUND_MS 1000
 #define SETTLE_MS 100 /* between looks at a node that settles */

@@ -28,6 +28,10 @@
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/stop.h"
+#include "base/systemd.h"
+#include "base/task.h"
 #include "core/admission.h"
 #include "core/handle.h"
 #include "daemon/app/address.h"
@@ -58,10 +62,6 @@
 #include "mount/numbers.h"
 #include "mount/place.h"
 #include "mount/status_socket.h"
-#include "node/log.h"
-#include "node/stop.h"
-#include "node/systemd.h"
-#include "node/task.h"
 #include "requests.h"
 
 /* ---- the deadline for stopping ------------------------------------------------------------------ */

@@ -20,8 +20,8 @@
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
-#include "node/json.h"
-#include "node/log.h"
+#include "base/json.h"
+#include "base/log.h"
 
 #define CONNECTIONS_MAX 128	     /* of any service */
 #define REQUEST_MAX 32768	     /* holds the longest path, with every byte escaped */

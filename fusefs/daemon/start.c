@@ -21,6 +21,15 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/owners.h"
+#include "base/paths.h"
+#include "base/process.h"
+#include "base/split.h"
+#include "base/stop.h"
+#include "base/systemd.h"
+#include "base/task.h"
+#include "base/version.h"
 #include "daemon/bare.h"
 #include "daemon/checks.h"
 #include "daemon/control.h"
@@ -41,15 +50,6 @@
 #include "mount/numbers.h"
 #include "mount/place.h"
 #include "mount/session.h"
-#include "node/log.h"
-#include "node/owners.h"
-#include "node/paths.h"
-#include "node/process.h"
-#include "node/split.h"
-#include "node/stop.h"
-#include "node/systemd.h"
-#include "node/task.h"
-#include "node/version.h"
 #include "tls.h"
 
 #define OPEN_SECONDS 3600 /* in which a cluster is set up, from the first node to the last */

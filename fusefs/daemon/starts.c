@@ -1,9 +1,9 @@
 /* See starts.h. */
 #include "daemon/starts.h"
 
+#include "base/values.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
-#include "node/values.h"
 
 #define TOPIC "start"
 

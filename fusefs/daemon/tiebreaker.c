@@ -6,11 +6,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "base/log.h"
+#include "base/paths.h"
+#include "base/values.h"
 #include "daemon/data_disk.h"
 #include "mount/mount.h"
-#include "node/log.h"
-#include "node/paths.h"
-#include "node/values.h"
 #include "scope.h"
 
 /* ---- options ------------------------------------------------------------------------------------ */

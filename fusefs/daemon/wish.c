@@ -12,6 +12,8 @@
 #include <sys/param.h>
 #include <time.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/task.h"
 #include "core/handle.h"
 #include "core/inode.h"
 #include "daemon/daemon.h"
@@ -20,8 +22,6 @@
 #include "guarded.h"
 #include "mount/locktrace.h"
 #include "mount/place.h"
-#include "node/log.h"
-#include "node/task.h"
 
 #define LINGER_MS 10000
 #define DEAF_MS 60000	  /* until it is tried again whether the kernel tells */

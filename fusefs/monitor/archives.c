@@ -13,13 +13,13 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "base/archive.h"
+#include "base/json.h"
+#include "base/log.h"
+#include "base/values.h"
 #include "durable.h"
 #include "guarded.h"
 #include "monitor/internal.h"
-#include "node/archive.h"
-#include "node/json.h"
-#include "node/log.h"
-#include "node/values.h"
 
 #define FILE_NAME "archives"
 #define NEW_FILE_NAME "archives.new"

@@ -6,10 +6,10 @@
 #include <stdlib.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#include "base/identity.h"
+#include "base/space.h"
+#include "base/task.h"
 #include "monitor/internal.h"
-#include "node/identity.h"
-#include "node/space.h"
-#include "node/task.h"
 #include "peer_disks.h"
 
 #define TICK_MS 1000

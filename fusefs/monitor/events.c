@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include "base/log.h"
+#include "base/values.h"
 #include "guarded.h"
-#include "node/log.h"
-#include "node/values.h"
 
 struct told {
 	struct timespec at;

@@ -5,10 +5,10 @@
  */
 #include <stdlib.h>
 #include <string.h>
+#include "base/contact.h"
+#include "base/json.h"
+#include "base/values.h"
 #include "monitor/internal.h"
-#include "node/contact.h"
-#include "node/json.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define INFORMED_LOOKS 3

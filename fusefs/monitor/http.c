@@ -22,9 +22,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/addr.h"
+#include "base/dl.h"
 #include "monitor/internal.h"
-#include "node/addr.h"
-#include "node/dl.h"
 
 #define SONAME "libmicrohttpd.so.12"
 #define FUNCTIONS(X)                       \

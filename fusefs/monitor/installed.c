@@ -8,9 +8,9 @@
 #include <sys/auxv.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/version.h"
 #include "guarded.h"
 #include "monitor/internal.h"
-#include "node/version.h"
 
 /* Every later release must contain this marker, because running daemons search for it. */
 static const char marker[] = "@(#)dqlitefs " FSD_VERSION;

@@ -6,12 +6,12 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <unistd.h>
+#include "base/escape.h"
+#include "base/values.h"
+#include "base/version.h"
 #include "conditions/inquiry.h"
 #include "delays.h"
 #include "monitor/internal.h"
-#include "node/escape.h"
-#include "node/values.h"
-#include "node/version.h"
 #include "scope.h"
 
 static void describe(FILE *out, const char *name, const char *type, const char *help)

@@ -12,12 +12,12 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+#include "base/json.h"
+#include "base/log.h"
+#include "base/process.h"
+#include "base/values.h"
 #include "durable.h"
 #include "guarded.h"
-#include "node/json.h"
-#include "node/log.h"
-#include "node/process.h"
-#include "node/values.h"
 #include "scope.h"
 #include "whole.h"
 

@@ -6,9 +6,9 @@
 #ifndef FUSEFS_MONITOR_MONITOR_H
 #define FUSEFS_MONITOR_MONITOR_H
 
+#include "base/log.h"
 #include "monitor/events.h"
 #include "monitor/readings.h"
-#include "node/log.h"
 
 struct fsd_monitor {
 	/* The daemon sets these before fsd_monitor_init(). */

@@ -9,11 +9,11 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/json.h"
+#include "base/owners.h"
+#include "base/values.h"
 #include "conditions/conditions.h"
 #include "monitor/monitor.h"
-#include "node/json.h"
-#include "node/owners.h"
-#include "node/values.h"
 
 #define HIDDEN "(withheld)"
 

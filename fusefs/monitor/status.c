@@ -2,16 +2,16 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "base/contact.h"
+#include "base/json.h"
+#include "base/owners.h"
+#include "base/process.h"
+#include "base/split.h"
+#include "base/values.h"
+#include "base/version.h"
 #include "locks.h"
 #include "monitor/internal.h"
 #include "monitor/verdict.h"
-#include "node/contact.h"
-#include "node/json.h"
-#include "node/owners.h"
-#include "node/process.h"
-#include "node/split.h"
-#include "node/values.h"
-#include "node/version.h"
 
 static json_t *reads_json(const struct fsd *fs, const struct fsd_readings *r)
 {

@@ -2,9 +2,9 @@
 #include <pthread.h>
 #include <string.h>
 #include <time.h>
+#include "base/values.h"
 #include "conditions/inquiry.h"
 #include "monitor/verdict.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define AGE_MAX_S (10LL * 365 * 24 * 3600)

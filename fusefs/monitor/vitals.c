@@ -15,13 +15,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/task.h"
 #include "core/admission.h"
 #include "core/catch_up.h"
 #include "guarded.h"
 #include "monitor/internal.h"
 #include "mount/clone.h"
-#include "node/log.h"
-#include "node/task.h"
 
 /* ---- stuck requests ----------------------------------------------------------------------------- */
 

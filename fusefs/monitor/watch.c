@@ -9,14 +9,14 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include "base/contact.h"
+#include "base/log.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "core/handle.h"
 #include "guarded.h"
 #include "monitor/internal.h"
 #include "monitor/vitals.h"
-#include "node/contact.h"
-#include "node/log.h"
-#include "node/task.h"
-#include "node/values.h"
 
 /* ---- databases that were created, removed or given up as damaged -------------------------------- */
 

@@ -10,12 +10,12 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/log.h"
 #include "guarded.h"
 #include "mount/guard.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
 #include "mount/syscalls.h"
-#include "node/log.h"
 
 /* Awaited -> there -> gone, or awaited -> gone. */
 enum clone_state { CLONE_AWAITED, CLONE_THERE, CLONE_GONE };

@@ -5,9 +5,9 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+#include "base/json.h"
+#include "base/values.h"
 #include "mount/numbers.h"
-#include "node/json.h"
-#include "node/values.h"
 #include "scope.h"
 
 uint64_t fsd_ticks_now(void)

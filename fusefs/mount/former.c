@@ -21,9 +21,9 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/log.h"
 #include "mount/mountinfo.h"
 #include "mount/numbers.h"
-#include "node/log.h"
 #include "scope.h"
 
 #define RECORDS "mounts"

@@ -8,7 +8,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
-#include "node/open_files.h"
+#include "base/open_files.h"
 
 struct fsd_former;
 

@@ -50,12 +50,12 @@
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include "base/identity.h"
+#include "base/log.h"
+#include "base/process.h"
 #include "mount/kernel.h"
 #include "mount/mountinfo.h"
 #include "mount/numbers.h"
-#include "node/identity.h"
-#include "node/log.h"
-#include "node/process.h"
 
 #define ANSWER_TIMEOUT_MS 5000
 #define PARENT_CHECK_MS 500

@@ -25,9 +25,9 @@
 #include <sys/sysinfo.h>
 #include <sys/vfs.h>
 #include <unistd.h>
+#include "base/text.h"
 #include "mount/fuse.h"
 #include "mount/syscalls.h"
-#include "node/text.h"
 #include "raftlog.h"
 #include "scope.h"
 

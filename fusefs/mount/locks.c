@@ -13,9 +13,9 @@
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
+#include "base/process.h"
 #include "clock.h"
 #include "mount/numbers.h"
-#include "node/process.h"
 #include "scope.h"
 
 /* All of /proc/locks, to be freed; NULL: no memory. `*at_once`: as of one moment. The kernel hands it out in

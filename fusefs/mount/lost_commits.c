@@ -14,10 +14,10 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <xxhash.h>
+#include "base/log.h"
 #include "mount/former.h"
 #include "mount/kernel.h"
 #include "mount/mountinfo.h"
-#include "node/log.h"
 #include "scope.h"
 
 #define FILE_NAME "lost-commits"

@@ -3,7 +3,7 @@
  *
  * Threads. Request threads (libfuse's, one per CPU or a pool) run ops/ and never wait. walrepl's applier calls
  * daemon/host.c; replies to requests that waited come from walrepl's and raftlog's threads. The main thread starts
- * and stops the mount and, between, runs the loop of daemon/serve.c. Background work runs as tasks (node/task.h).
+ * and stops the mount and, between, runs the loop of daemon/serve.c. Background work runs as tasks (base/task.h).
  *
  * Every lock is held alone, but that of core/name_cache.c may be taken, and a task may be scheduled under any of them. Nothing calls walrepl while holding one,
  * except for reference counts.
@@ -14,7 +14,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
-#include "node/identity.h"
+#include "base/identity.h"
 #include "walrepl.h"
 
 /* Every write that SQLite makes fits in one request (its pages end at 64 KiB), and the kernel's
@@ -47,7 +47,7 @@ struct fsd {
 	_Atomic bool can_omit_flush; /* by INIT: the kernel and libfuse have FOPEN_NOFLUSH */
 	_Atomic bool removed; /* from the cluster: applications get I/O errors */
 
-	struct fsd_stop *stop; /* node/ */
+	struct fsd_stop *stop; /* base/ */
 
 	struct fsd_numbers *numbers; /* mount/ */
 	struct fsd_guard *guard;

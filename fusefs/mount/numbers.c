@@ -20,7 +20,7 @@
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
-#include "node/process.h"
+#include "base/process.h"
 #include "scope.h"
 #include "walrepl.h"
 

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#include "base/log.h"
 #include "mount/clone.h"
 #include "mount/guard.h"
 #include "mount/lost_commits.h"
@@ -20,7 +21,6 @@
 #include "mount/status_socket.h"
 #include "mount/syscalls.h"
 #include "mount/transport.h"
-#include "node/log.h"
 
 struct fsd_place {
 	bool dead; /* at the mount point is a mount of a daemon that was killed */

@@ -10,11 +10,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include "base/log.h"
+#include "base/selinux.h"
+#include "base/stop.h"
 #include "guarded.h"
 #include "mount/numbers.h"
-#include "node/log.h"
-#include "node/selinux.h"
-#include "node/stop.h"
 
 #define INIT_TIMEOUT_S 10
 #define CACHED_SHM_THREADS 1024

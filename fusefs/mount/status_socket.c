@@ -13,9 +13,9 @@
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/owners.h"
 #include "mount/clone.h"
-#include "node/log.h"
-#include "node/owners.h"
 
 #ifndef SO_PASSRIGHTS
 #define SO_PASSRIGHTS 83 /* Linux 6.16 */

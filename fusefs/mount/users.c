@@ -7,11 +7,11 @@
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
+#include "base/marks.h"
+#include "base/open_files.h"
+#include "base/process.h"
 #include "mount/clone.h"
 #include "mount/guard.h"
-#include "node/marks.h"
-#include "node/open_files.h"
-#include "node/process.h"
 
 #define NAMED_MAX 5
 #define ANCESTORS_MAX 64

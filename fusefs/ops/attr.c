@@ -19,6 +19,10 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+#include "base/bound_folder.h"
+#include "base/file_time.h"
+#include "base/owners.h"
+#include "base/process.h"
 #include "closes.h"
 #include "core/admission.h"
 #include "core/after_write.h"
@@ -35,10 +39,6 @@
 #include "mount/clone.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
-#include "node/bound_folder.h"
-#include "node/file_time.h"
-#include "node/owners.h"
-#include "node/process.h"
 #include "ops/lookup.h"
 #include "watched.h"
 

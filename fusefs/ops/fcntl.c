@@ -6,6 +6,7 @@
 #include "ops/ops.h"
 
 #include <errno.h>
+#include "base/process.h"
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
@@ -13,7 +14,6 @@
 #include "core/request.h"
 #include "core/signals.h"
 #include "locks.h"
-#include "node/process.h"
 
 static struct wrep_lock_owner owner_of(const struct fsd_handle *handle, uint64_t id)
 {

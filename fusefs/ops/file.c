@@ -14,6 +14,8 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/process.h"
 #include "closes.h"
 #include "core/activity.h"
 #include "core/admission.h"
@@ -28,8 +30,6 @@
 #include "core/settle.h"
 #include "core/shm.h"
 #include "mount/guard.h"
-#include "node/log.h"
-#include "node/process.h"
 #include "ops/readers.h"
 #include "plug.h"
 

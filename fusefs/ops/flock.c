@@ -7,6 +7,8 @@
 #include <errno.h>
 #include <stdatomic.h>
 #include <sys/file.h>
+#include "base/log.h"
+#include "base/process.h"
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/hints.h"
@@ -15,8 +17,6 @@
 #include "core/request.h"
 #include "core/signals.h"
 #include "locks.h"
-#include "node/log.h"
-#include "node/process.h"
 
 /* ---- locking and unlocking ---------------------------------------------------------------------- */
 

@@ -29,6 +29,7 @@
 #include <string.h>
 #include <unistd.h>
 #include <xxhash.h>
+#include "base/process.h"
 #include "core/admission.h"
 #include "core/caller.h"
 #include "core/catch_up.h"
@@ -45,7 +46,6 @@
 #include "mount/numbers.h"
 #include "mount/session.h"
 #include "mount/status_socket.h"
-#include "node/process.h"
 #include "ops/ops.h"
 #include "reads.h"
 #include "unnamed.h"

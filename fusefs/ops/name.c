@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "base/bound_folder.h"
+#include "base/owners.h"
 #include "core/admission.h"
 #include "core/inode.h"
 #include "core/mapped.h"
@@ -17,8 +19,6 @@
 #include "core/settle.h"
 #include "locks.h"
 #include "mount/status_socket.h"
-#include "node/bound_folder.h"
-#include "node/owners.h"
 #include "ops/lookup.h"
 #include "ops/rbu.h"
 

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "advice.h"
+#include "base/log.h"
 #include "closes.h"
 #include "core/admission.h"
 #include "core/cache.h"
@@ -22,7 +23,6 @@
 #include "core/moved.h"
 #include "core/request.h"
 #include "core/shm.h"
-#include "node/log.h"
 #include "ops/lookup.h"
 #include "unnamed.h"
 

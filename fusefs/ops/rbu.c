@@ -4,10 +4,10 @@
 #include <errno.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "base/log.h"
+#include "base/owners.h"
+#include "base/process.h"
 #include "core/inode.h"
-#include "node/log.h"
-#include "node/owners.h"
-#include "node/process.h"
 
 /* Gets the attributes of the file at `path`, with the kernel's IDs. 0 or -errno. */
 static int stat_path(struct wrep *w, const char *path, struct stat *st)

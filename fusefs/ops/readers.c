@@ -7,6 +7,8 @@
 #include <sys/param.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+#include "base/memory.h"
+#include "base/process.h"
 #include "clock.h"
 #include "core/admission.h"
 #include "core/handle.h"
@@ -14,8 +16,6 @@
 #include "core/pending.h"
 #include "damaged_reads.h"
 #include "guarded.h"
-#include "node/memory.h"
-#include "node/process.h"
 #include "scope.h"
 
 #define READERS_MAX 64

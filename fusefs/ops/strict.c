@@ -29,13 +29,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/log.h"
+#include "base/process.h"
 #include "core/admission.h"
 #include "core/inode.h"
 #include "core/request.h"
 #include "locks.h"
 #include "mount/status_socket.h"
-#include "node/log.h"
-#include "node/process.h"
 #include "reads.h"
 #include "strict_reads.h"
 

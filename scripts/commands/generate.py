@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Generates everything that derives from the table of commands, fusefs/cli/commands.txt.
+"""Generates everything that derives from the table of commands, commands/cli/commands.txt.
 
     generate.py reference           rewrites docs/reference/commands.md
-    generate.py c HEADER SOURCE     the option IDs and the table of fusefs/cli/command.h
+    generate.py c HEADER SOURCE     the option IDs and the table of commands/cli/command.h
     generate.py manual FILE VERSION the manual page, from packaging/dqlitefs.8.in
     generate.py bash FILE           the completion, from packaging/dqlitefs.bash.in
 """
@@ -17,7 +17,7 @@ from pathlib import Path
 import render
 from table import TABLE, TOP, Section, parse
 
-NOTICE = "/* Generated from fusefs/cli/commands.txt. */"
+NOTICE = "/* Generated from commands/cli/commands.txt. */"
 
 
 def option_id(name: str) -> str:

@@ -143,7 +143,7 @@ def markdown_block(block: Block) -> str:
 def markdown(sections: list[Section]) -> str:
     tasks = [[task, ", ".join(f"[`{c.name}`](#{c.name})" for c in some)] for task, some in by_task(sections).items()]
     parts = [
-        "<!-- Generated from fusefs/cli/commands.txt by: python3 -B scripts/commands/generate.py reference -->",
+        "<!-- Generated from commands/cli/commands.txt by: python3 -B scripts/commands/generate.py reference -->",
         "# Commands",
         "`dqlitefs help COMMAND` and `dqlitefs COMMAND --help` print a section of this page with examples,\n"
         "and `dqlitefs COMMAND -h` one screen of it. `dqlitefs help --all` prints every section.\n"

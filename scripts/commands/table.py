@@ -1,4 +1,4 @@
-"""Reads fusefs/cli/commands.txt, whose head describes the format."""
+"""Reads commands/cli/commands.txt, whose head describes the format."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 TOP = Path(__file__).resolve().parents[2]
-TABLE = TOP / "fusefs" / "cli" / "commands.txt"
+TABLE = TOP / "commands" / "cli" / "commands.txt"
 SUMMARY_MAX = 28  # two summaries share a line of 80 columns
 CELLS = {"command": 2, "subcommand": 2, "option": 3, "released": 2}
 CELLS |= dict.fromkeys(["task", "topic", "usage", "example", "brief"], 1)

@@ -13,7 +13,7 @@ from .builds import COVERAGE, TOP, CannotBuild, llvm_tool
 
 PROFILES = COVERAGE.directory / "profiles"
 MERGED = COVERAGE.directory / "merged.profdata"
-LIBRARIES = ("raftlog", "walrepl", "fusefs")
+LIBRARIES = ("raftlog", "walrepl", "fusefs", "commands")
 
 
 def begin() -> None:

@@ -5,11 +5,11 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/secret.h"
 #include "cli/command.h"
 #include "cli/config.h"
 #include "cli/mount_helper.h"
 #include "fuzz.h"
-#include "node/secret.h"
 
 static bool take(void *arg, int option, char *value)
 {

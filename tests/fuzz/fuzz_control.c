@@ -1,9 +1,9 @@
 /* The control socket of a running node. An input is one request. Every request gets an answer. */
 #include <stdio.h>
 #include <unistd.h>
+#include "base/values.h"
 #include "fuzz.h"
 #include "node.h"
-#include "node/values.h"
 
 #define REQUEST_MAX 4000 /* the daemon hangs up on a much longer one */
 

@@ -8,10 +8,10 @@
 #include "daemon/policy_request.h"
 #include "fuzz.h"
 // NOLINTNEXTLINE(bugprone-suspicious-include): a process reads that file only once
+#include "base/identity.h"
+#include "base/origin.h"
 #include "monitor/archives.c"
 #include "mount/former.h"
-#include "node/identity.h"
-#include "node/origin.h"
 
 enum kind { IDENTITY, POLICY, ARCHIVES, MOUNTS, ORIGIN, KINDS };
 

@@ -1,12 +1,12 @@
 /* The small parsers of text: escaped names, addresses, lists, tokens and lines of mountinfo. */
 #include <stdlib.h>
 #include <string.h>
+#include "base/addr.h"
+#include "base/escape.h"
+#include "base/parse.h"
+#include "base/values.h"
 #include "fuzz.h"
 #include "mount/mountinfo.h"
-#include "node/addr.h"
-#include "node/escape.h"
-#include "node/parse.h"
-#include "node/values.h"
 #include "token.h"
 
 #define ITEMS_MAX 4

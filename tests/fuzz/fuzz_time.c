@@ -4,8 +4,8 @@
 #include <time.h>
 #include "backup/archive/archive.h"
 #include "backup/point_in_time.h"
+#include "base/parse.h"
 #include "fuzz.h"
-#include "node/parse.h"
 
 #define YEAR_10000_MS 253402300800000
 

@@ -1,7 +1,7 @@
 # One libFuzzer program for each fuzz_*.c, in the sanitized build (scripts/instrument). A fuzz_*.c that is
 # missing here fails scripts/test.
 
-fuzz_dependencies = [fusefs, walrepl_inside, raftlog_inside]
+fuzz_dependencies = [commands, fusefs_inside, walrepl_inside, raftlog_inside]
 
 fuzz_support = static_library('fuzz', 'frames.c', 'fuzz.c', 'samples.c',
   dependencies: fuzz_dependencies,

@@ -11,7 +11,8 @@ from pathlib import Path
 
 from debian import output
 
-OURS = ["raftlog/libraftlog.a", "walrepl/libwalrepl.a", "fusefs/libfusefs.a", "walrepl/libsqlite3.a"]
+OURS = ["raftlog/libraftlog.a", "walrepl/libwalrepl.a", "walrepl/libsqlite3.a"]
+OURS += ["fusefs/libfusefs.a", "commands/libcommands.a"]
 THIRD_PARTY = ["third-party/prefix/lib/libraft.a", "third-party/prefix/lib/libfuse3.a"]
 
 Function = collections.namedtuple("Function", "address size name is_global")

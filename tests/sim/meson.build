@@ -32,7 +32,7 @@ endforeach
 # The applications are in clients/.
 if import('fs').exists('clients/meson.build')
   executable('dqlitefs-world', world_sources,
-    include_directories: include_directories('.', '..', '../../fusefs'),
+    include_directories: include_directories('.', '..', '../../fusefs', '../../fusefs/include'),
     dependencies: [raftlog_inside, walrepl_inside, threads, posix],
     link_args: world_link_args,
     export_dynamic: true) # names in call stacks
@@ -41,4 +41,4 @@ endif
 # Where the application runs, in build/tests/sim/dqlitefs-placement.
 executable('dqlitefs-placement',
   files('placement/check.c', 'placement/daemon.c', 'placement/faults.c', 'placement/main.c', 'placement/run.c'),
-  dependencies: fusefs)
+  dependencies: [commands, fusefs_inside])

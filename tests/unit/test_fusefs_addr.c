@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
-#include "node/addr.h"
+#include "base/addr.h"
 
 static void assert_splits(const char *address, const char *want_host, const char *want_port)
 {

@@ -12,7 +12,7 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/wait.h>
-#include "node/child.h"
+#include "base/child.h"
 #include "scope.h"
 
 #define PATIENCE_MS 60000

@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include "base/values.h"
 #include "monitor/events.h"
-#include "node/values.h"
 
 /* A daemon never frees its events. LeakSanitizer accepts what stays reachable. */
 static struct fsd_events *new_events(void)

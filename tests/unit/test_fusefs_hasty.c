@@ -10,8 +10,8 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <unistd.h>
+#include "base/task.h"
 #include "daemon/hasty.h"
-#include "node/task.h"
 
 #define LIVING 1 /* a process that exists, and is not this one */
 

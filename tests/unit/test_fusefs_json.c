@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "node/json.h"
+#include "base/json.h"
 
 #define SAMPLE \
 	"{\"a\": {\"text\": \"t\", \"on\": true, \"n\": 7}, \"big\": \"18446744073709551615\", \"app.db\": 1}"

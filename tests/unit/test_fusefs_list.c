@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include "node/parse.h"
+#include "base/parse.h"
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 #define ITEMS_MAX 3

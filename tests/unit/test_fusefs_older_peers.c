@@ -7,9 +7,9 @@
 #include <cmocka.h>
 
 #include "../../walrepl/repair/wire.h"
+#include "base/frozen_texts.h"
+#include "base/outdated.h"
 #include "conditions/inquiry.h"
-#include "node/frozen_texts.h"
-#include "node/outdated.h"
 
 /* Judges the status that `text` spells, and asserts the value at `key` of its condition `name`. */
 static void assert_condition(const char *text, const char *name, const char *key, const char *value)

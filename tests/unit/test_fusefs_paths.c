@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include "node/paths.h"
+#include "base/paths.h"
 
 static void resolve_of_what_does_not_exist_keeps_its_end(void **state)
 {

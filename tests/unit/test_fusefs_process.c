@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <sys/wait.h>
 #include <unistd.h>
-#include "node/process.h"
+#include "base/process.h"
 
 static pid_t nobody(void)
 {

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "node/strv.h"
+#include "base/strv.h"
 #include "scope.h"
 
 static void assert_list(const char *const *list, const char *expected)

@@ -11,8 +11,8 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <unistd.h>
+#include "base/task.h"
 #include "clock.h"
-#include "node/task.h"
 
 #define HOUR_MS (3600 * 1000)
 

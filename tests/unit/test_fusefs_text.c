@@ -12,7 +12,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
-#include "node/text.h"
+#include "base/text.h"
 
 #define FILE_MAX 32
 #define EXPECT(bytes, rv, text) expect(bytes, sizeof(bytes) - 1, rv, text)

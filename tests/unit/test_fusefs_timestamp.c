@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include "node/parse.h"
+#include "base/parse.h"
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 #define EVENING_MS INT64_C(1798059845000) /* 2026-12-23T21:04:05Z */

@@ -4,14 +4,14 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include "base/instance.h"
+#include "base/json.h"
+#include "base/parse.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
 #include "guarded.h"
-#include "node/instance.h"
-#include "node/json.h"
-#include "node/parse.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define HOLDERS_MAX 16

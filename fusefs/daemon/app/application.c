@@ -9,6 +9,13 @@
 #include <string.h>
 #include <sys/param.h>
 #include <sys/stat.h>
+#include "base/application.h"
+#include "base/json.h"
+#include "base/owners.h"
+#include "base/parse.h"
+#include "base/report_json.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "conditions/inquiry.h"
 #include "conditions/takeover.h"
 #include "conditions/url.h"
@@ -24,13 +31,6 @@
 #include "daemon/settings.h"
 #include "guarded.h"
 #include "monitor/monitor.h"
-#include "node/application.h"
-#include "node/json.h"
-#include "node/owners.h"
-#include "node/parse.h"
-#include "node/report_json.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define SOURCES_MAX RLOG_MEMBERS_MAX

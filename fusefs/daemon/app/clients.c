@@ -5,15 +5,15 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include "base/instance.h"
+#include "base/json.h"
+#include "base/reach.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "conditions/uses.h"
 #include "daemon/app/reach.h"
 #include "daemon/facts.h"
 #include "daemon/settings.h"
-#include "node/instance.h"
-#include "node/json.h"
-#include "node/reach.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "rest.h"
 #include "scope.h"
 

@@ -2,8 +2,8 @@
 #include "daemon/app/deposed.h"
 
 #include <stdatomic.h>
-#include "node/log.h"
-#include "node/task.h"
+#include "base/log.h"
+#include "base/task.h"
 #include "walrepl.h"
 
 #define LOOK_MS 20

@@ -5,13 +5,13 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include "base/identity.h"
+#include "base/json.h"
+#include "base/values.h"
 #include "daemon/facts.h"
 #include "daemon/notes.h"
 #include "guarded.h"
 #include "mount/mount.h"
-#include "node/identity.h"
-#include "node/json.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define RENEW_MS 4000

@@ -3,11 +3,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
+#include "base/log.h"
+#include "base/values.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
 #include "daemon/settings.h"
-#include "node/log.h"
-#include "node/values.h"
 
 #define START_ORDER "start" /* the setting */
 

@@ -1,14 +1,14 @@
 #include "daemon/app/maintenance_request.h"
 
 #include <errno.h>
+#include "base/json.h"
+#include "base/values.h"
 #include "daemon/app/fitness.h"
 #include "daemon/app/maintenance.h"
 #include "daemon/app/outdated.h"
 #include "daemon/daemon.h"
 #include "daemon/questions.h"
 #include "daemon/settings.h"
-#include "node/json.h"
-#include "node/values.h"
 
 static json_t *ask_members(struct fsd *fs)
 {

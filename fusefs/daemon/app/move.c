@@ -7,6 +7,10 @@
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
+#include "base/escape.h"
+#include "base/instance.h"
+#include "base/log.h"
+#include "base/values.h"
 #include "conditions/inquiry.h"
 #include "conditions/takeover.h"
 #include "daemon/app/application.h"
@@ -16,10 +20,6 @@
 #include "daemon/daemon.h"
 #include "daemon/handover.h"
 #include "daemon/questions.h"
-#include "node/escape.h"
-#include "node/instance.h"
-#include "node/log.h"
-#include "node/values.h"
 #include "rest.h"
 
 #define LEASE_MS 2000

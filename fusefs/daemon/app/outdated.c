@@ -5,11 +5,11 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include "base/json.h"
+#include "base/outdated.h"
+#include "base/values.h"
 #include "daemon/facts.h"
 #include "daemon/settings.h"
-#include "node/json.h"
-#include "node/outdated.h"
-#include "node/values.h"
 
 /* The settings. */
 #define OUTDATED "outdated"

@@ -1,6 +1,6 @@
 /* The versions of the application that `app exec` has replaced. Its command may have migrated the data, so no `run` starts them.
  *
- * Each half of the list (node/outdated.h) is a setting. "outdated" gets the machine's version before the command starts, so the Raft log
+ * Each half of the list (base/outdated.h) is a setting. "outdated" gets the machine's version before the command starts, so the Raft log
  * orders it before the migration. The cluster forgets that half when it excludes nobody, or when all servers have the same version.
  * "replaced" gets what the command has really changed, and stays until a rollback. So it also bars a machine that joins later.
  * [any thread]
@@ -11,7 +11,7 @@
 #include <jansson.h>
 #include "mount/mount.h"
 
-/* The list of node/outdated.h, as a new string. */
+/* The list of base/outdated.h, as a new string. */
 json_t *fsd_outdated_json(const struct fsd *fs);
 
 /* Adds a version to the half UPGRADE, or removes it; NULL empties both halves. Waits and returns as fsd_setting_set(). */

@@ -4,6 +4,9 @@
 #include <pthread.h>
 #include <string.h>
 #include <sys/param.h>
+#include "base/identity.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "conditions/inquiry.h"
 #include "daemon/app/application.h"
 #include "daemon/app/last_lines.h"
@@ -13,9 +16,6 @@
 #include "daemon/facts.h"
 #include "daemon/own_files.h"
 #include "guarded.h"
-#include "node/identity.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define TOPIC "calls"

@@ -7,11 +7,11 @@
 #include <poll.h>
 #include <string.h>
 #include <sys/param.h>
+#include "base/addr.h"
+#include "base/reach.h"
+#include "base/values.h"
 #include "conditions/inquiry.h"
 #include "daemon/facts.h"
-#include "node/addr.h"
-#include "node/reach.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define HANG_UP_MS 100 /* a connection that lasts so long is open */

@@ -6,7 +6,7 @@
 #include "mount/mount.h"
 
 /* Performs the call {"name": "reach", "host": TEXT, "ports": [N, ...]} (peer_calls.h), with at most FSD_REACH_PORTS ports. The host
- * must be that of a member, or a floating address. Returns {"outcomes": [N, ...]} with an enum fsd_reach (node/reach.h) for each
+ * must be that of a member, or a floating address. Returns {"outcomes": [N, ...]} with an enum fsd_reach (base/reach.h) for each
  * port. The list is empty if this machine cannot judge, as while it has that floating address itself.
  * [any thread that may wait: for a name server, and FSD_REACH_MS] */
 json_t *fsd_reach_perform(struct fsd *fs, const json_t *call);

@@ -6,11 +6,11 @@
 #include <stdatomic.h>
 #include <sys/param.h>
 #include <time.h>
+#include "base/values.h"
 #include "conditions/inquiry.h"
 #include "daemon/app/application.h"
 #include "daemon/settings.h"
 #include "guarded.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define STEADY_MS \

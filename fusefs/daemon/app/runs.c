@@ -5,6 +5,12 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include "base/application.h"
+#include "base/json.h"
+#include "base/parse.h"
+#include "base/process.h"
+#include "base/stop.h"
+#include "base/values.h"
 #include "core/activity.h"
 #include "daemon/app/address.h"
 #include "daemon/app/application.h"
@@ -14,12 +20,6 @@
 #include "daemon/app/outdated.h"
 #include "daemon/daemon.h"
 #include "guarded.h"
-#include "node/application.h"
-#include "node/json.h"
-#include "node/parse.h"
-#include "node/process.h"
-#include "node/stop.h"
-#include "node/values.h"
 #include "rest.h"
 #include "scope.h"
 #include "silence.h"

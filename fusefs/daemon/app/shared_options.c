@@ -6,16 +6,16 @@
 #include <pthread.h>
 #include <string.h>
 #include <sys/param.h>
+#include "base/json.h"
+#include "base/parse.h"
+#include "base/setup_keys.h"
+#include "base/task.h"
+#include "base/values.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
 #include "daemon/machine_names.h"
 #include "daemon/settings.h"
 #include "guarded.h"
-#include "node/json.h"
-#include "node/parse.h"
-#include "node/setup_keys.h"
-#include "node/task.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define NAME "options" /* of the topic and of the setting */

@@ -1,9 +1,9 @@
 /* See timers.h. */
 #include "daemon/app/timers.h"
 
+#include "base/json.h"
+#include "base/values.h"
 #include "daemon/settings.h"
-#include "node/json.h"
-#include "node/values.h"
 
 #define TIMERS "timers" /* the setting */
 

@@ -5,12 +5,12 @@
 #include <string.h>
 #include <sys/param.h>
 #include <time.h>
+#include "base/escape.h"
+#include "base/values.h"
 #include "conditions/inquiry.h"
 #include "daemon/app/run_history.h"
 #include "daemon/app/tour_results.h"
 #include "daemon/settings.h"
-#include "node/escape.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define CAUSE_BYTES 256

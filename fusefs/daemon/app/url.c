@@ -6,12 +6,12 @@
 #include <sys/param.h>
 #include <time.h>
 #include <xxhash.h>
+#include "base/json.h"
+#include "base/values.h"
 #include "daemon/app/application.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
 #include "daemon/settings.h"
-#include "node/json.h"
-#include "node/values.h"
 #include "scope.h"
 
 #define LASTING_MS 30000

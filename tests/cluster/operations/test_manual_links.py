@@ -6,7 +6,7 @@ import pytest
 from harness import TOP
 
 PAGES = [TOP / "README.md", TOP / "CONTRIBUTING.md", *sorted((TOP / "docs").rglob("*.md"))]
-FOLDERS = ("fusefs", "walrepl", "raftlog", "tests", "scripts", "packaging")
+FOLDERS = ("commands", "fusefs", "walrepl", "raftlog", "tests", "scripts", "packaging")
 
 each_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(TOP)))
 

@@ -27,7 +27,7 @@ def lacking(names, text):
 
 
 def source(pattern):
-    return "".join(path.read_text() for path in sorted((TOP / "fusefs").glob(pattern)))
+    return "".join(path.read_text() for path in sorted(TOP.glob(pattern)))
 
 
 def fields(value, path=""):
@@ -51,13 +51,13 @@ def printed(*words):
 
 
 def test_exit_codes_of_the_health_check_are_listed():
-    codes = re.findall(r"^\tFSD_\w+ = (\d+)", source("conditions/conditions.h"), re.M)
+    codes = re.findall(r"^\tFSD_\w+ = (\d+)", source("fusefs/include/conditions/conditions.h"), re.M)
     assert codes
     assert [code for code in codes if f"\n| {code} |" not in section(COMMANDS, "Exit codes")] == []
 
 
 def test_every_event_kind_is_listed():
-    code = source("monitor/watch.c")
+    code = source("fusefs/monitor/watch.c")
     hyphenated = set(re.findall(r'"((?!fsd-)[a-z]+(?:-[a-z]+)+)"', code))
     plain = set(re.findall(r'(?:\.kind = |tell\(w, |tell\(w, [^,;]*: )"([a-z]+)"', code))
     assert {"lead-won", "database-made", "fetched", "ready"} <= hyphenated | plain
@@ -65,7 +65,7 @@ def test_every_event_kind_is_listed():
 
 
 def test_every_field_and_entry_type_of_the_log_is_listed():
-    code = source("cli/cmd_log.c")
+    code = source("commands/cli/cmd_log.c")
     keys = packed_keys(code) | set(re.findall(r'(?:add_number|json_object_set_new)\(object, "(\w+)"', code))
     kinds = set(re.findall(r'"kind",\s+"(\w+)"', code))
     types = set(re.findall(r'"([a-z]+)"', re.search(r"\*log_type_word\(.*?^}", code, re.S | re.M)[0]))
@@ -98,7 +98,7 @@ def test_fields_and_metrics_of_a_running_node_are_listed(workspace):
 
 
 def test_status_fields_that_only_trouble_shows_are_listed():
-    keys = packed_keys(source("monitor/status.c"))
+    keys = packed_keys(source("fusefs/monitor/status.c"))
     assert {"waits_ms", "of_files"} <= keys
     assert keys - set(re.findall(r"\w+", " ".join(re.findall(r"`[^`]+`", section(FORMATS, "Status"))))) == set()
 
@@ -109,5 +109,5 @@ def test_fields_of_the_doctor_are_listed(workspace):
 
 
 def test_every_http_route_is_listed():
-    routes = re.findall(r'strcmp\(url, "(/\w*)"\)', source("monitor/http.c"))
+    routes = re.findall(r'strcmp\(url, "(/\w*)"\)', source("fusefs/monitor/http.c"))
     assert lacking(routes, section((TOP / "docs" / "monitoring.md").read_text(), "HTTP endpoints")) == []

@@ -1,4 +1,4 @@
-"""`dqlitefs notify` on real clusters. tests/unit/test_fusefs_notify.c has the schedule."""
+"""`dqlitefs notify` on real clusters. tests/unit/test_commands_notify.c has the schedule."""
 
 import email
 import email.policy

@@ -15,7 +15,7 @@ from harness import LEVEL, PROGRAM, TOP, Cluster, Node, Writer, run, sql, until
 from peer import HELLO, NOTE, Peer, frame, identity, text
 from preloads import preloaded
 
-VERSION = re.search(r'FSD_VERSION "(.*)"', (TOP / "fusefs/node/version.h").read_text())[1]
+VERSION = re.search(r'FSD_VERSION "(.*)"', (TOP / "fusefs/include/base/version.h").read_text())[1]
 
 # The first test may have to build the release.
 pytestmark = pytest.mark.limit(400)

@@ -102,7 +102,7 @@ def test_purge_removes_the_links_to_the_units_and_no_others(made, directory):
 def test_source_archive_has_the_source_of_each_part_that_a_relink_needs(made):
     with tarfile.open(made["source"]) as tar:
         names = "\n".join(tar.getnames())
-    wanted = ["scripts/setup", "fusefs/main.c", "fusefs/libfuse/0001", "third-party/sqlite", "third-party/raft"]
+    wanted = ["scripts/setup", "commands/main.c", "fusefs/libfuse/0001", "third-party/sqlite", "third-party/raft"]
     if "libfuse" not in output("dpkg-deb", "--field", made["package"], "Depends"):
         wanted.append("third-party/fuse")
     assert [name for name in wanted if f"dqlitefs/{name}" not in names] == []

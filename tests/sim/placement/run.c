@@ -1,4 +1,4 @@
-/* The loop of fusefs/supervise/run/run.c, in its order, and the application under it. See model.h. */
+/* The loop of commands/supervise/run/run.c, in its order, and the application under it. See model.h. */
 #include "model.h"
 
 #define BRIEF_MS 2000 /* at most, for a proof, and for a start or a stop that does not hang */

@@ -1,4 +1,4 @@
-/* Uses walrepl's feed as fusefs/cli/cmd_archive.c does, and raftlog's composer as fusefs/backup/point_in_time.c does. */
+/* Uses walrepl's feed as commands/cli/cmd_archive.c does, and raftlog's composer as commands/backup/point_in_time.c does. */
 #include "world/archive.h"
 
 #include <errno.h>

@@ -1,0 +1,62 @@
+/* An operator who is logged in at a floating address.
+ *
+ * sshd names the address in the variable SSH_CONNECTION. sudo and su drop that variable, so the search continues in the ancestors.
+ */
+#include <arpa/inet.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include "address/address.h"
+#include "base/process.h"
+#include "client/cli.h"
+#include "scope.h"
+
+#define ANCESTORS_MAX 64
+
+/* Sets `host` to this machine's side of the ssh connection that the process's environment names. False if there is none. */
+static bool read_connection(pid_t pid, char host[INET6_ADDRSTRLEN])
+{
+	AUTO_FREE char *entry = NULL;
+	bool is_found = false;
+	char path[64];
+	size_t size = 0;
+	FILE *file;
+
+	(void)snprintf(path, sizeof(path), "/proc/%d/environ", (int)pid);
+	file = fopen(path, "re");
+	if (!file)
+		return false;
+	while (!is_found && getdelim(&entry, &size, '\0', file) > 0)
+		is_found = sscanf(entry, "SSH_CONNECTION=%*s %*s %45s", host) == 1;
+	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
+	(void)fclose(file);
+	return is_found;
+}
+
+bool fsd_address_has_login(char host[INET6_ADDRSTRLEN])
+{
+	struct in6_addr bytes;
+	pid_t pid = getpid();
+
+	for (int i = 0; i < ANCESTORS_MAX && pid > 0; i++, pid = fsd_process_parent(pid))
+		if (read_connection(pid, host))
+			return inet_pton(strchr(host, ':') ? AF_INET6 : AF_INET, host, &bytes) ==
+				       1 &&
+			       fsd_address_is_floating(host);
+	return false;
+}
+
+void fsd_address_outlast_login(void)
+{
+	char host[INET6_ADDRSTRLEN], machine[HOST_NAME_MAX + 1] = "";
+
+	if (!fsd_address_has_login(host))
+		return;
+	(void)signal(SIGHUP, SIG_IGN);
+	(void)signal(SIGPIPE, SIG_IGN);
+	gethostname(machine, HOST_NAME_MAX);
+	fsd_complain(
+		"warning: you are logged in at the floating address %s. If it leaves, your connection ends, and this command "
+		"finishes without you: then log in at the own address of %s, and see 'dqlitefs status'",
+		host, machine);
+}

@@ -1,0 +1,275 @@
+/* dqlitefs drain [MOUNTPOINT]: prepares one node for maintenance, or all nodes of this machine.
+ *
+ * It checks that each cluster can spare its node, drains the node, and waits until the application runs elsewhere. Then it
+ * checks again: of two machines that are drained at the same time, at least one sees the other.
+ */
+#include <stdio.h>
+#include <string.h>
+#include "address/address.h"
+#include "base/instance.h"
+#include "cli/command.h"
+#include "client/arrival.h"
+#include "client/client.h"
+#include "client/clusters.h"
+#include "client/may_stop.h"
+#include "client/move.h"
+#include "client/units.h"
+#include "scope.h"
+
+struct options {
+	bool undoes, is_forced;
+	uint64_t timeout_ms;
+};
+
+struct node {
+	struct fsd_mountinfo mount;
+	bool is_found, is_tiebreaker, was_drained;
+	bool is_unproven; /* nothing has shown that the application survives a reboot */
+	char leader[FSD_SHOWN_SIZE];
+};
+
+/* ---- the steps; each returns false after an error message --------------------------------------- */
+
+static bool find(struct node *n, const char *mountpoint)
+{
+	json_auto_t *status = NULL;
+	char path[PATH_MAX];
+
+	if (!fsd_client_find_node(mountpoint, path, &n->mount))
+		status = fsd_client_call(n->mount.source,
+					 json_pack("{s:s, s:b, s:b}", "command", "status", "brief",
+						   1, "partial", 1));
+	n->is_found = status;
+	n->is_tiebreaker = fsd_flag_at(status, "tiebreaker");
+	n->was_drained = fsd_status_is_drained(status);
+	return n->is_found;
+}
+
+static bool may_go(const struct node *n, const struct options *o)
+{
+	const enum fsd_may_stop answer = fsd_may_stop_ask(&n->mount);
+
+	return answer == FSD_MAY_STOP_YES || (answer == FSD_MAY_STOP_AT_RISK && o->is_forced);
+}
+
+static bool set_drained(struct node *n, bool on, bool is_forced)
+{
+	json_auto_t *answer =
+		fsd_client_move(n->mount.source, json_pack("{s:s, s:b, s:b}", "command", "drain",
+							   "on", (int)on, "force", (int)is_forced));
+
+	fsd_client_text(answer, "leader.address", n->leader);
+	return answer;
+}
+
+static bool is_replaced(struct node *n, const struct options *o)
+{
+	const enum fsd_arrival arrival =
+		fsd_arrival_await(n->mount.mountpoint, true, o->timeout_ms);
+	json_auto_t *status = NULL;
+
+	n->is_unproven = arrival == FSD_ARRIVAL_UNSUPERVISED;
+	if (arrival == FSD_ARRIVAL_FAILED || !may_go(n, o))
+		return false;
+	status = fsd_client_call(n->mount.source, fsd_client_brief_status());
+	if (!status)
+		return false;
+	fsd_client_text(status, "leader.address", n->leader);
+	if (!fsd_says_at(status, "role", "leader") &&
+	    (n->is_tiebreaker || fsd_status_is_drained(status)))
+		return true;
+	fsd_complain("this node leads again, or is no longer drained: repeat the command");
+	return false;
+}
+
+/* Drains the node. If no other node takes over, undoes that unless forced: the application may be able to run only here. */
+static bool drain(struct node *n, const struct options *o)
+{
+	n->is_unproven = true;
+	if (!set_drained(n, true, o->is_forced))
+		return false;
+	if (o->is_forced)
+		return true;
+	if (is_replaced(n, o)) {
+		if (n->is_unproven)
+			fsd_complain(
+				"warning: the application is down, because no node has a 'dqlitefs run'");
+		return true;
+	}
+	if (!n->was_drained && set_drained(n, false, false))
+		fsd_complain(
+			"this node is not drained, and may take over again; --force drains it anyway");
+	return false;
+}
+
+/* ---- one node ----------------------------------------------------------------------------------- */
+
+/* Warns of each other cluster on this machine. They do not fail the command, because a script may drain one after the other. */
+static bool is_only_cluster(const char *path)
+{
+	AUTO_STRV const char **all = NULL;
+	bool is_only = !fsd_clusters_find(&all);
+
+	FSD_EACH_STRING(other, all) {
+		if (!strcmp(other, path))
+			continue;
+		fsd_complain(
+			"warning: this machine also has a node of %s: before a reboot, run: dqlitefs drain",
+			FSD_DIRECTORY_NAME(other));
+		is_only = false;
+	}
+	return is_only;
+}
+
+static void print_drained(const struct node *n)
+{
+	const char *path = n->mount.mountpoint;
+	AUTO_FREE char *stop = fsd_units_command("stop", path);
+	char shown[FSD_SHOWN_SIZE];
+
+	if (!stop)
+		printf("%s is the leader, and this node can be unmounted: dqlitefs umount %s\n",
+		       n->leader, fsd_shown(FSD_SHELL_WORD(path), shown));
+	else if (is_only_cluster(path) && !n->is_unproven)
+		printf("%s is the leader, and this machine can be rebooted, or its node stopped: %s\n",
+		       n->leader, fsd_shown(stop, shown));
+	else
+		printf("%s is the leader, and this node is drained; to stop it: %s\n", n->leader,
+		       fsd_shown(stop, shown));
+}
+
+static int drain_one(const char *mountpoint, const struct options *o)
+{
+	struct node n = {0};
+
+	if (!find(&n, mountpoint) ||
+	    !(o->undoes ? set_drained(&n, false, false) : may_go(&n, o) && drain(&n, o)))
+		return FSD_EXIT_FAILED;
+	if (o->undoes)
+		puts(n.is_tiebreaker ? "this node is no longer drained"
+				     : "this node may become the leader again");
+	else
+		print_drained(&n);
+	return 0;
+}
+
+/* ---- the machine -------------------------------------------------------------------------------- */
+
+static bool undo_each(const char *const *all, struct node *nodes)
+{
+	bool ok = true;
+
+	for (size_t i = 0; all[i]; i++) {
+		fsd_complain_of_mount(all[i]);
+		ok &= find(&nodes[i], all[i]) &&
+		      (!nodes[i].was_drained || set_drained(&nodes[i], false, false));
+	}
+	return ok;
+}
+
+/* Drains this machine's node of each cluster, also after a failure. A node that does not run needs no drain. */
+static bool force_each(const char *const *all, struct node *nodes, const struct options *o)
+{
+	bool ok = true;
+
+	for (size_t i = 0; all[i]; i++) {
+		fsd_complain_of_mount(all[i]);
+		if (find(&nodes[i], all[i]))
+			ok &= may_go(&nodes[i], o) && drain(&nodes[i], o);
+		else
+			ok &= !geteuid() && fsd_client_pid(nodes[i].mount.source) < 0;
+	}
+	return ok;
+}
+
+/* Drains every cluster's node here, but only if each can be spared. The last pass finds what the later moves have changed. */
+static bool drain_each(const char *const *all, struct node *nodes, const struct options *o)
+{
+	bool ok = true;
+
+	for (size_t i = 0; all[i]; i++) {
+		fsd_complain_of_mount(all[i]);
+		ok &= find(&nodes[i], all[i]) && may_go(&nodes[i], o);
+	}
+	for (size_t i = 0; ok && all[i]; i++) {
+		fsd_complain_of_mount(all[i]);
+		ok = drain(&nodes[i], o);
+	}
+	for (size_t i = 0; ok && all[i + 1]; i++) {
+		fsd_complain_of_mount(all[i]);
+		ok = is_replaced(&nodes[i], o);
+	}
+	return ok;
+}
+
+/* Prints whether the node is drained, and who leads. Returns whether it is drained. */
+static bool print_state(const char *path, const struct node *n)
+{
+	json_auto_t *status =
+		n->is_found ? fsd_client_ask(n->mount.source, fsd_client_brief_status()) : NULL;
+	json_t *leader = json_object_get(status, "leader");
+	const bool is_drained = fsd_status_is_drained(status);
+	char shown[FSD_SHOWN_SIZE];
+
+	printf("%s: ", fsd_shown(FSD_DIRECTORY_NAME(path), shown));
+	if (status)
+		printf("%s; %s is the leader\n", is_drained ? "drained" : "not drained",
+		       json_is_object(leader) ? fsd_client_text(leader, "address", shown)
+					      : "no node");
+	else
+		puts("unknown; its node cannot be asked");
+	return is_drained;
+}
+
+static int drain_machine(const struct options *o)
+{
+	AUTO_STRV const char **all = NULL;
+	AUTO_FREE struct node *nodes = NULL;
+	bool ok, has_drained = false, is_proven = !o->is_forced;
+
+	if (fsd_clusters_find(&all))
+		return FSD_EXIT_FAILED;
+	if (!all) {
+		fsd_clusters_complain_of_none();
+		return FSD_EXIT_USAGE;
+	}
+	nodes = calloc(fsd_strv_length(all), sizeof(*nodes));
+	if (!nodes)
+		abort();
+	ok = o->undoes ? undo_each(all, nodes)
+		       : (o->is_forced ? force_each : drain_each)(all, nodes, o);
+	fsd_complain_of(NULL);
+	for (size_t i = 0; all[i]; i++) {
+		has_drained |= print_state(all[i], &nodes[i]);
+		is_proven &= !nodes[i].is_unproven;
+	}
+	fflush(stdout); // NOLINT(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
+	if (!o->undoes && ok && is_proven)
+		puts("this machine can be rebooted");
+	else if (!o->undoes && !ok)
+		fsd_complain("a reboot is not safe: repair the cause and repeat the command%s%s",
+			     o->is_forced ? "" : ", or accept the risk with --force",
+			     has_drained ? "; to go back, run: dqlitefs drain --undo" : "");
+	return ok ? 0 : FSD_EXIT_FAILED;
+}
+
+int fsd_cmd_drain(int argc, char **argv)
+{
+	struct options o = {.timeout_ms = FSD_ARRIVAL_TIMEOUT_MS};
+	const char *mountpoint;
+	int c;
+
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' ||
+		    (c == FSD_OPT_TIMEOUT && !fsd_option_timeout(optarg, &o.timeout_ms)))
+			return FSD_EXIT_USAGE;
+		o.undoes |= c == FSD_OPT_UNDO;
+		o.is_forced |= c == FSD_OPT_FORCE;
+	}
+	if (!o.undoes)
+		fsd_address_outlast_login();
+	if (optind == argc)
+		return drain_machine(&o);
+	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
+	return mountpoint ? drain_one(mountpoint, &o) : FSD_EXIT_USAGE;
+}

@@ -1,0 +1,169 @@
+#include "base/text.h"
+
+#include <ctype.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <iconv.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+#include "whole.h"
+
+#define NO_BREAK_SPACE "\xc2\xa0"
+#define UTF8_MARK "\xef\xbb\xbf"
+
+/* The length of the blank at `at`, in bytes; 0 if it is none. */
+static size_t blank_len(const char *at)
+{
+	if (isspace((unsigned char)*at))
+		return 1;
+	return strncmp(at, NO_BREAK_SPACE, 2) ? 0 : 2;
+}
+
+const char *fsd_text_skip_blanks(const char *text)
+{
+	while (blank_len(text))
+		text += blank_len(text);
+	return text;
+}
+
+char *fsd_text_trim(char *text)
+{
+	char *end;
+
+	text += fsd_text_skip_blanks(text) - text;
+	end = text;
+	for (char *at = text; *at;) {
+		if (blank_len(at))
+			at += blank_len(at);
+		else
+			end = ++at;
+	}
+	*end = '\0';
+	return text;
+}
+
+/* The length of the invisible character at `at`, in bytes; 0 if it is visible, or a space. */
+static size_t invisible_len(const char *at)
+{
+	/* In UTF-8 the order of the bytes is that of the code points. */
+	static const char *const ranges[][2] = {
+		{"\x01", "\x1f"},     {"\x7f", "\x7f"},	    {"\xc2\x80", NO_BREAK_SPACE},
+		{"\u00ad", "\u00ad"}, {"\u2000", "\u200f"}, {"\u2028", "\xe2\x80\xaf"},
+		{"\u205f", "\u206f"}, {"\u3000", "\u3000"}, {UTF8_MARK, UTF8_MARK},
+	};
+
+	for (size_t i = 0; i < sizeof(ranges) / sizeof(ranges[0]); i++) {
+		const size_t len = strlen(ranges[i][0]);
+
+		if (strnlen(at, len) == len && memcmp(at, ranges[i][0], len) >= 0 &&
+		    memcmp(at, ranges[i][1], len) <= 0)
+			return len;
+	}
+	return 0;
+}
+
+char *fsd_text_trim_invisible(char *text)
+{
+	bool ends_invisible = false;
+	char *end;
+
+	while (invisible_len(text))
+		text += invisible_len(text);
+	end = text;
+	for (char *at = text; *at;) {
+		const size_t len = invisible_len(at);
+
+		if (len || *at == ' ') {
+			ends_invisible |= len > 0;
+			at += len ? len : 1;
+		} else {
+			ends_invisible = false;
+			end = ++at;
+		}
+	}
+	if (ends_invisible)
+		*end = '\0';
+	return text;
+}
+
+/* Replaces `*bytes`, which start with the byte order mark of UTF-16, by UTF-8 with a spare byte. */
+static int convert_utf16(char **bytes, size_t *len)
+{
+	const size_t size = 2 * *len;
+	iconv_t converter = iconv_open("UTF-8", "UTF-16");
+	char *from = *bytes, *converted, *to;
+	size_t room = size;
+	int rv = -ENOMEM;
+
+	if ((intptr_t)converter == -1)
+		return -EILSEQ;
+	converted = to = malloc(size + 1);
+	if (converted) {
+		rv = iconv(converter, &from, len, &to, &room) == (size_t)-1 ? -EILSEQ : 0;
+		free(*bytes);
+		*bytes = converted;
+		*len = size - room;
+	}
+	iconv_close(converter);
+	return rv;
+}
+
+/* Removes the byte order mark, and ends all lines with LF. `text` has a spare byte after its `len`. 0 or -EILSEQ. */
+static int normalize(char *text, size_t len)
+{
+	const char *from = text;
+
+	if (memchr(text, '\0', len))
+		return -EILSEQ;
+	text[len] = '\0';
+	if (!strncmp(from, UTF8_MARK, strlen(UTF8_MARK)))
+		from += strlen(UTF8_MARK);
+	for (; *from; from++) {
+		if (*from != '\r')
+			*text++ = *from;
+		else if (from[1] != '\n')
+			*text++ = '\n';
+	}
+	*text = '\0';
+	return 0;
+}
+
+int fsd_text_read(int fd, size_t max_bytes, char **out)
+{
+	char *text = NULL;
+	const ssize_t got = rlog_stream_read_all(fd, max_bytes, &text);
+	size_t len = got < 0 ? 0 : (size_t)got;
+	int rv = got < 0 ? (int)got : 0;
+
+	if (!rv && len >= 2 && (!memcmp(text, "\xff\xfe", 2) || !memcmp(text, "\xfe\xff", 2)))
+		rv = convert_utf16(&text, &len);
+	if (!rv)
+		rv = normalize(text, len);
+	if (rv)
+		free(text);
+	else
+		*out = text;
+	return rv;
+}
+
+int fsd_text_read_file(const char *path, size_t max_bytes, char **out)
+{
+	const int fd = open(path, O_RDONLY | O_CLOEXEC);
+	int rv;
+
+	if (fd < 0)
+		return -errno;
+	rv = fsd_text_read(fd, max_bytes, out);
+	close(fd);
+	return rv;
+}
+
+const char *fsd_text_strerror(int rv)
+{
+	if (rv == -EILSEQ)
+		return "the file is not text: save it as UTF-8";
+	return rv == -EFBIG ? "the file is too long" : strerror(-rv);
+}

@@ -1,0 +1,16 @@
+/* A member's report on the application as an entry of the status' "application". [any thread] */
+#ifndef FUSEFS_BASE_REPORT_JSON_H
+#define FUSEFS_BASE_REPORT_JSON_H
+
+#include <jansson.h>
+#include "base/application.h"
+
+/* Returns the entry of the member with that ID and address, as a new object. */
+json_t *fsd_application_report_json(const struct fsd_application_report *r, uint64_t node,
+				    const char *address);
+
+/* Reads an entry, except for its failures and their cause. NULL reads as stopped. The daemon of release 0.7.0 or older does not
+ * show whether a member accepts a failover, which reads as yes. */
+struct fsd_application_report fsd_application_report_of(const json_t *entry);
+
+#endif
