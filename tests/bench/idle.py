@@ -79,9 +79,6 @@ def start_site(stack, directory, program):
     """Fossil under Compose on the first of three machines, on which `program` is installed and not yet used."""
     system = Stock("trixie")
     booted.install(directory / "program", program)
-    if b"WATCHDOG=1" not in Path(program).read_bytes():  # systemd would keep restarting a release up to 0.7.0
-        for unit in (directory / "program").rglob("*.service"):
-            unit.write_text(re.sub(r"(?m)^Watchdog.*\n", "", unit.read_text()))
     system.layers.append(directory / "program")
     first, *others = machines = stack.enter_context(booted_machines(directory, system))
     site = failovers.Site(machines, "compose")

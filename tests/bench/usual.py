@@ -22,8 +22,7 @@ DAY_S = 86400
 def setup_options(stage, prefix, program=PROGRAM):
     secret = stage.workspace.base / f"{prefix}.secret"
     succeed(program, "secret", secret)
-    has_interval = "--commit-interval" in succeed(program, "mount", "--help")  # release 0.6.0 lacks it
-    return [*OPTIONS, *["--commit-interval=0.5"] * has_interval, f"--secret={secret}"]
+    return [*OPTIONS, "--commit-interval=0.5", f"--secret={secret}"]
 
 
 def start_leader(stage, prefix="n", program=PROGRAM):

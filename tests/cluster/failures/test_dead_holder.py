@@ -4,14 +4,13 @@ import subprocess
 
 import pytest
 
-from counters import INCREMENT, VALUE, make, wait_delegating
+from counters import INCREMENT, VALUE, make
 from harness import PROGRAM, Cluster, Connection, sql, until
 
 
 @pytest.mark.soak
 def test_commit_that_waits_for_a_transfer_dies_with_its_node(workspace, db):
     cluster = Cluster(workspace, 5).start()
-    wait_delegating(cluster)
     make(cluster, db)
     leader = cluster.wait_leader()
     target, holder, survivor, _ = cluster.followers()

@@ -29,7 +29,6 @@ def trio(started):
     started.restart_dead()
     started.wait_voters()
     started.wait_follows()
-    until("the logs need level 6", lambda: all(node.status()["format"]["needed"] >= 6 for node in started.nodes))
     started.wait_caught_up()
     return started
 

@@ -8,7 +8,7 @@ import pytest
 import small_disks
 from copies import succeeds
 from harness import Cluster, Network, read_proc, until
-from interpreters import Program, wait_delegating
+from interpreters import Program
 from preloads import preloaded
 from small_disks import MIB
 
@@ -50,7 +50,6 @@ def behind(workspace, disks):
     leader, _, full = cluster.nodes
     disk = disks(full)
     cluster.start().have_lead(leader)
-    wait_delegating(cluster)
     leader.path("big").write_text("old")
     full.path("log").write_text("old")
     program = Program(full)
@@ -76,7 +75,6 @@ def test_removing_an_import_that_does_not_fit_makes_room(workspace, disks, tmp_p
     leader, _, full = cluster.nodes
     disk = disks(full)
     cluster.start().have_lead(leader)
-    wait_delegating(cluster)
     leader.path("big").write_bytes(b"x" * MIB)
     until("it has arrived", lambda: full.path("big").exists() and full.path("big").stat().st_size == MIB)
     for name in "a", "b":

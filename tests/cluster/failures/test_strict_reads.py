@@ -1,16 +1,13 @@
 """With --reads=strict, a node that cannot prove that it is current makes reads wait and then fail."""
 
-import errno
 import fcntl
 import json
-import os
 import sqlite3
 import subprocess
 from contextlib import closing, contextmanager
 
 import pytest
 
-from conditions import provokes, seen_everywhere
 from freshness import fresh_nodes, reads
 from harness import (
     PROGRAM,
@@ -185,20 +182,6 @@ def test_transaction_admits_no_other_path_of_its_process(cluster):
     with cut_off(cluster, there):
         until("the node is stale", lambda: not reads(there)["fresh"])
         assert process.communicate("\n", 60)[1].endswith(f"Connection timed out: '{there.path('own')}'\n")
-
-
-@provokes("reads-stale")
-def test_cluster_without_read_leases_refuses_reads(workspace):
-    cluster = Cluster(workspace, 2, options=["--locks=cluster", "--commit-timeout=2"])
-    cluster.nodes[1].options += ["--reads=strict"]
-    node = cluster.start(hold=6).nodes[1]
-    until("status says why", lambda: "needs format level 7" in reads(node)["stale_because"])
-    with pytest.raises(OSError) as refusal:
-        os.listdir(node.mnt)
-    assert refusal.value.errno == errno.ETIMEDOUT
-    result = run([PROGRAM, "status", node.mnt, "--check"])
-    assert result.code == 4 and result.out.startswith("stale: --reads=strict needs format level 7"), result
-    seen_everywhere([node], "reads-stale", as_user=False)
 
 
 @pytest.mark.parametrize(

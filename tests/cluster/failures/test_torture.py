@@ -11,8 +11,8 @@ from contextlib import closing
 
 import pytest
 
-import former
 from harness import PROGRAM, TOP, mounts_under, namespaces_under, run, until
+from preloads import preloaded
 from sampling import seed_for
 
 TORTURE = TOP / "scripts" / "torture"
@@ -51,10 +51,15 @@ def test_stale_reads_are_found(workspace):
 
 @pytest.mark.soak
 @pytest.mark.limit(400)
-def test_bystanders_find_the_commits_that_release_0_8_0_loses(workspace, soak):
-    """There, a drop of cached pages beside a write can leave the previous page. The run ends at its first finding."""
+def test_bystanders_find_the_commits_that_a_stale_cache_loses(workspace, tmp_path_factory, soak):
+    """With these faults, a drop of cached pages beside a write can leave the previous page."""
+    program = workspace.base / "planted"
+    faults = f"FUSE_PLANTS=attributes-drop-pages,refill-unnoticed LD_PRELOAD={preloaded(tmp_path_factory, 'fuse_gate')}"
+    mount = f'exec env {faults} {PROGRAM} "$@" --fuse-uring=off'
+    program.write_text(f'#!/bin/sh\n[ "$1" != mount ] || {mount}\nexec {PROGRAM} "$@"\n')
+    program.chmod(0o755)
     options = ["--seconds", "150", "--nemesis", "none", "--workload", "counters,bystanders", "--seed", seed_for(soak)]
-    env = {"DQLITEFS": former.program("0.8.0"), "DQLITEFS_TMP": workspace.base, "DQLITEFS_LOGS": workspace.base}
+    env = {"DQLITEFS": program, "DQLITEFS_TMP": workspace.base, "DQLITEFS_LOGS": workspace.base}
     result = run([TORTURE, *options], 380, env=env)
     assert result.code == 1, result
     assert re.search(r"^FINDING .*(its counters are|its own commit|malformed|\.db lost )", result.out, re.M), result

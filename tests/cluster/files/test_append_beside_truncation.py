@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from harness import Cluster, Workspace, until
-from interpreters import Program, wait_delegating
+from interpreters import Program
 from preloads import preloaded
 
 RWF_NOAPPEND = 0x20
@@ -32,10 +32,7 @@ def held(request, tmp_path_factory):
     prefix = ["env", f"LD_PRELOAD={libraries}", f"HOLD={holds}"]
     with Workspace() as workspace:
         options = ["--fuse-uring=off", "--local=*.local", f"--follow-writer={request.param}"]
-        cluster = Cluster(workspace, 1, options, prefixes=[prefix]).start()
-        if request.param == "on":
-            wait_delegating(cluster)
-        yield cluster.nodes[0], holds
+        yield Cluster(workspace, 1, options, prefixes=[prefix]).start().nodes[0], holds
 
 
 def overtake(held, name, opening, change):
@@ -154,7 +151,6 @@ def test_writes_whose_offset_cannot_be_outdated_do_not_read_proc(workspace, tmp_
     """The overwrite needs the transaction of the write before it, which ends after 5 s."""
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'running_thread')}", f"HOLD={tmp_path}"]
     cluster = Cluster(workspace, prefixes=[prefix] * 3).start()
-    wait_delegating(cluster)
     node, running = cluster.followers()[0], tmp_path / "running"
     node.path("own").write_bytes(b"replayed")
     node.kill9()

@@ -456,9 +456,8 @@ def test_expiry_after_the_end_of_the_connection_is_no_error(workspace, holds):
     assert "cannot expire" not in stopping.log_text()
 
 
-@pytest.mark.parametrize("options, hold", [(["--name-cache=off"], None), (["--name-cache=0"], 6)])
-def test_node_asks_without_the_cache_and_beside_older_releases(workspace, options, hold):
-    cluster = Cluster(workspace, options=options).start(hold=hold)
+def test_node_asks_without_the_cache(workspace):
+    cluster = Cluster(workspace, options=["--name-cache=off"]).start()
     follower = fresh_nodes(cluster)[1]
     follower.path("file").touch()
     assert all(requests(follower.path("file").stat) > 0 for _ in range(5))

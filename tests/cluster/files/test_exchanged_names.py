@@ -164,15 +164,6 @@ def test_hard_links_are_exchanged_like_other_names(tops):
         assert (top / "b").samefile(top / "c")
 
 
-def test_exchange_is_refused_below_format_level_8(workspace):
-    node = Node(workspace, "n1")
-    node.hold_level(7)
-    lead(node)
-    for name in "ab":
-        node.path(name).mkdir()
-    assert exchange(node.mnt, "a", "b") == errno.EINVAL
-
-
 CHAIN = [("a/file", "b/file"), ("a/dir", "b/dir"), ("a/data.db", "b/dir"), ("a/link", "b/data.db"), ("a", "b")]
 
 

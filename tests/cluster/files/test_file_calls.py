@@ -120,7 +120,6 @@ def test_flock_on_a_new_file_that_is_called_like_a_database_holds_across_nodes(t
 
 def test_flock_on_a_file_that_the_node_cannot_create_is_refused(workspace, agents):
     cluster = Cluster(workspace, count=2, options=["--follow-writer=off"]).start()
-    until("level 6", lambda: all(node.status()["format"]["needed"] >= 6 for node in cluster.nodes))
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     for name in "job", "job.db":
         (refused,) = agents(name, follower)

@@ -7,7 +7,7 @@ import pytest
 
 import interpreters
 from harness import PROGRAM, PYTHON, WORKERS, Cluster, run, sql, sql_file, until
-from interpreters import Program, together, wait_delegating
+from interpreters import Program, together
 
 nodes = interpreters.nodes  # a fixture
 
@@ -21,7 +21,6 @@ def wait_content(cluster, name, expected):
 def cluster(nodes):
     nodes.restart_dead()
     nodes.wait_voters()
-    wait_delegating(nodes)
     return nodes
 
 
@@ -290,7 +289,6 @@ def test_files_and_databases_are_copied_in_on_any_node(cluster, tmp_path, tool):
 
 def test_import_and_restore_work_on_followers(workspace, tmp_path):
     cluster = Cluster(workspace).start()
-    wait_delegating(cluster)
     leader, (first, second) = cluster.wait_follows(), cluster.followers()
     source, backup = tmp_path / "source", tmp_path / "backup.tar"
     source.mkdir()

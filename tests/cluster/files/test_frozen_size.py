@@ -6,14 +6,13 @@ from pathlib import Path
 import pytest
 
 from harness import until
-from interpreters import Program, wait_delegating
+from interpreters import Program
 
 KERNEL = tuple(int(part) for part in os.uname().release.split(".")[:2])
 
 
 @pytest.mark.skipif(KERNEL < (6, 6), reason="descriptors cannot bypass the cache before Linux 6.6")
 def test_file_that_is_opened_beside_a_waiting_write_has_its_real_end(cluster):
-    wait_delegating(cluster)
     node, holder = cluster.wait_follows(), cluster.followers()[0]
     changes = {"cut": b"old", "grown": b"old text and more"}
     writers = {name: Program(node) for name in changes}
@@ -34,7 +33,6 @@ def test_file_that_is_opened_beside_a_waiting_write_has_its_real_end(cluster):
 
 
 def test_seek_finds_the_end_while_a_dirty_page_cannot_be_dropped(cluster):
-    wait_delegating(cluster)
     cluster.wait_follows()
     node, holder = cluster.followers()
     here, there = Program(node), Program(holder)

@@ -3,7 +3,7 @@
 import os
 
 from harness import run, until
-from interpreters import Program, wait_delegating
+from interpreters import Program
 
 APPEND = """
     for _ in range(rounds):
@@ -25,7 +25,6 @@ FOLLOW = """
 
 def test_read_under_a_lock_has_all_earlier_commits_beside_a_later_one(shared_cluster, soak):
     cluster, rounds = shared_cluster, 600 if soak else 150
-    wait_delegating(cluster)
     writer, reader = Program(cluster.nodes[1]), Program(cluster.nodes[0])
     writer.do(f"rounds, fd = {rounds}, open('growing', O_CREAT | O_WRONLY); write(fd, b'x'); fsync(fd)")
     reader.do(f"fd, there = open('growing', O_RDONLY), open('{cluster.nodes[1].path('growing')}', O_RDONLY); nice(10)")
@@ -41,7 +40,6 @@ def wait_cached_size(descriptor, size):
 
 
 def test_kernel_learns_each_size_without_asking(shared_cluster):
-    wait_delegating(shared_cluster)
     there, here = (node.path("sized") for node in shared_cluster.nodes[:2])
     there.write_bytes(b"x")
     unopened = os.open(here, os.O_PATH)

@@ -568,14 +568,6 @@ def test_power_cut_leaves_each_call_done_or_not(workspace, tmp_path, soak, reque
         assert found == files(tmp_path)
 
 
-def test_link_is_refused_below_format_level_8(workspace):
-    cluster = Cluster(workspace, 1)
-    cluster.start(hold=7)
-    top = cluster.nodes[0].mnt
-    (top / "a").write_text("content")
-    assert error_of(os.link, top / "a", top / "b") == errno.EPERM
-
-
 @pytest.mark.parametrize("replacer", [0, 1])
 def test_descriptor_of_a_replaced_file_cannot_be_linked(places, replacer):
     here, there = places[0], places[replacer]

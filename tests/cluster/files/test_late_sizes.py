@@ -5,7 +5,7 @@ import select
 import pytest
 
 from harness import Cluster, Workspace, sql, until
-from interpreters import MAP, Program, wait_delegating
+from interpreters import MAP, Program
 from preloads import preloaded
 
 
@@ -17,7 +17,6 @@ def pair(tmp_path_factory):
         prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'late_raise')}", f"LATE={late}"]
         cluster = Cluster(workspace, 2, options=["--commit-timeout", "30"], prefixes=[[], prefix]).start()
         cluster.late = late
-        wait_delegating(cluster)
         yield cluster
 
 

@@ -12,7 +12,7 @@ import pytest
 from archives import Archiver
 from copies import dqlitefs, succeeds
 from fetching import outgrow
-from harness import LEVEL, Cluster, Node, run, sql, until
+from harness import Cluster, Node, run, sql
 
 DEEP = "/".join(["d" * 255] * 15 + ["e" * 200])  # leaves 54 bytes for a name
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
@@ -70,13 +70,8 @@ def check(root, wanted, skip=0):
             assert os.path.basename(path) in os.listdir(os.path.dirname(path) or ".")
 
 
-def wait_level(nodes, level):
-    until("the level", lambda: all(node.status()["format"]["needed"] == level for node in nodes))
-
-
 def test_longest_names_survive_rename_transfer_and_restart(workspace):
     cluster = Cluster(workspace, options=["--log-size", "4M"]).start()
-    wait_level(cluster.nodes, LEVEL)
     leader, (writer, away) = cluster.wait_leader(), cluster.followers()
     away.kill9()
     wanted = fill(writer.mnt, workspace.base)
@@ -108,7 +103,6 @@ def test_longest_names_survive_rename_transfer_and_restart(workspace):
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
 def test_database_passes_through_a_name_without_room(shared_cluster, db, tmp_path, mode):
-    wait_level(shared_cluster.nodes, LEVEL)
     one, other, _ = shared_cluster.nodes
     long, content = db.ljust(255, "x"), image(tmp_path, mode)
     one.path(long).write_bytes(content)
@@ -124,7 +118,6 @@ def test_database_passes_through_a_name_without_room(shared_cluster, db, tmp_pat
 
 
 def test_every_call_refuses_one_byte_more(shared_node, db):
-    wait_level([shared_node], LEVEL)
     assert os.statvfs(shared_node.mnt).f_namemax == 255
     source = shared_node.path(db)
     source.write_text("text")
@@ -143,7 +136,6 @@ def test_every_call_refuses_one_byte_more(shared_node, db):
 
 def test_local_file_outlasts_a_move_beyond_the_limit(node):
     """The Raft log decides a rename, and knows no local files."""
-    wait_level([node], LEVEL)
     name = f"run/.~{'p' * 202}"
     with inside(node.mnt):
         os.makedirs(DEEP)
@@ -162,32 +154,8 @@ def test_local_file_outlasts_a_move_beyond_the_limit(node):
     assert node.path(name).read_text() == "4711"
 
 
-def test_earlier_level_keeps_its_limits_also_when_replayed(workspace):
-    (node,) = Cluster(workspace, 1).start(hold=7).nodes
-    wait_level([node], 7)
-    deep = "/".join(["d" * 200] * 4)
-    assert os.statvfs(node.mnt).f_namemax == 247
-    with inside(node.mnt):
-        os.makedirs(f"{deep}/{'n' * 196}")
-        for name in (f"{deep}/{'n' * 193}.db", "n" * 247, "x.db"):
-            Path(name).touch()
-        for name in (f"{deep}/{'n' * 194}.db", "n" * 245 + ".db", "n" * 250):
-            too_long(Path(name).touch)
-            too_long(os.rename, "x.db", name)
-            too_long(os.symlink, "x.db", name)
-        too_long(os.mkdir, f"{deep}/{'n' * 197}")
-        too_long(os.rename, "d" * 200, "d" * 201)
-    succeeds("upgrade", "finalize", node.mnt)
-    wait_level([node], LEVEL)
-    node.kill9()
-    node.start()
-    node.path("d" * 200).rename(node.path("d" * 201))
-    node.path(WIDE).touch()
-
-
 def test_longest_names_come_back_from_every_copy(workspace, node):
     base = workspace.base
-    wait_level([node], LEVEL)
     wanted = fill(node.mnt, base)
     archiver = Archiver(workspace, node, base / "archive")
     archiver.wait_base()
@@ -216,7 +184,6 @@ def test_deep_tree_exhausts_neither_descriptors_nor_stack(workspace, node):
         assert run(["sh", "-c", 'mkdir -p "$0" && printf text >"$0"f', "a/" * depth], 120, cwd=node.mnt).code == 0
         return {"a/" * depth + "f": b"text"}
 
-    wait_level([node], LEVEL)
     try:
         wanted = dig(600)  # an export holds two descriptors for each level
         result = run(["prlimit", "--nofile=1024:", node.program, "export", node.mnt, workspace.base / "export"], 120)
@@ -234,7 +201,6 @@ def test_deep_tree_exhausts_neither_descriptors_nor_stack(workspace, node):
 @pytest.mark.soak
 @pytest.mark.limit(600)
 def test_directory_rename_keeps_the_limit_on_all_paths(node):
-    wait_level([node], LEVEL)
     with inside(node.mnt):
         os.makedirs(DEEP)
         os.makedirs("many/sub")

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from harness import Cluster, run, sql, sql_file, until
-from interpreters import Program, together, wait_delegating
+from interpreters import Program, together
 from majority import wait_unwatched
 from preloads import preloaded
 
@@ -32,7 +32,6 @@ def test_rename_after_a_restart_does_not_publish_a_file_without_its_writes(node)
 def test_truncation_that_keeps_the_size_is_a_commit_with_eventual_reads(workspace):
     """Other nodes do not wait for such a node's read lease, so only the Raft log knows the size."""
     cluster = Cluster(workspace, 1, options=["--reads=eventual", "--max-file=1M"]).start()
-    wait_delegating(cluster)
     node = cluster.leader()
     writer = Program(node)
     writer.do("full, empty = (open(name, O_RDWR | O_CREAT) for name in 'fe'); write(full, b'old'); fsync(full)")
@@ -73,22 +72,22 @@ def test_writes_behind_a_truncation_on_a_full_disk_bar_the_rename_too(node, tmp_
 
 
 def test_renamed_side_file_outlasts_a_crash_after_the_clock_went_back(workspace):
-    node = Cluster(workspace, 1).start(hold=7).nodes[0]  # later levels replicate such files
-    for name in ("source.db", "target.db"):
+    node = Cluster(workspace, 1, ["--local=*-wal"]).start().nodes[0]
+    for name in ("source", "target"):
         sql(node, name, "CREATE TABLE t(x)")
-    node.path("target.db-wal").write_text("target")
+    node.path("target-wal").write_text("target")
     files = list((node.data / ".dqlitefs").glob("stray-*"))
     assert len(files) == 2, "its content and its note"
     for file in files:
         os.utime(file, 2 * (time.time() + 86400,))
         os.link(file, workspace.base / file.name)
-    node.path("source.db-wal").write_text("source")
-    node.path("source.db-wal").rename(node.path("target.db-wal"))
+    node.path("source-wal").write_text("source")
+    node.path("source-wal").rename(node.path("target-wal"))
     node.kill9()
     for file in files:  # the crash came before their removal
         os.link(workspace.base / file.name, file)
     node.start()
-    assert node.path("target.db-wal").read_text() == "source"
+    assert node.path("target-wal").read_text() == "source"
 
 
 @pytest.mark.parametrize("locks", ["node", "cluster"])
@@ -98,7 +97,6 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, locks):
     `unlocked` and `ranged` take their locks only after they have lost a write.
     """
     cluster = Cluster(workspace, options=["--commit-timeout=1", "--election-timeout=3000", f"--locks={locks}"]).start()
-    wait_delegating(cluster)
     node = cluster.wait_follows()
     wait_unwatched(cluster)
     files = {"a.mutex": "a", "b.mutex": "b", "c": "c"}

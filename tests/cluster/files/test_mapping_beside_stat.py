@@ -3,7 +3,7 @@
 import pytest
 
 import interpreters
-from interpreters import MAP, Program, wait_delegating
+from interpreters import MAP, Program
 
 nodes = interpreters.nodes  # a fixture
 
@@ -36,7 +36,6 @@ CASES = {
 @pytest.mark.parametrize("name", CASES)
 def test_stat_discards_no_store_into_a_growing_file(nodes, name):
     grows_on, flags, rounds, grow = CASES[name]
-    wait_delegating(nodes)
     writer, *watchers = (Program(nodes.nodes[0]) for _ in range(5))
     writer.do(f"rounds, fd = {rounds}, open('{name}', O_CREAT | O_RDWR); write(fd, b'x'); fsync(fd)")
     writer.do(f"grower = open('{nodes.nodes[grows_on].path(name)}', O_WRONLY | O_APPEND | {flags})")
@@ -54,7 +53,6 @@ def test_stat_discards_no_store_into_a_growing_file(nodes, name):
 
 def test_stat_before_the_first_writable_mapping_leaves_no_zeros_for_it(nodes, soak):
     end = 400 if soak else 80
-    wait_delegating(nodes)
     writer, *watchers = (Program(nodes.nodes[0]) for _ in range(4))
     writer.do("grower, fd = open('early', O_CREAT | O_WRONLY), open('early', O_RDONLY)")
     for watcher in watchers:
@@ -81,7 +79,6 @@ def test_stat_before_the_first_writable_mapping_leaves_no_zeros_for_it(nodes, so
 
 
 def test_mode_that_changes_with_the_size_is_enforced(nodes):
-    wait_delegating(nodes)
     here, there = Program(nodes.nodes[0]), Program(nodes.nodes[1])
     here.do("fd = open('rights', O_CREAT | O_WRONLY, 0o644); write(fd, b'x'); fsync(fd)")
     for mode in 0o755, 0o644:
@@ -101,7 +98,6 @@ EXTENSIONS = {
 @pytest.mark.parametrize("name", EXTENSIONS)
 def test_dirty_last_page_keeps_growth_that_arrives_during_an_extension(nodes, name):
     """The dirty first page keeps the daemon from dropping the last one early."""
-    wait_delegating(nodes)
     here, there = Program(nodes.nodes[0]), Program(nodes.nodes[1])
     there.do(f"fd = open('{name}', O_CREAT | O_WRONLY); write(fd, b'x' * 5000); fsync(fd)")
     here.do(f"fd, direct = open('{name}', O_RDWR), open('{name}', O_WRONLY)")

@@ -1,7 +1,7 @@
 """A lookup cannot move a cached directory to another parent while any program renames between directories."""
 
 from harness import run, until
-from interpreters import Program, wait_delegating
+from interpreters import Program
 
 RENAME_UNTIL_TOLD = """
     close(open(f'left/{me}', O_CREAT | O_WRONLY))
@@ -12,7 +12,6 @@ RENAME_UNTIL_TOLD = """
 
 
 def test_directory_that_another_node_has_moved_is_found_beside_renames(cluster):
-    wait_delegating(cluster)
     mover, reader = Program(cluster.nodes[0]), Program(cluster.nodes[1])
     mover.do("for name in 'left', 'right', 'from/d/inner', 'from/m/point', 'to': makedirs(name)")
     assert run(["mount", "-t", "tmpfs", "none", cluster.nodes[1].path("from/m/point")]).code == 0

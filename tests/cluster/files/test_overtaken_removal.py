@@ -5,7 +5,6 @@ import pytest
 from children import finish, start
 from harness import Cluster, until
 from preloads import preloaded
-from releases import at_level_7
 
 FUSE_UNLINK, FUSE_RENAME = 10, 12
 CALLS = {
@@ -18,7 +17,7 @@ CALLS = {
 def test_removal_of_a_replaced_empty_file_returns(workspace, tmp_path, tmp_path_factory, call):
     opcode, script, files = CALLS[call]
     holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={tmp_path}"]
-    cluster = at_level_7(Cluster(workspace, 3, ["--fuse-uring=off"], prefixes=[(), (), holding]).start())
+    cluster = Cluster(workspace, 3, ["--fuse-uring=off"], prefixes=[(), (), holding]).start()
     there, _, here = cluster.nodes
     for name in ("ours", "theirs"):
         there.path(name).write_text(name)

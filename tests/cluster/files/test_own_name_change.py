@@ -9,7 +9,6 @@ from harness import Cluster, Workspace, until
 from name_cache import wait_cached
 from name_changes import FILES, call_during, inodes, make_files, on_both_transports, start_caller
 from preloads import preloaded
-from releases import at_level_7
 from sight import UNSEEN
 
 FUSE_UNLINK, FUSE_RENAME = 10, 12
@@ -43,7 +42,7 @@ def held(request, tmp_path_factory):
     caches = kind != "uncached"
     options = [*transport, "--name-cache=0" if caches else "--name-cache=off"]
     with Workspace() as workspace:
-        cluster = at_level_7(Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start())
+        cluster = Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start()
         yield cluster, holds / "applier", caches
 
 

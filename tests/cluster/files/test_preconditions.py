@@ -9,7 +9,6 @@ import pytest
 from children import finish, python, start
 from harness import PROGRAM, WORKERS, Cluster, Workspace, run, sql, until
 from preloads import preloaded
-from releases import at_level_7
 
 RACE = WORKERS / "race.py"
 FILES = "put('a', 'a'); put('b', 'b')"
@@ -46,7 +45,7 @@ RACES = {
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        yield at_level_7(Cluster(workspace, options=["--xattrs"]).start())
+        yield Cluster(workspace, options=["--xattrs"]).start()
 
 
 def outcomes(rounds, left, right, race):
@@ -82,7 +81,7 @@ def test_rename_loses_to_the_same_rename_between_its_lookups(workspace, tmp_path
     """The kernel finds one inode under both names, and would return success without asking."""
     hold = tmp_path_factory.mktemp("lookup") / "hold"
     holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_lookup')}", f"HOLD={hold}"]
-    cluster = at_level_7(Cluster(workspace, 3, ["--fuse-uring=off"], prefixes=[(), (), holding]).start())
+    cluster = Cluster(workspace, 3, ["--fuse-uring=off"], prefixes=[(), (), holding]).start()
     winner, _, loser = cluster.nodes
     python(winner, "open('job', 'w').write('work')")
     cluster.wait_equal()
@@ -167,7 +166,7 @@ def test_two_attributes_at_once_stay_within_the_limit(three):
 
 def test_attributes_are_the_same_after_the_log_is_replayed(workspace):
     """Judged against the later list, the refused replacement would succeed, and the creation fail."""
-    cluster = at_level_7(Cluster(workspace, 1, options=["--xattrs"]).start())
+    cluster = Cluster(workspace, 1, options=["--xattrs"]).start()
     node = cluster.nodes[0]
     script = """
 import errno, os
@@ -258,7 +257,7 @@ os._exit(0)
 
 
 def test_rename_commits_the_writes_before_it(workspace):
-    cluster = at_level_7(Cluster(workspace).start())
+    cluster = Cluster(workspace).start()
     writer, other = cluster.followers()
     python(writer, "open('config', 'w').write('old')")
     moves = [("./config.tmp", "config.tmp", "config"), ("staged/in/f", "staged", "published")]
@@ -271,7 +270,7 @@ def test_rename_commits_the_writes_before_it(workspace):
 
 
 def test_log_command_follows_refused_entries(workspace):
-    cluster = at_level_7(Cluster(workspace, options=["--xattrs"]).start())
+    cluster = Cluster(workspace, options=["--xattrs"]).start()
     on_followers(cluster, "log", 6, RACES["rename_unlink"])
     node = cluster.leader()
     names = run(["find", "log", "-type", "f"], cwd=node.mnt).out.split()

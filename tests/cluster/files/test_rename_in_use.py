@@ -10,7 +10,6 @@ from harness import Cluster, run, until
 from name_cache import wait_cached
 from name_changes import FILES, inodes, make_files, start_caller, wait_blocked_or_ended
 from preloads import preloaded
-from releases import at_level_7
 from sight import UNSEEN
 
 
@@ -20,7 +19,7 @@ def start_cluster(request, workspace, tmp_path, tmp_path_factory):
 
     def started(*options):
         options = ["--fuse-uring=off", "--name-cache=0", *options]
-        return at_level_7(Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start())
+        return Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start()
 
     return started
 

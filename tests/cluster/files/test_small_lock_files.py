@@ -2,16 +2,14 @@
 
 import pytest
 
-from harness import Cluster, Workspace, sql, sql_file, until
+from harness import Cluster, Workspace, sql, sql_file
 from interpreters import Program
 
 
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        cluster = Cluster(workspace, options=["--mode=single"]).start()
-        until("the format level has risen", lambda: cluster.wait_follows().status()["format"]["needed"] >= 9)
-        yield cluster
+        yield Cluster(workspace, options=["--mode=single"]).start()
 
 
 def test_rename_costs_one_entry_and_one_more_to_replace(three):

@@ -9,7 +9,6 @@ from harness import Cluster, until
 from name_cache import wait_cached
 from name_changes import call_during, make_files, start_caller
 from preloads import preloaded
-from releases import at_level_7
 from sight import UNSEEN
 
 # A thread whose ID has the same low bits as another one's.
@@ -37,7 +36,7 @@ def holding(file):
 def test_removal_ignores_the_unfinished_lookup_of_another_thread(workspace, tmp_path_factory, tmp_path, unshare):
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={tmp_path}", *unshare]
     options = ["--fuse-uring=off", "--name-cache=0"]
-    cluster = at_level_7(Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start())
+    cluster = Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start()
     here, there = make_files(cluster, "asked")
     (here / "e").symlink_to("s")
     caller = start_caller(cluster, "asked", "os.truncate('e/f', 0)")

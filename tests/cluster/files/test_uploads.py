@@ -55,7 +55,6 @@ def fails(code, call, *args, **options):
 def three():
     with Workspace() as workspace:
         cluster = Cluster(workspace).start()
-        until("level 8", lambda: all(node.status()["format"]["needed"] >= 8 for node in cluster.nodes))
         yield cluster
 
 
@@ -252,7 +251,6 @@ def test_large_unnamed_file_is_linked(play):
 
 def test_restart_removes_unnamed_files_and_lets_an_upload_continue(workspace):
     node = Node(workspace, "alone").start()
-    until("level 8", lambda: node.status()["format"]["needed"] >= 8)
     sql(node, "a.db", "CREATE TABLE t(x)", busy_ms=10000)
     python(node, "open('upload', 'wb').write(open('a.db', 'rb').read() + bytes(9))")
     node.stop()
@@ -366,7 +364,6 @@ def test_overwrite_commits_at_once_if_no_close_could_commit_it(play):
 
 def test_transfer_keeps_the_bytes_behind_a_database(workspace, tmp_path):
     cluster = Cluster(workspace, options=["--log-size", "4M"]).start()
-    until("level 8", lambda: all(node.status()["format"]["needed"] >= 8 for node in cluster.nodes))
     leader, node = cluster.wait_leader(), cluster.followers()[0]
     tails = [(b"", bytes(7)), (bytes(7), b""), (bytes(7), bytes(7)), (b"", bytes(8192)), (b"old", b"new" * 2000)]
     changes = {}

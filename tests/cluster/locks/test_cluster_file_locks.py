@@ -200,15 +200,13 @@ def test_lock_file_that_the_other_mode_has_left_is_replicated_or_refused(node, a
 
 
 @pytest.mark.limit(600)  # it may have to build the release
-@pytest.mark.parametrize("level", former.levels(6, 8, 9, former.LAST))
-def test_leader_of_the_previous_release_serves_the_locks(workspace, agents, level):
+def test_leader_of_the_previous_release_serves_the_locks(workspace, agents):
     cluster = Cluster(workspace)
     old, *new = cluster.nodes
-    old.program, level = former.program(level), former.level_of(level)
+    old.program = former.program()
     for node in new:
         node.options.append(CLUSTER)
     cluster.start()
-    until(f"level {level}", lambda: all(node.status()["format"]["needed"] == level for node in cluster.nodes))
     cluster.have_lead(old)
     a, b = agents(*new, name="LOCK")
     assert [a("lock('w')"), b("lock('r')"), b("test('r')"), b("flock(fd, EX | NB)")] == [DONE, BUSY, "w", DONE]

@@ -229,7 +229,6 @@ def test_a_transaction_without_journal_and_fsync_ends_with_its_lock(three, pool,
 
 def test_a_waiting_writer_can_be_killed_and_outlasts_the_holder(workspace, db):
     cluster = Cluster(workspace, options=[OPTION, "--commit-timeout", str(LONG_S)]).start()
-    until("all delegate", lambda: all(node.status()["format"]["needed"] >= 7 for node in cluster.nodes))
     holder, other = cluster.followers()
     sql(holder, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
     a, b, c = Connection(holder, db), Connection(other, db), Connection(other, db)
@@ -266,7 +265,6 @@ def test_without_a_majority_a_writer_fails_and_a_reader_goes_on(workspace, db):
 def test_retries_do_not_wait_again_on_a_removed_database(workspace, db):
     """It has no write fence, and so no lock between the retries. A commit timeout for each would outlast the test."""
     cluster = Cluster(workspace, 2, [OPTION, "--commit-timeout", "3"]).start()
-    until("all delegate", lambda: all(node.status()["format"]["needed"] >= 7 for node in cluster.nodes))
     leader, (follower,) = cluster.wait_follows(), cluster.followers()
     sql(leader, db, "CREATE TABLE t(x)")
     cluster.wait_equal()
@@ -280,18 +278,12 @@ def test_retries_do_not_wait_again_on_a_removed_database(workspace, db):
             is_locked(writer, "BEGIN IMMEDIATE")
 
 
-@pytest.mark.parametrize("how", ["level 5", LEADER_ONLY])
-def test_where_only_the_leader_writes(workspace, db, how):
-    """The writer waits for leadership, or fails at once where that does not follow."""
-    options = [OPTION, "--commit-timeout", str(LONG_S)] + [how] * (how == LEADER_ONLY)
-    cluster = Cluster(workspace, 3, options).start(hold=None if how == LEADER_ONLY else 5)
+def test_writer_fails_at_once_where_only_the_leader_writes(workspace, db):
+    cluster = Cluster(workspace, 3, [OPTION, "--commit-timeout", str(LONG_S), LEADER_ONLY]).start()
     sql(cluster.wait_follows(), db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
     cluster.wait_same(db, "SELECT count(*) FROM t")
     with Connection(cluster.followers()[0], db) as c:
-        if how == LEADER_ONLY:
-            is_locked(c, "INSERT INTO t VALUES(1)")
-        else:
-            c.execute("INSERT INTO t VALUES(1)")
+        is_locked(c, "INSERT INTO t VALUES(1)")
 
 
 # ---- the kernel's rules ---------------------------------------------------------------------------

@@ -6,7 +6,7 @@ import pytest
 
 import lock_agents
 from children import finish, python, start
-from harness import LEADER_ONLY, PROGRAM, Cluster, Network, Node, Workspace, over_io_uring, run, sql, until
+from harness import LEADER_ONLY, Cluster, Network, Node, Workspace, over_io_uring, run, sql, until
 from lock_agents import BUSY, DONE, start_cluster
 from same_files import wait_everywhere
 from sight import OF_ITS_OWN
@@ -241,23 +241,6 @@ def test_lock_of_a_single_node_excludes_the_node_that_joins(workspace, agents):
     (a,) = agents(first, name="job")
     assert a("flock(fd, EX)") == DONE
     second.start(join=first.address)
-    (b,) = agents(second, name="job")
-    assert b("flock(fd, SH | NB)") == BUSY
-
-
-def test_lock_of_a_held_node_is_widened_when_the_hold_ends(workspace, agents):
-    cluster = Cluster(workspace, 2)
-    first, second = cluster.nodes
-    first.hold_level(5).start()
-    python(first, "open('job', 'w').write('x')")
-    (a,) = agents(first, name="job")
-    assert a("flock(fd, EX)") == DONE
-    assert [lock["scope"] for lock in first.status()["flocks"]] == ["node"]
-    second.start(join=first.address)
-    cluster.wait_voters()
-    assert run([PROGRAM, "upgrade", "finalize", first.mnt]).code == 0
-    until("level 6", lambda: second.status()["format"]["needed"] >= 6)
-    until("it is widened", lambda: first.status()["flocks"][0]["scope"] == "cluster")
     (b,) = agents(second, name="job")
     assert b("flock(fd, SH | NB)") == BUSY
 

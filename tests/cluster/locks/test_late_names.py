@@ -68,7 +68,6 @@ def test_late_change_of_a_name_keeps_the_work_of_the_next_holder(workspace, agen
     cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes()).start()
     leader, cut_off, _ = cluster.nodes
     cluster.have_lead(leader)
-    until("level 8", lambda: all(node.status()["format"]["needed"] >= 8 for node in cluster.nodes))
     calls = OTHERS | {case: call for case, (call, _) in CONFLICTS.items()}
     holders, rivals = {}, {}
     for case in calls:

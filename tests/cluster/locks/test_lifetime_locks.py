@@ -40,7 +40,6 @@ def start(workspace, *options, prefix=()):
     if prefix:
         assert run(["mount", "--bind", "--make-shared", node.dir, node.dir]).code == 0
     cluster.start()
-    until("level 8", lambda: all(each.status()["format"]["needed"] >= 8 for each in cluster.nodes), PATIENCE)
     return cluster, cluster.nodes[0], node
 
 

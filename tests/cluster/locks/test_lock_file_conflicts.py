@@ -15,7 +15,6 @@ from same_files import staging_files, wait_everywhere
 def three():
     with Workspace() as workspace:
         cluster = Cluster(workspace).start()
-        until("level 6", lambda: all(node.status()["format"]["needed"] >= 6 for node in cluster.nodes))
         yield cluster
 
 

@@ -9,7 +9,7 @@ import pytest
 from children import finish, python, start
 from harness import PROGRAM, Cluster, Node, Workspace, run, sql, until
 from preloads import preloaded
-from same_files import staging_files, wait_everywhere, wait_same_files
+from same_files import staging_files, wait_everywhere
 
 REPLACE = """
 import os, sys
@@ -198,12 +198,3 @@ def test_empty_file_is_on_all_nodes_although_leadership_has_moved(following, cal
     assert outcome == "done"
     wait_everywhere(following, f"done-{call}", "")
     finish(child)
-
-
-def test_empty_file_that_cannot_be_replicated_fails_its_close(workspace):
-    """At this format level the file is still local when leadership moves."""
-    cluster = Cluster(workspace, options=["--follow-writer=off"]).start(hold=6)
-    child, outcome = call_after_leadership_has_moved(cluster, "done", "close")
-    assert outcome == "EROFS"
-    finish(child)
-    wait_same_files(cluster.nodes)

@@ -6,15 +6,13 @@ import os
 
 import pytest
 
+import former
 import lock_agents
-import releases
-from harness import Cluster, Network, Workspace, read_proc, until
+from harness import Cluster, Network, Workspace, read_proc
 from lock_agents import BUSY, DONE
 from name_cache import TIMES, wait_cached
-from releases import levels
 
 agents = lock_agents.agents  # a fixture
-release = releases.release  # a fixture
 
 IN_OPEN, EVENT_BYTES = 0x20, 16
 
@@ -24,7 +22,6 @@ def apart():
     with Workspace() as workspace:
         network = Network(workspace, 3)
         cluster = Cluster(workspace, hosts=network.hosts, prefixes=network.prefixes()).start()
-        until("level 8", lambda: min(levels(cluster)) >= 8)
         cluster.nodes[0].path("page").write_text("hello")
         yield cluster
 
@@ -81,13 +78,11 @@ def test_after_a_failover_only_a_lock_that_may_conflict_waits(apart, agents):
 
 @pytest.mark.soak
 @pytest.mark.limit(600)
-@pytest.mark.parametrize("level", [7])
-def test_locks_hold_beside_the_release_and_none_is_regained(workspace, agents, release, level):
+def test_locks_hold_beside_the_previous_release(workspace, agents):
     cluster = Cluster(workspace, options=["--election-timeout=1250"])
     old, new, third = cluster.nodes
-    old.program = third.program = release
+    old.program = third.program = former.program()
     cluster.start()
-    until("the log has the release's level", lambda: levels(cluster) == {level})
     a, b = agents(old, new, name="job")
     for leader in new, old:
         cluster.have_lead(leader)
@@ -96,8 +91,3 @@ def test_locks_hold_beside_the_release_and_none_is_regained(workspace, agents, r
             assert reader("flock(fd, SH | NB)") == BUSY
             assert writer("flock(fd, UN)") == DONE
             assert reader("flock(fd, SH | NB), os.pread(fd, 1, 0), flock(fd, UN)") == f"(None, {text}, None)"
-    assert b("flock(fd, EX)") == DONE
-    new.pause()
-    until("the leader has dropped it", lambda: not b.state(old))
-    new.resume()
-    assert [b("os.write(fd, b'!')"), a("flock(fd, EX | NB)")] == ["EIO", DONE]

@@ -4,7 +4,6 @@ import pytest
 
 import locking_styles
 from harness import Cluster, SqlError, sql, until
-from interpreters import wait_delegating
 from locking_styles import FILL, ROWS, Pool
 
 library = locking_styles.library  # a fixture
@@ -22,7 +21,6 @@ def updates(pool):
 @pytest.mark.parametrize("style, options", [("dotfile", []), ("flock", ["--locks=cluster"])], ids=["dotfile", "flock"])
 def test_reader_keeps_a_writer_on_another_node_out(workspace, library, style, options):
     cluster = Cluster(workspace, options=options).start()
-    wait_delegating(cluster)
     sql(cluster.wait_follows(), "a.db", f"CREATE TABLE t AS {FILL}", busy_ms=10000)
     reader, writer = (Pool(node, "a.db", style, library, "busy_timeout=10000") for node in cluster.followers())
     writer.run(1, "PRAGMA busy_timeout=0")

@@ -299,11 +299,10 @@ def test_full_disk_delays_the_transfer_and_leaves_the_previous_state(workspace, 
 
 
 @pytest.mark.limit(600)  # it may have to build the release
-@pytest.mark.parametrize("level", former.levels(7, 8, 9, "0.7.0", "0.8.0", "0.9.0", former.LAST))
-def test_member_of_the_previous_release_gives_and_takes_a_transfer(workspace, level):
+def test_member_of_the_previous_release_gives_and_takes_a_transfer(workspace):
     cluster = Cluster(workspace, options=OPTIONS)
     old, _, new = cluster.nodes
-    old.program = former.program(level)
+    old.program = former.program()
     cluster.start().have_lead(old)
     write(old, "app.db", f"PRAGMA journal_mode=WAL; {ROWS}")
     with contextlib.ExitStack() as stack:

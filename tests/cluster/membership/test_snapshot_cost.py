@@ -142,7 +142,6 @@ def test_new_node_gets_small_files_of_every_shape_without_files_of_hashes(worksp
     leader, second, new = [Watched(workspace, f"n{i}", library) for i in (1, 2, 3)]
     leader.start()
     second.start(join=leader.address)
-    until("the log needs level 6", lambda: leader.status()["format"]["needed"] >= 6)
     sizes = [0, 1, 4095, 4096, 4097, 65536, 65537] + [2000] * 100
     files = {f"small-{i}": os.urandom(size) for i, size in enumerate(sizes)}
     for name, content in files.items():

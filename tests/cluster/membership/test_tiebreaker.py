@@ -10,7 +10,6 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-import former
 import pytest
 from browser import BROWSER, browse
 from conditions import provokes, seen_everywhere
@@ -395,22 +394,6 @@ def test_one_server_among_tiebreakers_is_at_risk(workspace):
     result = dqlitefs("status", server.mnt, "--check=cluster")
     assert result.code == 11 and "add a server" in result.out, result
     seen_everywhere([server], "too-few-servers")
-
-
-@pytest.mark.limit(600)  # it may have to build the release
-@pytest.mark.parametrize("level", former.levels(8))
-def test_servers_of_a_release_without_tiebreakers_avoid_it_and_do_not_warn(workspace, level):
-    trio = Trio(workspace, ["--mode=all"])
-    for node in trio.servers:
-        node.program = former.program(level)
-    leader, other = trio.start().leader_and_other()
-    assert "WARNING" not in succeeds(run([leader.program, "status", leader.mnt, "--check=cluster"]))
-    refuses(run([leader.program, "transfer", leader.mnt, "--to", trio.tiebreaker.address]), "is drained")
-    other.kill9()
-    writer = write_rows(leader)
-    leader.kill9()
-    assert other.start() is trio.wait_leader()
-    check_rows(other, writer)
 
 
 def random_changes(rng, count):

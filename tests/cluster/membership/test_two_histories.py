@@ -1,6 +1,5 @@
 """Two histories meet: after `recover`, or after a majority has gone back to old copies. The operator chooses one."""
 
-import os
 import shlex
 import shutil
 import time
@@ -105,11 +104,9 @@ def test_returned_majority_waits_and_rejoins(three):
 
 
 def test_rejoin_keeps_the_owner_and_mode_of_the_mount_point(workspace):
-    cluster = Cluster(workspace).start(hold=8)  # from level 9 on, the cluster can store them
+    cluster = Cluster(workspace).start()
+    node = cluster.nodes[1].own_mount_point(1234, 5678, 0o2750)
     cluster.wait_equal()
-    node = cluster.nodes[1]
-    os.chown(node.mnt, 1234, 5678)
-    node.mnt.chmod(0o2750)
     return_after_recovery(cluster)
     paste(node.text_status(), "rejoin")
     assert_rows([node], "recovered")

@@ -130,14 +130,14 @@ def test_every_unconventional_metric_name_has_a_conventional_twin(workspace):
     cluster = Cluster(workspace, 2)
     port = free_port()
     cluster.nodes[1].options += ["--http", f"127.0.0.1:{port}"]
-    sql(cluster.start(hold=5).nodes[1], "app.db", "CREATE TABLE t(a)", busy_ms=20000)  # requests leadership
+    sql(cluster.start().nodes[1], "app.db", "CREATE TABLE t(a)", busy_ms=20000)
     text = get(port, "/metrics")[1]
     types = dict(re.findall(r"^# TYPE (\w+) (\w+)", text, re.M))
     values = {name: float(value) for name, value in re.findall(r"^(\w+) (\S+)$", text, re.M)}
     counters = [name for name, kind in types.items() if (kind == "counter") != name.endswith("_total")]
     assert counters == ["dqlitefs_fetched_bytes"] and types["dqlitefs_fetched_bytes_total"] == "counter"
     old = [name for name in types if re.search("milli|micro|nano|_ms$|minutes|hours|days", name)]
-    assert len(old) == 3 and values["dqlitefs_lead_got_total"] > 0
+    assert len(old) == 3
     for name in old:
         assert round(values[name.replace("_milliseconds", "_seconds")] * 1000) == values[name]
 

@@ -4,8 +4,6 @@ import contextlib
 import json
 import os
 import shutil
-import socket
-import threading
 
 import pytest
 from conditions import provokes, seen_everywhere
@@ -168,24 +166,19 @@ def test_check_asks_the_nodes_of_join_about_the_secret(workspace):
 
 @provokes("mounts-differ")
 def test_cluster_check_warns_of_another_owner_and_another_mode(workspace):
-    cluster = Cluster(workspace).start(hold=8)  # from level 9 on, chown applies to all nodes
+    cluster = Cluster(workspace).start()
     first, _, last = cluster.nodes
 
     def verdict():
         return succeeds("status", first.mnt, "--check=CLUSTER").out
 
     assert "WARNING" not in until("the cluster is healthy", verdict)
-    for node in cluster.nodes:
-        node.mnt.chmod(0o750)
-    for user, group, bits in ((1000, 0, 0o750), (0, 1000, 0o750), (0, 0, 0o700)):
-        os.chown(last.mnt, user, group)
-        last.mnt.chmod(bits)
-        warning = f"owner {user}:{group} and permissions {bits:04o} on {last.address}, but 0:0 and 0750 here"
+    for user, group, bits in ((1000, 0, 0o755), (0, 1000, 0o755), (0, 0, 0o700)):
+        last.own_mount_point(user, group, bits)
+        warning = f"owner {user}:{group} and permissions {bits:04o} on {last.address}, but 0:0 and 0755 here"
         until("it warns", lambda: warning in verdict())
-    last.mnt.chmod(0o750)
-    last.stop()
     last.options.append("--mode=single")
-    last.start()
+    last.own_mount_point(0, 0, 0o755)
     until("it warns", lambda: f"only one of {last.address} and this node has --mode=single" in verdict())
     seen_everywhere(cluster.nodes, "mounts-differ", as_user=False)
     assert "owner" not in until("the cluster is healthy", verdict)
@@ -259,28 +252,3 @@ def test_swapped_arguments_are_named(workspace, node, command):
         fails(f"{node.mnt} is a mount, so first check the order of the arguments", command, *words)
     assert "order of" not in fails("is not a dqlitefs mount", command, empty, empty).err
     assert not list(empty.iterdir())
-
-
-def answer_as_a_release_without_holds(listener):
-    with contextlib.suppress(OSError):
-        while True:
-            with listener.accept()[0] as connection:
-                if line := connection.makefile().readline():
-                    is_status = json.loads(line)["command"] == "status"
-                    answer = {"format": {"reads": 5, "needed": 3}} if is_status else {"error": "unknown command"}
-                    connection.sendall(json.dumps(answer).encode())
-
-
-def test_hold_beside_a_daemon_without_holds_promises_no_more_than_it_does(node):
-    control = node.data / ".dqlitefs/control"
-    real = control.rename(control.with_name("real"))
-    with socket.socket(socket.AF_UNIX) as listener:
-        listener.bind(str(control))
-        listener.listen()
-        threading.Thread(target=answer_as_a_release_without_holds, args=[listener], daemon=True).start()
-        try:
-            fails("ignores holds, and may move to level 5", "upgrade", "hold", node.mnt, "--level", "3")
-            assert "keeps the cluster at level 5" in succeeds("upgrade", "hold", node.mnt).out
-        finally:
-            listener.shutdown(socket.SHUT_RDWR)
-            real.replace(control)

@@ -4,7 +4,7 @@ import os
 import stat
 
 import pytest
-from harness import LEVEL, PROGRAM, Cluster, Node, run, until
+from harness import PROGRAM, Cluster, Node, run, until
 
 
 def shown(node):
@@ -46,13 +46,12 @@ def test_first_node_back_keeps_its_values_and_accepts_a_repeated_chown(workspace
     assert shown(first) == (60001, 60001, 0o700)
 
 
-def test_different_owners_of_an_upgraded_cluster_stay_until_one_is_set(workspace):
-    cluster = Cluster(workspace, 2).start(hold=8)
+def test_different_owners_stay_until_one_is_set(workspace):
+    cluster = Cluster(workspace, 2).start()
     first, second = cluster.nodes
-    os.chown(first.mnt, 60001, 60001)
-    os.chown(second.mnt, 60002, 60002)
-    assert run([PROGRAM, "upgrade", "finalize", first.mnt]).code == 0
-    until("the level rises", lambda: {node.status()["format"]["needed"] for node in cluster.nodes} == {LEVEL})
+    first.own_mount_point(60001, 60001, 0o755)
+    second.own_mount_point(60002, 60002, 0o755)
+    cluster.wait_follows()
     os.chmod(first.mnt, 0o711)
     wait_shown([second], (60002, 60002, 0o711))
     os.chown(first.mnt, 60001, 60001)

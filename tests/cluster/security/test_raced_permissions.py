@@ -1,14 +1,11 @@
 """Another node changes a name between the kernel's lookup and the request. No call gains a right by that."""
 
-import contextlib
-import subprocess
 
 import pytest
 
 from children import finish, python, start
 from harness import Cluster, Workspace, until
 from preloads import preloaded
-from releases import at_level_7
 from users import ALICE, BOB
 
 UNLINK, RMDIR, RENAME, CREATE = 10, 11, 12, 35  # FUSE opcodes
@@ -73,18 +70,17 @@ CASES = [
 ]
 
 
-def holding_cluster(workspace, tmp_path_factory, level=None):
+def holding_cluster(workspace, tmp_path_factory):
     """A cluster, and the directory that holds back its last node: see workers/held_request.c."""
     hold = tmp_path_factory.mktemp("hold")
     holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={hold}"]
-    return Cluster(workspace, 3, ["--fuse-uring=off"], prefixes=[(), (), holding]).start(hold=level), hold
+    return Cluster(workspace, 3, ["--fuse-uring=off"], prefixes=[(), (), holding]).start(), hold
 
 
 @pytest.fixture(scope="module")
 def held(tmp_path_factory):
     with Workspace() as workspace:
-        cluster, hold = holding_cluster(workspace, tmp_path_factory)
-        yield at_level_7(cluster), hold
+        yield holding_cluster(workspace, tmp_path_factory)
 
 
 @pytest.mark.parametrize("name, shown", CASES)
@@ -171,25 +167,3 @@ def test_directory_that_moves_beside_a_rename_on_this_node_can_be_renamed_afterw
     assert finish(late) == "ok"
     until("the rename succeeds", lambda: python(node, CALL, "moved", "rename('y/d', 'p/d')") == "ok")
     finish(inside)
-
-
-def test_file_that_is_removed_while_its_close_replicates_it_stays_removed(workspace, tmp_path_factory):
-    """At this format level a new file stays on its node until it is closed."""
-    cluster, hold = holding_cluster(workspace, tmp_path_factory, 6)
-    node, applier = cluster.nodes[2], hold / "applier"
-    until("level 6", lambda: all(one.status()["format"]["needed"] == 6 for one in cluster.nodes))
-    creator = start(node, CALL, "d", "fd = os.open('f', os.O_RDWR | os.O_CREAT); print('open'); input(); os.close(fd)")
-    assert creator.stdout.readline() == "open\n"
-    applier.touch()
-    try:
-        print(file=creator.stdin, flush=True)
-        until("the applier is held back", applier.read_text)
-        remover = start(node, CALL, "d", "print('begins'); unlink('f')")
-        assert remover.stdout.readline() == "begins\n"
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            remover.wait(1)
-    finally:
-        applier.unlink()
-    assert finish(remover) == "ok"
-    finish(creator)
-    assert python(node, TREE, "d") == "[]"

@@ -10,7 +10,7 @@ from contextlib import closing
 import pytest
 
 import local_connections
-from conditions import provokes
+from conditions import provokes, seen_everywhere
 from freshness import fresh_nodes, reads
 from harness import PROGRAM, Cluster, Connection, run, until
 from interpreters import Program
@@ -230,6 +230,7 @@ def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
     assert reads(leader)["timeouts"] == 1
 
 
+@provokes("reads-stale")
 def test_node_that_stays_late_changes_the_size_of_a_regular_file(cluster, connect):
     """A long reader keeps the node from applying the commit, so it gets no new read lease."""
     leader, follower, _ = fresh_nodes(cluster)
@@ -248,6 +249,7 @@ def test_node_that_stays_late_changes_the_size_of_a_regular_file(cluster, connec
         for call in "ftruncate(fd, 3)", "truncate('file', 2)", "posix_fallocate(fd, 0, 4)":
             program.do(f"{call}; fsync(fd)")
         assert not reads(follower)["fresh"]
+        seen_everywhere([follower], "reads-stale", as_user=False)
     until("the changes arrive", lambda: leader.path("file").read_bytes() == b"te\0\0")
 
 

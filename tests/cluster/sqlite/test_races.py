@@ -294,7 +294,7 @@ def kill(race):
 
 EVENTS = [remote_commit, new_attributes, handover, repair, drop_of_pages, kill]
 
-# Faults of workers/fuse_gate.c, each with races that must catch it. Release 0.8.0 had the first two.
+# Faults of workers/fuse_gate.c, each with races that must catch it.
 PLANTS = [
     ("attributes-drop-pages", "checkpoint_write", new_attributes),
     ("refill-unnoticed", "page_write", repair),

@@ -5,7 +5,7 @@ import time
 
 import pytest
 from fetching import Fetches, outgrow
-from harness import PROGRAM, Cluster, Connection, Node, run, sql, until
+from harness import PROGRAM, Cluster, Connection, run, sql, until
 
 MODES = ["wal", "delete"]
 LONG_AGO_NS = 1_000_000_000_123_456_789
@@ -121,10 +121,3 @@ def test_restore_brings_the_time_back(cluster, db, tmp_path, mode, way):
     commit(leader, db)
     succeeds("restore", tmp_path / "a.tar", leader.mnt, "--force")
     assert agreed(cluster, db) == shown
-
-
-def test_below_the_level_the_backing_files_time_counts(workspace, db):
-    node = Node(workspace, "n1").hold_level(9).start().wait_settled()
-    commit(node, db, "CREATE TABLE t(x)")
-    assert listed(node.path(db)) == listed(node.data / db)
-    assert node.status()["format"]["needed"] == 9

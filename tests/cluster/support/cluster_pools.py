@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness import PYTHON, WORKERS, Cluster, Connection, Workspace, over_io_uring, sql, until
+from harness import PYTHON, WORKERS, Cluster, Connection, Workspace, over_io_uring, sql
 
 OPTION = "--locks=cluster"
 NO_TRACING = [PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
@@ -17,7 +17,6 @@ def three():
         cluster = Cluster(workspace, options=[OPTION, "--commit-timeout", str(LONG_S)], prefixes=[NO_TRACING] * 3)
         cluster.nodes[0].options += over_io_uring()
         cluster.start()
-        until("all delegate", lambda: all(node.status()["format"]["needed"] >= 7 for node in cluster.nodes))
         yield cluster
         assert not any("does not report file locks" in node.log_text() for node in cluster.nodes)
 

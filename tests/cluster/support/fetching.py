@@ -15,11 +15,7 @@ LARGE_PAGES = f"PRAGMA page_size={PAGE if os.environ.get('DQLITEFS_SOAK') == '1'
 DIGEST = "SELECT hex(sha3(group_concat(i || typeof(x) || hex(sha3(x))))) FROM t"
 BEGUN = re.compile(r"; getting (?:it|the databases) from the leader")
 REPAIRED = re.compile(r"a damaged file is repaired .* fetched_bytes=(\d+)")
-DONE = re.compile(
-    # The second wording is that of release 0.1.0.
-    r"(?:the snapshot transfer has finished|the databases are the leader's now).*"
-    r" compared_bytes=(\d+) fetched_bytes=(\d+)"
-)
+DONE = re.compile(r"the snapshot transfer has finished.* compared_bytes=(\d+) fetched_bytes=(\d+)")
 
 
 def fill(node, db, pages, first=1, timeout=60):

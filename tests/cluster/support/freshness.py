@@ -14,7 +14,6 @@ def fresh_nodes(cluster):
         for node in cluster.running:
             status = node.status()
             state = status["reads"]
-            assert status["format"]["needed"] >= 6, f"{node}: {status['format']}"
             assert all(member["connected"] for member in status["members"]), f"{node} is not connected"
             assert state["fresh"] or state["mode"] == "eventual", f"{node}: {state}"
             assert not state["late_nodes"], f"{node}: {state}"

@@ -41,7 +41,6 @@ SQLITE3 = shutil.which("sqlite3") or "sqlite3"
 PYTHON = sys.executable
 # Any node writes, as for a user who gives no option. A test that needs a follower to refuse writes passes this.
 LEADER_ONLY = "--follow-writer=off"
-FIRST_AUTOMATIC_LEVEL = 6  # from this format level on, a leader raises the level without a write
 # The newest format level, to which a log rises unless it is held.
 LEVEL = int(re.search(r"define RLOG_FORMAT_LEVEL (\d+)", (TOP / "raftlog/include/format.h").read_text())[1])
 # Seconds after which a wait gives up, unless the test says otherwise. Far more than any takes, also on a crowded machine.
@@ -610,9 +609,9 @@ class Node:
         return command + (["--join", join] if join else [])
 
     def hold_level(self, level):
-        """Before the first start: a node that is not held raises its log to the newest format level at once."""
+        """Before the first start. Only the program of the previous release can hold an older level."""
         self.data.mkdir(exist_ok=True)
-        result = run([PROGRAM, "upgrade", "hold", "--data", self.data, "--level", level])
+        result = run([self.program, "upgrade", "hold", "--data", self.data, "--level", level])
         assert result.code == 0, result
         return self
 
@@ -651,16 +650,21 @@ class Node:
         self.wait_mounted(timeout)
         return self
 
+    def own_mount_point(self, user, group, mode):
+        """Restarts it with an owner and a mode of its own, which it shows while the cluster has stored none."""
+        self.stop()
+        top = self.data / ".dqlitefs" / "top"
+        os.chown(top, user, group)
+        top.chmod(mode)
+        return self.start()
+
     def wait_settled(self, timeout=PATIENCE):
-        """Until it has applied the entries that a start causes, so that a test can count its own. A node already leads
-        while it raises the format level, and lists a voter before that change is committed."""
+        """Until it has applied the entries that a start causes, so that a test can count its own. A node lists a voter
+        before that change is committed."""
 
         def last_index():
             status = self.status()
             assert status["leader"] and status["role"] != "candidate", f"{self} has no leader"
-            if self.program == PROGRAM:
-                level, possible = status["format"]["needed"], status["format"]["all_read"] or 0
-                assert level >= possible or possible < FIRST_AUTOMATIC_LEVEL, f"{self} is at level {level}"
             return status["log"]["last_index"]
 
         goal = until(f"{self} has appended its first entries", last_index, timeout)

@@ -57,9 +57,7 @@ class Agent:
 
 
 def start_cluster(workspace, *options, **places):
-    cluster = Cluster(workspace, options=options, **places).start()
-    until("level 6", lambda: all(node.status()["format"]["needed"] >= 6 for node in cluster.nodes))
-    return cluster
+    return Cluster(workspace, options=options, **places).start()
 
 
 @pytest.fixture

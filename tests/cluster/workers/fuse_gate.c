@@ -1,6 +1,7 @@
 /* A preloaded library that stands between a daemon and /dev/fuse. It holds one chosen request, and plants faults.
  *
- * FUSE_GATE names a datagram socket, which it binds. These commands come in (support/races.py):
+ * FUSE_PLANTS lists the faults to plant from the start. FUSE_GATE names a datagram socket, which it binds. These commands come in
+ * (support/races.py):
  *
  *   hold STAGE OPCODE INODE THREAD BYTE   The next such request waits. A READ or WRITE must cover BYTE, unless that is -1.
  *   release
@@ -54,7 +55,7 @@ static size_t aside_bytes;
 static uint64_t transfers[TRANSFERS]; /* the unanswered READs and WRITEs */
 static bool is_reading;
 static unsigned drops;
-static char plant[32];
+static char plant[64];
 static _Atomic int device = -1;
 static int wake;
 
@@ -123,7 +124,7 @@ static bool arrive(struct fuse_in_header *request)
 	if (transfers_bytes)
 		replace_transfer(0, request->unique);
 	/* Only a read that bypasses the cache has a lock owner. */
-	if (request->opcode == FUSE_READ && !strcmp(plant, "refill-unnoticed"))
+	if (request->opcode == FUSE_READ && strstr(plant, "refill-unnoticed"))
 		io->lock_owner = 1;
 	if (rule.stage < ARRIVED || rule.unique || request->opcode != rule.opcode ||
 	    request->nodeid != rule.inode || request->pid != rule.thread ||
@@ -198,7 +199,9 @@ ssize_t read(int fd, void *buf, size_t nbytes)
 	device = fd; /* the daemon tries the kernel with another one first */
 	if (!wake) {
 		wake = eventfd(0, EFD_CLOEXEC);
-		if (wake < 0 || pthread_create(&thread, NULL, control_main, NULL))
+		snprintf(plant, sizeof(plant), "%s", getenv("FUSE_PLANTS") ?: "");
+		if (wake < 0 ||
+		    (getenv("FUSE_GATE") && pthread_create(&thread, NULL, control_main, NULL)))
 			abort();
 	}
 	do
@@ -236,9 +239,9 @@ static ssize_t invalidate(int fd, struct message *m)
 {
 	pthread_mutex_lock(&lock);
 	drops += m->inode.off >= 0;
-	if (!strcmp(plant, "pages-stay"))
+	if (strstr(plant, "pages-stay"))
 		m->inode.off = -1; /* only the attributes */
-	else if (m->inode.off < 0 && !strcmp(plant, "attributes-drop-pages"))
+	else if (m->inode.off < 0 && strstr(plant, "attributes-drop-pages"))
 		m->inode.off = m->inode.len = 0;
 	pthread_mutex_unlock(&lock);
 	return syscall(SYS_write, fd, m, sizeof(*m));
