@@ -7,11 +7,11 @@ import time
 import pytest
 
 import archive_clocks
-import former
 from archive_clocks import Archiving, archive_row, insert, refusal, rows, start
 from archives import files, metrics, restore, wait_archive
 from conditions import provokes, seen_everywhere
-from harness import PROGRAM, Cluster, Node, run, sql, until
+from former_data import at_former_addresses, fixtures, unpack
+from harness import PROGRAM, Cluster, run, sql, until
 
 offset_clock = archive_clocks.offset_clock  # a fixture
 clock = archive_clocks.clock  # a fixture
@@ -224,26 +224,13 @@ def test_age_of_a_base_outlasts_a_restart_of_the_archiver(node, store):
     assert rows(store) == "1,2,3,4"
 
 
-@pytest.mark.soak
-@pytest.mark.limit(1800)
-@pytest.mark.parametrize("level", [5, 6, 7, 8])
-def test_archive_of_a_release_restores_and_continues(workspace, clock, store, level):
-    """It holds a lost cluster and its successor, without a record of that."""
-    program = former.program(level)
-    for name in ("lost", "rebuilt"):
-        node = Node(workspace, name, options=["--no-protect"])
-        node.program = program
-        node.start()
-        until("the node leads", lambda node=node: node.status()["role"] == "leader")
-        if name == "rebuilt":
-            assert run([program, "restore", store, node.mnt], 60).code == 0
-        insert(node, name)
-        with Archiving(node, store) as archiver:
-            index = archiver.commit(1)
-            archiver.commit(2)
+@pytest.mark.parametrize("fixture", fixtures("successor-*"))
+def test_archive_of_a_release_restores_and_continues(workspace, fixture):
+    """It holds a lost cluster and its successor, up to 0.3.0 without a record of that."""
+    (node,) = at_former_addresses(workspace, 1).nodes
+    index, store = unpack(fixture, node.dir)["index_of_1"], node.dir / "store"
     assert rows(store) == "lost,1,2,rebuilt,1,2" and rows(store, "--to", str(index)) == "lost,1,2,rebuilt,1"
     spans = sorted(line.split()[1:3] for line in restore(store, "--spans").out.splitlines()[1:3])
     assert [rows(store, "--to", moment) for moment in spans[0]] == ["lost", "lost,1,2"]
-    node.program = PROGRAM  # the new archiver, beside the daemon of the release
-    archive_row(node, store, 3)
+    archive_row(node.start().wait_settled(), store, 3)
     assert rows(store) == "lost,1,2,rebuilt,1,2,3" and len(files(store, "base")) == 2

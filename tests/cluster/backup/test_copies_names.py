@@ -1,18 +1,15 @@
 """Names, link targets and names of extended attributes are bytes: every copy brings them back as they were."""
 
-import json
 import os
 import random
-import tarfile
 
 import pytest
 
 from archives import Archiver
 from copies import describe, empty, fails, grow, succeeds
-from harness import TOP, Node, run, until
+from former_data import fixtures, unpack
+from harness import Node, run, until
 from sampling import seed_for
-
-WRITTEN_BY_RELEASES = sorted((TOP / "tests" / "fixtures").glob("backups-*.tar.xz"))
 
 
 @pytest.fixture
@@ -51,16 +48,18 @@ def test_random_trees_come_back_from_every_copy(workspace, node, soak):
         round_trips(workspace, node, seed, 45 if soak else 24)
 
 
-@pytest.mark.parametrize("fixture", WRITTEN_BY_RELEASES, ids=lambda path: path.name.split(".")[0])
+@pytest.mark.parametrize("fixture", fixtures("backups-*"))
 def test_what_a_release_wrote_is_restored_whole(workspace, node, fixture):
     base = workspace.base / "release"
-    with tarfile.open(fixture) as tar:
-        tar.extractall(base)
-    wanted = json.loads((base / "expected.json").read_text())
+    wanted = unpack(fixture, base)
     succeeds("restore", base / "backup.tar.zst", node.mnt)
     assert describe(node.mnt) == wanted
-    succeeds("restore", base / "archive", base / "restored")
-    assert describe(base / "restored") == wanted
+    if fixture.name != "backups-15e9c18.tar.xz":  # that build has no archiver
+        succeeds("restore", base / "archive", base / "restored")
+        assert describe(base / "restored") == wanted
+        empty(node.mnt)
+        succeeds("restore", base / "archive", node.mnt)
+        assert describe(node.mnt) == wanted
 
 
 def test_unpacked_backup_imports_cleanly(workspace, node):
