@@ -63,6 +63,8 @@ int rlog_hold_format_in_file(const char *policy_file, unsigned level)
 	struct rlog_policy policy;
 	const int rv = rlog_policy_read(policy_file, &policy);
 
+	if (level != 0 && level < RLOG_FORMAT_OLDEST)
+		return -ERANGE;
 	return rv != 0 ? rv : rlog_policy_write(policy_file, rlog_policy_with_hold(policy, level));
 }
 
@@ -78,7 +80,7 @@ int rlog_format_needed_in(const char *dir, unsigned *level, char errmsg[RLOG_ERR
 	}
 	rv = rlog_meta_open(disk, &meta, &bad_slots, errmsg);
 	if (rv >= 0) {
-		*level = rlog_format_or_first(meta.format);
+		*level = meta.format;
 		disk->close(disk, rv);
 	}
 	rlog_disk_close(disk);

@@ -178,6 +178,7 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 					   .node_id = config->id,
 					   .segment_bytes = config->segment_bytes,
 					   .owner_removes = true,
+					   .is_for_node = true,
 					   .log = log_line};
 	struct rlog *l;
 	unsigned seed;
@@ -638,7 +639,7 @@ unsigned rlog_format_needed(struct rlog *l)
 
 unsigned rlog_format_of(struct rlog *l, uint64_t id)
 {
-	unsigned level = 1;
+	unsigned level = RLOG_FORMAT_OLDEST;
 
 	pthread_mutex_lock(&l->lock);
 	for (unsigned i = 0; i < l->status.member_count; i++)

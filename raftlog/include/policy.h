@@ -9,8 +9,8 @@
  * node keeps it in a file, and tells it to the others in its profile, which is the first message on each connection.
  * Nodes merge what they hear, so all members arrive at the same policy, also those that were down or join later.
  *
- * A leader counts a member as level 1 until it has that member's profile. So one member that holds is enough to bind
- * every leader that starts afterwards, even if no other node has ever heard of the hold.
+ * A leader counts a member as RLOG_FORMAT_OLDEST until it has that member's profile. So one member that holds is
+ * enough to bind every leader that starts afterwards, even if no other node has ever heard of the hold.
  */
 #ifndef RAFTLOG_POLICY_H
 #define RAFTLOG_POLICY_H
@@ -29,8 +29,8 @@ int rlog_close_joining(struct rlog *log);
  * last. Returns 0 or -EIO. [any thread but the loop] */
 int rlog_continue(struct rlog *log);
 
-/* Like rlog_hold_format() for a node that does not run, or that runs a release without a policy. `policy_file` is as
- * in struct rlog_config. Returns 0, -EBADMSG (the file is damaged), or -errno. [any thread] */
+/* Like rlog_hold_format() for a node that does not run. `policy_file` is as in struct rlog_config. Returns 0, -ERANGE (the
+ * level is below RLOG_FORMAT_OLDEST), -EBADMSG (the file is damaged), or -errno. [any thread] */
 int rlog_hold_format_in_file(const char *policy_file, unsigned level);
 
 /* Like rlog_format_needed() for the log in `dir`, which no daemon has open. Returns 0, or -errno with one line in

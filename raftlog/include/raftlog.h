@@ -255,7 +255,8 @@ struct rlog_joiner {
  * up. Asking again with the same id and address is harmless. The cluster's id is set on success; when it
  * was not 0 it must match the peer's cluster, else -EXDEV. Errors: -EHOSTUNREACH (nobody
  * answers at `peer`, or no leader in time), -EADDRINUSE (`address` belongs to another node id),
- * -EXDEV, -EPROTO, -EACCES (it wants a token, or an unused one). `errmsg` says it in one line that names the remedy. [before rlog_open] */
+ * -EXDEV, -EPROTO (also for a cluster below RLOG_FORMAT_OLDEST), -EACCES (it wants a token, or an unused one). `errmsg`
+ * says it in one line that names the remedy. [before rlog_open] */
 int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 	      char errmsg[RLOG_ERRMSG_SIZE]);
 
@@ -280,7 +281,8 @@ int rlog_gather(const struct rlog_gathering *g, const char **member, char errmsg
 uint64_t rlog_who_listens(const char *address, const struct rlog_joiner *asks, unsigned timeout_ms);
 
 /* Read the log (checking all of it) and start the loop thread. 0 or -errno with `errmsg`, and `*out` NULL. All
- * callbacks but `restore` find `*out` set, though this may not have returned yet. */
+ * callbacks but `restore` find `*out` set, though this may not have returned yet. -ENOEXEC: the log is below
+ * RLOG_FORMAT_OLDEST, and stays as it was. */
 int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[RLOG_ERRMSG_SIZE]);
 
 /* Stop the loop, end pending requests as UNKNOWN, close the sockets. What other threads do with the log
@@ -496,8 +498,8 @@ const struct rlog_delays *rlog_write_delays(const struct rlog *log);
 unsigned rlog_format_level(struct rlog *log);
 /* The level that the log needs: so does what is kept beside it, or is read with it by others. [any thread] */
 unsigned rlog_format_needed(struct rlog *log);
-/* The level that member `id` reads, as far as this node has heard; else 1. A stream to it is of the lower of
- * this and RLOG_FORMAT_LEVEL. [any thread] */
+/* The level that member `id` reads, as far as this node has heard; else RLOG_FORMAT_OLDEST. A stream to it is of the
+ * lower of this and RLOG_FORMAT_LEVEL. [any thread] */
 unsigned rlog_format_of(struct rlog *log, uint64_t id);
 
 /* ---- snapshots ------------------------------------------------------------------------------ */

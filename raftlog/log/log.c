@@ -1127,7 +1127,7 @@ int rlog_log_set_contradicted(struct rlog_log *l, bool is_contradicted)
 
 unsigned rlog_log_format(const struct rlog_log *l)
 {
-	return rlog_format_or_first(l->meta.format);
+	return l->meta.format;
 }
 
 int rlog_log_raise_format(struct rlog_log *l, unsigned level)
@@ -1710,7 +1710,7 @@ static int make_files(struct rlog_disk *d, const struct rlog_log_options *o, str
 
 	m->cluster_id = o->cluster_id;
 	m->node_id = o->node_id;
-	m->format = o->format_needed;
+	m->format = o->format_needed > RLOG_FORMAT_OLDEST ? o->format_needed : RLOG_FORMAT_OLDEST;
 	if (getrandom(&m->epoch, sizeof(m->epoch), 0) != sizeof(m->epoch)) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot make the raft log: no random numbers");
 		return -EIO;
@@ -2018,6 +2018,12 @@ static int open_meta(struct rlog_log *l, char errmsg[RLOG_ERRMSG_SIZE])
 			 ": give the data directory of this node",
 			 cluster ? "cluster" : "node", RLOG_META_NAME, l->meta.node_id);
 		return -EXDEV;
+	}
+	if (l->opt.is_for_node && l->meta.format < RLOG_FORMAT_OLDEST) {
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "the Raft log is at format level %u, and this version needs %u: %s",
+			 l->meta.format, RLOG_FORMAT_OLDEST, RLOG_FORMAT_REMEDY);
+		return -ENOEXEC;
 	}
 	if (bad_slots)
 		log_line(l, 'W',

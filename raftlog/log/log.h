@@ -25,7 +25,8 @@ struct rlog_log_options {
 	size_t cache_bytes;	      /* payloads kept in memory, 0: the default, 32 MiB */
 	bool owner_removes;	      /* see rlog_log_removal_begin() */
 	unsigned format_reads;	      /* the level that this node reads; 0: RLOG_FORMAT_LEVEL */
-	unsigned format_needed;	      /* the level that a new log needs; 0: 1 */
+	unsigned format_needed;	      /* the level of a new log, if above RLOG_FORMAT_OLDEST */
+	bool is_for_node; /* a log below RLOG_FORMAT_OLDEST fails to open, with -ENOEXEC */
 	void (*log)(void *ctx, char level, const char *line);
 	void *ctx;
 };

@@ -84,7 +84,7 @@ void rlog_net_stamp(const struct rlog_net *net, struct rlog_message *m)
 
 bool rlog_net_reads_enough(const struct rlog_net *net, const struct rlog_message *m)
 {
-	return rlog_format_or_first(m->reads) >= needs(net);
+	return m->reads >= needs(net);
 }
 
 void rlog_net_line_older(struct rlog_net *net, uint64_t id, const char *address,
@@ -93,9 +93,12 @@ void rlog_net_line_older(struct rlog_net *net, uint64_t id, const char *address,
 	if (rlog_net_may_log(net, &net->older_lines))
 		rlog_net_line(net, 'W',
 			      "refused a node of an older version, which does not read this log: "
-			      "upgrade that node node=%08llx address=%s reads=%u level=%u",
-			      (unsigned long long)id, address, rlog_format_or_first(m->reads),
-			      needs(net));
+			      "upgrade that node%s node=%08llx address=%s reads=%u level=%u",
+			      m->reads < RLOG_FORMAT_OLDEST
+				      ? ", and run 'dqlitefs upgrade finalize --data DIR' while it "
+					"is stopped"
+				      : "",
+			      (unsigned long long)id, address, m->reads, needs(net));
 }
 
 void rlog_net_line_too_old(struct rlog_net *net, uint64_t id, const char *address,

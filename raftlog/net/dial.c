@@ -114,6 +114,8 @@ int rlog_dial_stream(const struct rlog_self *self, uint64_t id, const char *addr
 		rv = -ENOTSUP;
 	else if (rv == 0 && (reply.welcome.answer != RLOG_ANSWER_OK || reply.welcome.from != id))
 		rv = -EXDEV;
+	else if (rv == 0 && reply.reads < RLOG_FORMAT_OLDEST)
+		rv = -ENOEXEC;
 	if (rv == 0 && fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) & ~O_NONBLOCK) < 0)
 		rv = -errno;
 	if (rv == 0) {
@@ -126,6 +128,7 @@ int rlog_dial_stream(const struct rlog_self *self, uint64_t id, const char *addr
 		 (unsigned long long)id, address,
 		 rv == -EXDEV	? "another node answers there"
 		 : rv == -EPERM ? "this node is not a member there: join again"
+		 : rv == -ENOEXEC ? "it runs too old a version: upgrade that node"
 		 : rv == -ENOTSUP
 			 ? "its log has entries of a newer format than this version reads: upgrade "
 			   "this node"
@@ -311,13 +314,25 @@ static int gave_up(const char *peer, struct rlog_tls *tls, bool reached, int err
 	return -EHOSTUNREACH;
 }
 
+static int cluster_is_older(const char *peer, unsigned level, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	snprintf(errmsg, RLOG_ERRMSG_SIZE,
+		 "the cluster at %.60s is at format level %u, and this version needs %u: %s", peer,
+		 level, RLOG_FORMAT_OLDEST, RLOG_FORMAT_REMEDY);
+	return -EPROTO;
+}
+
+/* A node that was added to an older cluster could not follow its leader. So the first question names a wrong cluster, which
+ * changes nothing and reveals the peer's level. A new node of the previous release is below RLOG_FORMAT_OLDEST until its
+ * leader has raised it, so that question is repeated. */
 int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 	      char errmsg[RLOG_ERRMSG_SIZE])
 {
 	struct rlog_message question = {.type = RLOG_MSG_JOIN}, reply;
 	const uint64_t until_ms = rlog_clock_ms() + timeout_ms;
 	char at[RLOG_ADDRESS_MAX];
-	bool reached = false;
+	bool reached = false, is_current = false;
+	unsigned older_level = 0;
 	int rv, result, error = 0;
 
 	errmsg[0] = 0;
@@ -326,7 +341,6 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 			 RLOG_ADDRESS_MAX - 1);
 		return -ENAMETOOLONG;
 	}
-	question.join.cluster_id = self->cluster_id;
 	question.join.id = self->id;
 	question.reads = RLOG_FORMAT_LEVEL;
 	strcpy(question.join.address, self->address);
@@ -334,6 +348,7 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 		question.join.token = *self->token;
 	strcpy(at, peer);
 	for (;;) {
+		question.join.cluster_id = is_current ? self->cluster_id : ~self->cluster_id;
 		/* One attempt must not eat all the time: its member may have died under way. */
 		rv = ask(at, self->tls, &question, &reply,
 			 sooner(until_ms, rlog_clock_ms() + ATTEMPT_MS));
@@ -346,8 +361,18 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 				 at);
 			return -EPROTO;
 		}
-		if (rv == 0) {
-			reached = true;
+		reached = reached || rv == 0;
+		if (rv == 0 && !is_current) {
+			is_current = reply.needs >= RLOG_FORMAT_OLDEST;
+			/* A node that is still gathering has no log, and answers RETRY. */
+			older_level = is_current || reply.joined.answer == RLOG_ANSWER_RETRY
+					      ? 0
+					      : reply.needs;
+			if (reply.reads < RLOG_FORMAT_OLDEST)
+				return cluster_is_older(peer, reply.needs, errmsg);
+			if (is_current)
+				continue;
+		} else if (rv == 0) {
 			result = take_answer(&reply, self, at, errmsg);
 			if (result != -EAGAIN)
 				return result;
@@ -358,7 +383,8 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 				error = rv;
 		}
 		if (rlog_clock_ms() + RETRY_MS >= until_ms)
-			return gave_up(peer, self->tls, reached, error, errmsg);
+			return older_level != 0 ? cluster_is_older(peer, older_level, errmsg)
+						: gave_up(peer, self->tls, reached, error, errmsg);
 		sleep_ms(rv == 0 && reply.joined.answer == RLOG_ANSWER_LEADER ? 1 : RETRY_MS);
 	}
 }

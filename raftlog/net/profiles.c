@@ -57,7 +57,7 @@ static unsigned format_limit(const struct rlog_net *net)
 		const size_t place = place_of(net, net->members[i]);
 		const unsigned level = place < PROFILES_MAX && !net->profiles[place].is_guess
 					       ? net->profiles[place].reads
-					       : 1;
+					       : RLOG_FORMAT_OLDEST;
 
 		if (net->members[i] != net->config.self.id && level < limit)
 			limit = level;

@@ -32,6 +32,7 @@ struct peer *rlog_server_peer(struct rlog_server *s, uint64_t id, const char *ad
 		}
 		memset(p, 0, sizeof *p);
 		p->id = id;
+		p->reads = RLOG_FORMAT_OLDEST;
 	}
 	if (strcmp(p->address, address) != 0)
 		memmove(p->address, address, strlen(address) + 1);
@@ -205,7 +206,7 @@ unsigned rlog_server_format_of(const struct rlog_server *s, uint64_t id)
 {
 	const struct peer *p = rlog_server_find(s, id);
 
-	return id == s->id ? s->format.reads : p != NULL ? rlog_format_or_first(p->reads) : 1;
+	return id == s->id ? s->format.reads : p != NULL ? p->reads : RLOG_FORMAT_OLDEST;
 }
 
 unsigned rlog_server_members(const struct rlog_server *s, struct rlog_member out[RLOG_MEMBERS_MAX])
