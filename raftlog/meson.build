@@ -8,7 +8,6 @@ raftlog_sources = files(
   'base/delays.c',
   'base/durable.c',
   'base/spare_inodes.c',
-  'base/format.c',
   'base/libraries.c',
   'base/policy_file.c',
   'base/token.c',

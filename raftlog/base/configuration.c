@@ -20,8 +20,7 @@ static bool is_twice(const uint64_t *ids, const char *const *addresses, uint64_t
  * (zero-terminated), role (u8); zeros up to a multiple of 8 bytes. Without a voter nothing could ever be
  * committed again.
  *
- * The first byte behind the members is ours: how many voters the cluster wants. libraft does not look at it, nor do
- * builds from before there was such a number. One of these that leads, and changes the members, forgets it. */
+ * The first byte behind the members is ours: how many voters the cluster wants. libraft does not look at it. */
 int rlog_configuration_check(const uint8_t *bytes, size_t len)
 {
 	struct reader r = {.at = bytes, .left = len};

@@ -1,9 +1,8 @@
 /* Merges policies, and keeps one in a file of one line:
  *
- *   hold_serial=1767225600 hold_level=1 closed=0
+ *   hold_serial=1767225600 hold_level=10 closed=0
  *
- * A later version may append lines, which this one ignores. Releases without a policy leave the file alone, so a hold
- * is still there after a rollback and another upgrade.
+ * A later version may append lines, which this one ignores.
  */
 #include "base/policy_file.h"
 

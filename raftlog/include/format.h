@@ -28,8 +28,6 @@
 #ifndef RAFTLOG_FORMAT_H
 #define RAFTLOG_FORMAT_H
 
-#include <stddef.h>
-
 /* The newest that this build reads, and may write. */
 #define RLOG_FORMAT_LEVEL 10u
 /* The lowest at which a node runs: that of the previous release. */
@@ -39,9 +37,7 @@
 	"run 'dqlitefs upgrade finalize' on that cluster under 0.10.0, or 'dqlitefs upgrade " \
 	"finalize --data DIR' on each stopped node"
 
-#define RLOG_FORMAT_NOTES 3u /* from this one on */
 #define RLOG_FORMAT_DELEGATIONS 6u
-#define RLOG_FORMAT_COMPRESSION 6u
 #define RLOG_FORMAT_PRECONDITIONS 7u
 #define RLOG_FORMAT_NAMES 8u
 #define RLOG_FORMAT_SETTINGS 9u
@@ -53,8 +49,5 @@ static inline unsigned rlog_format_or_first(unsigned level)
 {
 	return level > 1 ? level : 1;
 }
-
-/* The lowest of `count` levels, each as rlog_format_or_first(); `own` when there are none. [any thread] */
-unsigned rlog_format_lowest(unsigned own, const unsigned *levels, size_t count);
 
 #endif

@@ -55,7 +55,7 @@ struct rlog_request {
 	struct rlog_buf *buf;
 	/* Called for REFUSED and UNKNOWN. `buf` is NULL by then. */
 	void (*done)(struct rlog_request *req, enum rlog_outcome outcome);
-	/* The level of the entry's form (format.h); 0 is 1. */
+	/* The level of the entry's form (format.h); 0: every member reads it. */
 	unsigned format;
 	/* Why it was REFUSED: -ENOSPC (this node leads, but its log has no room for the entry, and the disk
 	 * none for more log: it was never appended nor sent), -ENOTSUP (a member does not read the entry's
@@ -94,7 +94,6 @@ struct rlog_view {
 
 /* A few bytes from the owner of one member to that of another: rlog_tell(), rlog_post(). */
 #define RLOG_NOTE_MAX 512
-#define RLOG_NOTE_SHORT 64 /* the most that a member below RLOG_FORMAT_DELEGATIONS accepts */
 struct rlog_note {
 	unsigned len;
 	uint8_t bytes[RLOG_NOTE_MAX];
@@ -109,7 +108,7 @@ struct rlog_callbacks {
 		       struct rlog_request *req);
 	/* The view changed. In order with `deliver`: when `ready` becomes true, all committed entries
 	 * before the barrier have been handed over. Also called, perhaps with the same view, when rlog_format_needed()
-	 * has risen to RLOG_FORMAT_DELEGATIONS or above; that precedes the delivery of any entry of the new level. */
+	 * has risen; that precedes the delivery of any entry of the new level. */
 	void (*view)(void *ctx, const struct rlog_view *view);
 	/* Once: everything that the leader had committed when this node first heard from it (or
 	 * became leader itself) has been handed to `deliver`. */
@@ -171,7 +170,7 @@ const char *rlog_backend_name(enum rlog_backend backend);
  * `why`: the cause, a semicolon, and the remedy. [any thread] */
 int rlog_io_uring_check(char why[RLOG_ERRMSG_SIZE]);
 
-/* Which connections carry compressed entries. Only peers that read RLOG_FORMAT_COMPRESSION get them. */
+/* Which connections carry compressed entries. */
 enum rlog_compression {
 	RLOG_COMPRESS_AUTO, /* unencrypted ones to other machines */
 	RLOG_COMPRESS_ON,   /* all; under TLS, message sizes then reveal something about the content */
@@ -303,8 +302,7 @@ void rlog_free(struct rlog *log);
  * stopped] */
 void rlog_submit(struct rlog *log, struct rlog_request *req);
 
-/* Switches forwarding on or off; it is off at first, and has no effect while the log needs less than
- * RLOG_FORMAT_DELEGATIONS. While it is on, rlog_submit() works on every member:
+/* Switches forwarding on or off; it is off at first. While it is on, rlog_submit() works on every member:
  *
  *   - A node that does not lead sends its entries to the leader. Each request comes back through `deliver` as on a
  *     leader: at most once, and in the order of submission.
@@ -328,11 +326,11 @@ struct rlog_sync {
  * delivered before this call has been delivered here. It gets -ETIMEDOUT after an election timeout in which no entry has
  * arrived or been delivered; if no leader has answered by then, later calls get -ETIMEDOUT at once, until a leader answers again.
  * It also gets -ETIMEDOUT at once if it needs an entry that a full or hung disk cannot store.
- * From RLOG_FORMAT_NAMES on, no entry of an earlier process of this node is committed behind that index.
+ * No entry of an earlier process of this node is committed behind that index.
  *
  * Returns true, without calling `done` or waking the loop, if there is nothing to wait for: this node is a ready leader
- * that has delivered all of it, or the log needs less than RLOG_FORMAT_DELEGATIONS. A leader relies on having heard a
- * majority within the election timeout. [any thread, under any lock that `done` does not take] */
+ * that has delivered all of it. A leader relies on having heard a majority within the election timeout.
+ * [any thread, under any lock that `done` does not take] */
 bool rlog_sync(struct rlog *log, struct rlog_sync *sync);
 /* Would rlog_sync() return true now? [any thread, under any lock] */
 bool rlog_is_synced(struct rlog *log);
@@ -359,8 +357,7 @@ int rlog_stand_by(struct rlog *log, bool stands_by);
 /* Have the owner of member `id` told something, soon, once or never: notes may be lost, but those to one member come in
  * their order, and before whatever this node sends it later, a transfer of leadership included. They may overtake
  * entries. 0: it is on its way;
- * -EHOSTUNREACH; -ENOENT (no such member); -ENOTSUP (its version takes none); -EIO (the loop has ended). [any thread but
- * the loop] */
+ * -EHOSTUNREACH; -ENOENT (no such member); -EIO (the loop has ended). [any thread but the loop] */
 int rlog_tell(struct rlog *log, uint64_t id, const struct rlog_note *note);
 
 /* Like rlog_tell(), but it never waits and reports nothing. The notes to one member arrive in the order of the calls, or
@@ -395,10 +392,10 @@ enum rlog_member_role { RLOG_VOTER, RLOG_STANDBY, RLOG_SPARE };
 
 /* What a member last told this node about itself. All zeros: nothing, since this node was started. */
 struct rlog_profile {
-	char version[RLOG_VERSION_SIZE]; /* of its program, such as "0.2.0" */
+	char version[RLOG_VERSION_SIZE]; /* of its program, such as "0.10.0" */
 	unsigned format_reads;		 /* the level that it reads */
 	unsigned format_needed;		 /* the level that its log needed when it told this */
-	bool knows_policy;		 /* false: release 0.1.0, which ignores policy.h */
+	bool knows_policy;		 /* true in every profile */
 	bool has_policy;		 /* it has stored the same policy as this node */
 	bool always_open;		 /* it admits anybody, whatever the policy says */
 	bool is_tiebreaker;		 /* as in struct rlog_config */

@@ -16,7 +16,7 @@
  *   56 term
  *   64 voted for      0: nobody
  *   72 durable batch  the log's writes up to this one were durable when this was written
- *   80 contradicted   1: a leader has contradicted this log (server/contradiction.c); earlier releases ignore it
+ *   80 contradicted   1: a leader has contradicted this log (server/contradiction.c)
  *   88 zeros to 4096
  *
  * An update touches only the slot that does not hold the current value, so a torn one leaves the
@@ -30,11 +30,9 @@
  * entry of a later term than `term`); the rest is logged. Two bad slots are damage, never a crash.
  *
  * A third block may follow (struct disk_tail). It names the newest segment before any entry goes there, so that the removal of
- * that segment shows after a crash. Release 0.7.0 ignores the block. That is safe, because segment numbers only grow.
+ * that segment shows after a crash. The block may be out of date. That is safe, because segment numbers only grow.
  *
- * Versions: 1, the first.
- *   2: the log needs a format level above 1. Builds that know no levels read version 1 only, and do not open
- *      such a log; one that needs level 1 stays what it was. */
+ * Versions: 1, of a log at format level 1; 2, of a log at a higher level. */
 #include <assert.h>
 #include <endian.h>
 #include <errno.h>

@@ -14,7 +14,7 @@ struct rlog_meta {
 	uint64_t term, voted_for;
 	uint64_t durable_batch; /* a write to the log known to have been durable by then */
 	uint64_t tail_seq;	/* what the opening found of rlog_meta_note_tail(); 0: nothing */
-	unsigned format;	/* the level that the log needs (format.h); 0 is 1 */
+	unsigned format;	/* the level that the log needs (format.h) */
 	bool is_contradicted;
 };
 

@@ -319,10 +319,8 @@ static void greet(struct rlog_conn *c, const struct rlog_message *m)
 	c->silent = c->state == CONN_STREAM;
 	net->config.owner.reads(net->config.owner.ctx, c->from, c->address, m->reads);
 	c->reads = m->reads;
-	if (c->state == CONN_MEMBER) {
-		rlog_profiles_greeted(c);
+	if (c->state == CONN_MEMBER)
 		rlog_links_revive(net, c->from);
-	}
 	rlog_conn_send(c, &answer);
 }
 

@@ -4,7 +4,7 @@
  * kernel refuse more while a quantum is unsent (TCP_NOTSENT_LOWAT). The quantum is half of TCP's congestion window, so a
  * message waits for about two round trips on any link.
  *
- * A frame or envelope that is larger travels in slices, from level RLOG_FORMAT_SLICES on. Whole frames may stand between
+ * A frame or envelope that is larger travels in slices. Whole frames may stand between
  * the slices. Integers are little-endian, and the frame's own checksums protect the content.
  *
  *   +---------+-----------+----------------------+-------+
@@ -18,7 +18,6 @@
 
 #include "wire/message.h"
 
-#define RLOG_FORMAT_SLICES 7u
 #define RLOG_SLICE_HEADER 12
 #define RLOG_QUANTUM_MIN (4u << 10)
 #define RLOG_QUANTUM_MAX (2u << 20)

@@ -28,7 +28,7 @@ static bool is_fast(int fd)
 
 static bool is_wanted(const struct rlog_compressor *z, const struct rlog_conn *c, size_t bytes)
 {
-	if (bytes < RLOG_ENVELOPE_FRAME_MIN || c->reads < RLOG_FORMAT_COMPRESSION)
+	if (bytes < RLOG_ENVELOPE_FRAME_MIN)
 		return false;
 	if (z->mode != RLOG_COMPRESS_AUTO)
 		return z->mode == RLOG_COMPRESS_ON;

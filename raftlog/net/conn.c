@@ -67,7 +67,7 @@ static void close_with(struct rlog_conn *c, int error)
 		return;
 	c->closing = true;
 	c->ops->closed(c, error);
-	/* Release 0.1.0 logs a failure of TLS if a session ends without the closure alert. */
+	/* A TLS session ends with the closure alert (RFC 8446, section 6.1). */
 	if (c->cipher != NULL && !c->sending)
 		rlog_cipher_end_output(c->cipher, c->fd);
 	if (!c->detached)
@@ -235,8 +235,8 @@ bool rlog_conn_send_frame(struct rlog_conn *c, struct rlog_frame *f)
 
 void rlog_conn_send_bulk(struct rlog_conn *c, struct rlog_frame *f)
 {
-	if (f == NULL || c->closing || c->reads < RLOG_FORMAT_SLICES) {
-		rlog_conn_send_frame(c, f);
+	if (f == NULL || c->closing) {
+		rlog_frame_free(f);
 		return;
 	}
 	c->out.bytes += f->bytes + rlog_envelope_saved(f);

@@ -68,10 +68,7 @@ struct rlog_conn {
 	bool last;	   /* close once everything is sent */
 	bool here;	   /* the other side is on this machine */
 	bool strange_user; /* theirs: of another user of this machine */
-	/* see profiles.c */
-	unsigned reads; /* the level of the other side, by its greeting; 0: none has come */
-	bool has_profile;
-	uint64_t guess_ms; /* 0: no guess is due */
+	unsigned reads;	   /* the level of the other side, by its greeting; 0: none has come */
 	struct {
 		bool waiting;
 		uint64_t index, term;

@@ -317,7 +317,7 @@ static int gave_up(const char *peer, struct rlog_tls *tls, bool reached, int err
 static int cluster_is_older(const char *peer, unsigned level, char errmsg[RLOG_ERRMSG_SIZE])
 {
 	snprintf(errmsg, RLOG_ERRMSG_SIZE,
-		 "the cluster at %.60s is at format level %u, and this version needs %u: %s", peer,
+		 "the node at %.60s is at format level %u, and this version needs %u: %s", peer,
 		 level, RLOG_FORMAT_OLDEST, RLOG_FORMAT_REMEDY);
 	return -EPROTO;
 }

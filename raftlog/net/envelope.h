@@ -1,4 +1,4 @@
-/* A compressed frame on the wire, from level RLOG_FORMAT_COMPRESSION on. It stands wherever a frame (wire/message.h) of a
+/* A compressed frame on the wire. It stands wherever a frame (wire/message.h) of a
  * member could. Integers are little-endian.
  *
  *   +---------+-------------+-------------+------------------------+-----------+---------+

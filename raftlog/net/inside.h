@@ -53,8 +53,6 @@ struct rlog_heard {
 	uint64_t at_ms;
 	struct rlog_wire_profile told;
 	unsigned reads, needs; /* levels */
-	bool knows_policy;
-	bool is_guess;
 };
 
 struct rlog_net {
@@ -173,19 +171,14 @@ void rlog_links_free(struct rlog_net *net);
 
 /* ---- profiles.c ---- */
 
-/* Sends this node's profile on a connection that it made, if the other side takes notes. Call it before anything
- * else is sent after the greeting. Closes the connection when out of memory. */
+/* Sends this node's profile on a connection that it made. Call it before anything else is sent after the greeting.
+ * Closes the connection when out of memory. */
 void rlog_profiles_send(struct rlog_conn *c);
 /* Sends this node's profile, after a change, on every connection that it has made. */
 void rlog_profiles_spread(struct rlog_net *net);
-/* Notes the greeting of a member on a connection that the member made: its profile is due, unless it is too old to have one. */
-void rlog_profiles_greeted(struct rlog_conn *c);
 /* Handles a message on a connection that a member made. Returns true if it was a profile, which nobody else needs. */
 bool rlog_profiles_receive(struct rlog_conn *c, const struct rlog_message *m);
 void rlog_profiles_members_changed(struct rlog_net *net);
-
-uint64_t rlog_profiles_deadline(const struct rlog_net *net);
-void rlog_profiles_tick(struct rlog_net *net);
 
 /* Until when nodes of other machines join without a token, in seconds since 1970. */
 uint64_t rlog_profiles_open_until(const struct rlog_net *net);

@@ -82,12 +82,9 @@ static bool is_timed(const struct rlog_conn *c)
 
 uint64_t rlog_net_deadline(const struct rlog_net *net)
 {
-	const uint64_t profiles_ms = rlog_profiles_deadline(net);
 	uint64_t at = rlog_links_deadline(net);
 	const struct rlog_conn *c;
 
-	if (profiles_ms < at)
-		at = profiles_ms;
 	if (net->config.self.tls != NULL && net->revocation_ms < at)
 		at = net->revocation_ms;
 	if (net->accept_ms != 0 && net->accept_ms < at)
@@ -109,7 +106,6 @@ void rlog_net_tick(struct rlog_net *net)
 			rlog_conn_close(c);
 	net->revocation_ms = net->now + RLOG_REVOCATION_MS;
 	rlog_links_tick(net);
-	rlog_profiles_tick(net);
 }
 
 void rlog_net_flush(struct rlog_net *net)

@@ -2,18 +2,11 @@
  *
  * A node sends its profile as the first message on each connection that it makes, and again when its policy changes.
  * The receiver merges the policy into its own, stores it, and passes it on.
- *
- * Release 0.1.0 sends no profile. It is recognized by a greeting of a level without notes, or by any other first
- * message. A follower of that release may send nothing to another follower, so the status calls a silent member 0.1.0
- * after a second. That guess never lifts the limit on the format level.
  */
 #include "net/inside.h"
 
 #include <errno.h>
 #include <string.h>
-
-#define VERSION_WITHOUT_PROFILE "0.1.0"
-#define GUESS_AFTER_MS 1000
 
 static bool takes_part(const struct rlog_net *net)
 {
@@ -55,9 +48,8 @@ static unsigned format_limit(const struct rlog_net *net)
 		limit = net->policy.hold_level;
 	for (unsigned i = 0; i < net->member_count; i++) {
 		const size_t place = place_of(net, net->members[i]);
-		const unsigned level = place < PROFILES_MAX && !net->profiles[place].is_guess
-					       ? net->profiles[place].reads
-					       : RLOG_FORMAT_OLDEST;
+		const unsigned level =
+			place < PROFILES_MAX ? net->profiles[place].reads : RLOG_FORMAT_OLDEST;
 
 		if (net->members[i] != net->config.self.id && level < limit)
 			limit = level;
@@ -71,23 +63,6 @@ static void tell_owner(struct rlog_net *net)
 
 	owner->format_limit(owner->ctx, format_limit(net));
 	owner->changed(owner->ctx);
-}
-
-static void remember(struct rlog_conn *c, struct rlog_heard heard)
-{
-	heard.id = c->from;
-	heard.at_ms = c->net->now;
-	heard.reads = c->reads;
-	*make_place(c->net, c->from) = heard;
-	c->guess_ms = 0;
-	c->has_profile = !heard.is_guess;
-	tell_owner(c->net);
-}
-
-static void remember_without_profile(struct rlog_conn *c, bool is_guess)
-{
-	remember(c, (struct rlog_heard){.told.version = VERSION_WITHOUT_PROFILE,
-					.is_guess = is_guess});
 }
 
 void rlog_profiles_members_changed(struct rlog_net *net)
@@ -116,7 +91,7 @@ void rlog_profiles_send(struct rlog_conn *c)
 	const struct rlog_wire_profile own = own_profile(c->net);
 	struct rlog_message m = {.type = RLOG_MSG_NOTE};
 
-	if (!takes_part(c->net) || c->reads < RLOG_FORMAT_NOTES)
+	if (!takes_part(c->net))
 		return;
 	rlog_profile_write(&own, &m.note);
 	rlog_net_stamp(c->net, &m);
@@ -215,50 +190,20 @@ uint64_t rlog_profiles_open_until(const struct rlog_net *net)
 
 /* ---- the profiles of others ---------------------------------------------------------------- */
 
-void rlog_profiles_greeted(struct rlog_conn *c)
-{
-	if (!takes_part(c->net))
-		return;
-	if (c->reads < RLOG_FORMAT_NOTES)
-		remember_without_profile(c, false);
-	else
-		c->guess_ms = c->net->now + GUESS_AFTER_MS;
-}
-
 bool rlog_profiles_receive(struct rlog_conn *c, const struct rlog_message *m)
 {
-	struct rlog_heard heard = {.needs = m->needs, .knows_policy = true};
+	struct rlog_heard heard = {.id = c->from,
+				   .at_ms = c->net->now,
+				   .reads = c->reads,
+				   .needs = m->needs};
 
-	if (!takes_part(c->net))
+	if (!takes_part(c->net) || m->type != RLOG_MSG_NOTE ||
+	    !rlog_profile_read(&m->note, &heard.told))
 		return false;
-	if (m->type == RLOG_MSG_NOTE && rlog_profile_read(&m->note, &heard.told)) {
-		merge(c->net, heard.told.policy);
-		remember(c, heard);
-		return true;
-	}
-	if (!c->has_profile)
-		remember_without_profile(c, false);
-	return false;
-}
-
-uint64_t rlog_profiles_deadline(const struct rlog_net *net)
-{
-	const struct rlog_conn *c;
-	uint64_t at = UINT64_MAX;
-
-	LIST_FOREACH(c, &net->conns, entry)
-		if (!c->closing && c->guess_ms != 0 && c->guess_ms < at)
-			at = c->guess_ms;
-	return at;
-}
-
-void rlog_profiles_tick(struct rlog_net *net)
-{
-	struct rlog_conn *c;
-
-	LIST_FOREACH(c, &net->conns, entry)
-		if (!c->closing && c->guess_ms != 0 && c->guess_ms <= net->now)
-			remember_without_profile(c, true);
+	merge(c->net, heard.told.policy);
+	*make_place(c->net, c->from) = heard;
+	tell_owner(c->net);
+	return true;
 }
 
 /* ---- the status ---------------------------------------------------------------------------- */
@@ -269,7 +214,7 @@ static void describe(const struct rlog_net *net, const struct rlog_heard *heard,
 	*out = (struct rlog_profile){
 		.format_reads = heard->reads,
 		.format_needed = heard->needs,
-		.knows_policy = heard->knows_policy,
+		.knows_policy = true,
 		.has_policy = heard->told.policy_is_stored &&
 			      rlog_policy_equal(heard->told.policy, net->policy),
 		.always_open = heard->told.always_open,
@@ -283,8 +228,7 @@ void rlog_net_describe(const struct rlog_net *net, struct rlog_status *status)
 {
 	const struct rlog_heard own = {.told = own_profile(net),
 				       .reads = status->format_reads,
-				       .needs = status->format_needed,
-				       .knows_policy = true};
+				       .needs = status->format_needed};
 
 	status->format_held = net->policy.hold_level;
 	status->open_until = rlog_profiles_open_until(net);

@@ -36,7 +36,7 @@ void rlog_server_await_commit(struct rlog_server *s, uint64_t id, uint64_t index
 {
 	assert(index > 0);
 	for (struct peer *p = s->peers; p < s->peers + s->peer_count; p++) {
-		if ((id != 0 && p->id != id) || p->reads < RLOG_FORMAT_DELEGATIONS)
+		if (id != 0 && p->id != id)
 			continue;
 		if (p->told >= p->awaits || p->told >= index)
 			p->told = index - 1;

@@ -65,7 +65,7 @@ static void tell_view(struct rlog_server *s)
 {
 	struct rlog_view view = {.term = s->raft.current_term, .ready = rlog_server_ready(s)};
 	const unsigned needs = rlog_server_needs(s);
-	const bool raised = needs > s->delivery.view_needs && needs >= RLOG_FORMAT_DELEGATIONS;
+	const bool raised = needs > s->delivery.view_needs;
 	const char *address;
 
 	s->delivery.view_needs = needs;

@@ -26,13 +26,12 @@ unsigned rlog_server_format(const struct rlog_server *s)
 {
 	const struct raft_configuration *conf = &s->raft.configuration;
 	const unsigned needs = rlog_server_needs(s);
-	unsigned levels[RLOG_MEMBERS_MAX], count = 0, lowest;
+	unsigned lowest = s->format.reads;
 
 	if (!rlog_server_leads(s))
 		return needs;
-	for (unsigned i = 0; i < conf->n && count < RLOG_MEMBERS_MAX; i++)
-		levels[count++] = rlog_server_format_of(s, conf->servers[i].id);
-	lowest = rlog_format_lowest(s->format.reads, levels, count);
+	for (unsigned i = 0; i < conf->n; i++)
+		lowest = MIN(lowest, rlog_server_format_of(s, conf->servers[i].id));
 	if (s->format.limit != 0 && s->format.limit < lowest)
 		lowest = s->format.limit;
 	return lowest > needs ? lowest : needs;
@@ -60,8 +59,7 @@ void rlog_server_reads(struct rlog_server *s, uint64_t id, const char *address, 
 
 bool rlog_server_format_allowed(const struct rlog_server *s, unsigned level)
 {
-	return level <= rlog_server_needs(s) ||
-	       (level <= rlog_server_format(s) && level <= s->format.reads);
+	return level <= rlog_server_needs(s) || level <= rlog_server_format(s);
 }
 
 bool rlog_server_format_raise(struct rlog_server *s, unsigned level)
@@ -95,8 +93,7 @@ bool rlog_server_format_is_due(const struct rlog_server *s)
 	const struct raft_configuration *conf = &s->raft.configuration;
 
 	if (rlog_server_needs(s) >= s->format.reads || !rlog_server_ready(s) ||
-	    s->format.limit == 0 || rlog_server_format(s) < RLOG_FORMAT_DELEGATIONS ||
-	    rlog_server_format(s) == rlog_server_needs(s))
+	    s->format.limit == 0 || rlog_server_format(s) == rlog_server_needs(s))
 		return false;
 	for (unsigned i = 0; i < conf->n; i++)
 		if (conf->servers[i].id != s->id && conf->servers[i].role != RAFT_SPARE &&

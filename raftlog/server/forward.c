@@ -317,12 +317,6 @@ static void answer(struct rlog_server *s, const struct peer *p, const struct gue
 
 /* ---- appending ----------------------------------------------------------------------------- */
 
-static unsigned level_of(const struct guest *g)
-{
-	return g->forward.format > RLOG_FORMAT_DELEGATIONS ? g->forward.format
-							   : RLOG_FORMAT_DELEGATIONS;
-}
-
 /* Appends a forwarded entry to the leader's log, after a barrier with its tag. Returns false if this node may not append
  * now. */
 static bool append(struct rlog_server *s, struct peer *p, const struct guest *g,
@@ -336,7 +330,7 @@ static bool append(struct rlog_server *s, struct peer *p, const struct guest *g,
 	assert(g->forward.term == s->lead.term);
 	if (barrier == NULL || rlog_server_scratch(s, 2) != 0) {
 		rlog_server_fail(s, "out of memory");
-	} else if (rlog_server_format_raise(s, level_of(g))) {
+	} else if (rlog_server_format_raise(s, g->forward.format)) {
 		rlog_tag_write(&tag, barrier->data);
 		s->scratch.records[0] = (struct rlog_record){.type = RAFT_BARRIER, .buf = barrier};
 		s->scratch.records[1] =
@@ -363,7 +357,7 @@ static bool admit(struct rlog_server *s, struct peer *p, const struct guest *g,
 	if (s->guests.are_refused &&
 	    (s->cb.is_always_welcome == NULL || !s->cb.is_always_welcome(s->ctx, g->forward.buf))) {
 		stream->refusal = RLOG_FORWARD_UNWANTED;
-	} else if (!rlog_server_format_allowed(s, level_of(g))) {
+	} else if (!rlog_server_format_allowed(s, g->forward.format)) {
 		stream->refusal = RLOG_FORWARD_UNREADABLE;
 	} else {
 		rv = rlog_server_room_for(s, rlog_log_record_bytes(RLOG_TAG_BYTES) +

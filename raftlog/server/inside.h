@@ -299,7 +299,7 @@ struct peer *rlog_server_peer(struct rlog_server *s, uint64_t id, const char *ad
 const struct peer *rlog_server_find(const struct rlog_server *s, uint64_t id);
 /* Returns the peer `id` if it is a member, else NULL. */
 struct peer *rlog_server_member(struct rlog_server *s, uint64_t id);
-/* Returns the leader that this node follows, if that reads RLOG_FORMAT_DELEGATIONS; else NULL. */
+/* Returns the leader that this node follows, or NULL. */
 const struct peer *rlog_server_followed(const struct rlog_server *s);
 /* Returns the member's match index; 0 if this node does not lead. */
 uint64_t rlog_server_match(const struct rlog_server *s, uint64_t id);
@@ -465,8 +465,7 @@ void rlog_server_disk_full(struct rlog_server *s);
 void rlog_server_end_request(struct queue *q, struct rlog_request *req, enum rlog_outcome outcome);
 /* Appends `req`, whose term is set, to the requests in flight. */
 void rlog_server_launch(struct rlog_server *s, struct rlog_request *req);
-/* May a follower forward `req` to the leader? Forwarding must be on, or the request must ask for it, and the log's level
- * must allow it. */
+/* May a follower forward `req` to the leader? Forwarding must be on, or the request must ask for it. */
 bool rlog_server_forwards(const struct rlog_server *s, const struct rlog_request *req);
 /* Must new requests wait, because an earlier one of a past term may have to be submitted again? */
 bool rlog_server_awaits_old_term(const struct rlog_server *s);

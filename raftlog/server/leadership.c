@@ -30,7 +30,6 @@
 #define PATIENCE_ELECTIONS 4 /* and not less than so many election timeouts */
 #define SOLE_WRITER_PATIENCE_MS 15000
 #define PROBE_MS 1000
-#define OUTRUN_LEVEL 7u
 #define SLOW_BYTES_PER_MS 4000 /* a large write gets more time */
 
 /* How long a leader tolerates a condition that keeps it from serving. */
@@ -70,7 +69,6 @@ static void probe_tick(struct rlog_server *s)
 				    s->disk.write_bytes / SLOW_BYTES_PER_MS;
 
 	if (s->disk.writing && s->now - s->disk.write_ms >= allowed_ms && rlog_server_leads(s) &&
-	    rlog_server_needs(s) >= OUTRUN_LEVEL &&
 	    rlog_server_others_have(s, s->raft.last_stored + 1))
 		s->disk.is_outrun = true;
 	if (s->io.probe == NULL || s->disk.writing || s->disk.probing || !rlog_server_leads(s) ||

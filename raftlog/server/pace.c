@@ -20,7 +20,7 @@
  * A leader that yields tells the others, which then avoid it for ten minutes, and twice as long each further time. So
  * leadership does not circle even if leading is what makes a node slow.
  *
- * The messages are notes, from level 8 on:
+ * The messages are notes:
  *
  *	0: u32 0 | 4: u8 kind | 5: u32 the asker's clock, in ms | 9: u32 the answer, in ms
  */
@@ -221,7 +221,7 @@ static void send_note(struct rlog_server *s, const struct peer *p, enum kind kin
 {
 	struct rlog_message m = {.type = RLOG_MSG_NOTE, .note = {.len = NOTE_BYTES}};
 
-	if (p->reads < RLOG_FORMAT_NAMES || s->io.room(s->io.ctx, p->id, p->address) < 0)
+	if (s->io.room(s->io.ctx, p->id, p->address) < 0)
 		return;
 	m.note.bytes[4] = kind;
 	rlog_put32(m.note.bytes + 5, clock_ms);
@@ -312,8 +312,7 @@ static uint64_t reported_write_ms(struct rlog_server *s)
  * down. */
 static bool is_timed(const struct rlog_server *s)
 {
-	return (rlog_server_leads(s) || s->regain.term != 0) &&
-	       rlog_server_needs(s) >= RLOG_FORMAT_NAMES;
+	return rlog_server_leads(s) || s->regain.term != 0;
 }
 
 /* Compares this leader's write time with the other voters', and adds up the time that it has cost. One write counts for at
@@ -381,7 +380,7 @@ void rlog_server_pace_turn(struct rlog_server *s)
 
 	if (p->term != s->raft.current_term)
 		*p = (struct pace){.term = s->raft.current_term, .last = last};
-	if (!rlog_server_leads(s) || !is_timed(s))
+	if (!rlog_server_leads(s))
 		return;
 	if (p->write_ms != 0)
 		judge_write(s, reported_write_ms(s));

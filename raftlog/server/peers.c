@@ -58,9 +58,8 @@ struct peer *rlog_server_member(struct rlog_server *s, uint64_t id)
 const struct peer *rlog_server_followed(const struct rlog_server *s)
 {
 	const char *address;
-	const struct peer *p = rlog_server_find(s, rlog_server_leader(s, &address));
 
-	return p != NULL && p->reads >= RLOG_FORMAT_DELEGATIONS ? p : NULL;
+	return rlog_server_find(s, rlog_server_leader(s, &address));
 }
 
 uint64_t rlog_server_match(const struct rlog_server *s, uint64_t id)

@@ -33,8 +33,6 @@ int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note 
 			p = &s->peers[i];
 	if (p == NULL || s->io.room(s->io.ctx, id, p->address) < 0)
 		return -EHOSTUNREACH;
-	if (p->reads < (note->len > RLOG_NOTE_SHORT ? RLOG_FORMAT_DELEGATIONS : RLOG_FORMAT_NOTES))
-		return -ENOTSUP;
 	rlog_server_send_held(s, p); /* the note may speak of those entries */
 	rlog_server_format_stamp(s, &m);
 	s->io.send(s->io.ctx, id, p->address, &m);

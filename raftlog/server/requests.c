@@ -71,8 +71,7 @@ void rlog_server_launch(struct rlog_server *s, struct rlog_request *req)
 
 bool rlog_server_forwards(const struct rlog_server *s, const struct rlog_request *req)
 {
-	return (s->forward.is_on || req->always_forwards) &&
-	       rlog_server_needs(s) >= RLOG_FORMAT_DELEGATIONS;
+	return s->forward.is_on || req->always_forwards;
 }
 
 bool rlog_server_awaits_old_term(const struct rlog_server *s)
@@ -89,11 +88,6 @@ static bool can_submit(const struct rlog_server *s)
 {
 	return rlog_server_leads(s) && !s->disk.is_full && !rlog_server_holds_submissions(s) &&
 	       s->raft.leader_state.transferee == 0;
-}
-
-static bool is_readable(const struct rlog_server *s, const struct rlog_request *req)
-{
-	return rlog_server_format_allowed(s, rlog_format_or_first(req->format));
 }
 
 /* Does the log have room for `bytes`? An entry that is larger than a segment gets one of its own, if it comes `alone`. */
@@ -113,7 +107,7 @@ static size_t gather(struct rlog_server *s, const struct rlog_log_room *room, un
 
 	assert(s->scratch.count >= SUBMIT_MAX);
 	TAILQ_FOREACH(req, &s->requests.waiting, entry) {
-		if (count == SUBMIT_MAX || !is_readable(s, req))
+		if (count == SUBMIT_MAX || !rlog_server_format_allowed(s, req->format))
 			break;
 		bytes += rlog_log_record_bytes(req->buf->len);
 		if (!fits(room, bytes, count == 0))
@@ -185,12 +179,12 @@ static bool submit_some(struct rlog_server *s)
 {
 	struct rlog_request *req;
 	struct rlog_log_room room;
-	unsigned level = 1;
+	unsigned level = 0;
 	uint64_t first_index;
 	size_t count;
 	int rv;
 
-	if (!is_readable(s, TAILQ_FIRST(&s->requests.waiting))) {
+	if (!rlog_server_format_allowed(s, TAILQ_FIRST(&s->requests.waiting)->format)) {
 		refuse_first(s, -ENOTSUP);
 		return true;
 	}

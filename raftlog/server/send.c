@@ -121,12 +121,10 @@ static bool is_small_tail(const struct rlog_server *s, const struct peer *p)
 	return bytes < BATCH_BYTES;
 }
 
-/* May entries be held back from a member now? Not during a transfer or a membership change. Nor below the level of
- * delegations, where leadership follows the writers, and any member may need the whole log at any moment. */
+/* May entries be held back from a member now? Not during a transfer or a membership change. */
 static bool is_calm(const struct rlog_server *s)
 {
-	return rlog_server_ready(s) && !s->transfer.is_on && s->members.uncommitted == 0 &&
-	       rlog_server_needs(s) >= RLOG_FORMAT_DELEGATIONS;
+	return rlog_server_ready(s) && !s->transfer.is_on && s->members.uncommitted == 0;
 }
 
 /* The pending range of `p` has changed. Decides whether it is held back, and sets p->is_held. */
@@ -186,7 +184,7 @@ void rlog_server_post(struct rlog_server *s, const struct peer *p, struct rlog_m
 	if (rlog_log_owes_meta(s->log))
 		return;
 	rlog_server_format_stamp(s, m);
-	if (m->type == RLOG_MSG_APPEND_RESULT && p->reads >= 2)
+	if (m->type == RLOG_MSG_APPEND_RESULT)
 		m->missing = rlog_server_missing(s);
 	m->stands_by = m->type == RLOG_MSG_APPEND_RESULT && s->members.stands_by;
 	m->zone = m->type == RLOG_MSG_APPEND_RESULT ? s->members.zone : 0;

@@ -44,8 +44,6 @@ static uint64_t lease_ms(const struct rlog_server *s)
 
 uint64_t rlog_server_synced_until(const struct rlog_server *s)
 {
-	if (rlog_server_needs(s) < RLOG_FORMAT_DELEGATIONS)
-		return NEVER;
 	return !rlog_server_failed(s) && s->delivery.index >= rlog_server_read_index(s)
 		       ? lease_ms(s)
 		       : 0;
@@ -93,8 +91,6 @@ void rlog_server_sync(struct rlog_server *s, struct rlog_sync *sync)
 	TAILQ_INSERT_TAIL(&s->sync.calls, sync, entry);
 	if (rlog_server_failed(s))
 		end(s, sync, -EIO);
-	else if (rlog_server_needs(s) < RLOG_FORMAT_DELEGATIONS)
-		end(s, sync, 0);
 }
 
 static void learn(struct rlog_server *s, uint64_t serial, uint64_t index)

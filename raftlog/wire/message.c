@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include "base/configuration.h"
 #include "base/cursor.h"
 #include "wire/message.h"
@@ -225,14 +226,6 @@ static void put_body(struct writer *w, const struct rlog_message *m)
 	}
 }
 
-static uint8_t version_of(const struct rlog_message *m)
-{
-	bool too_old = (m->type == RLOG_MSG_WELCOME && m->welcome.answer == RLOG_ANSWER_TOO_OLD) ||
-		       (m->type == RLOG_MSG_JOINED && m->joined.answer == RLOG_ANSWER_TOO_OLD);
-
-	return too_old ? RLOG_WIRE_VERSION_TOO_OLD : RLOG_WIRE_VERSION;
-}
-
 static unsigned payload_count(const struct rlog_message *m)
 {
 	if (m->type == RLOG_MSG_FORWARD)
@@ -296,11 +289,11 @@ struct rlog_frame *rlog_frame_new(const struct rlog_message *m)
 	w.at = f->head;
 	memcpy(w.at, frame_magic, sizeof frame_magic);
 	w.at += sizeof frame_magic;
-	put8(&w, version_of(m));
+	put8(&w, RLOG_WIRE_VERSION);
 	put8(&w, (uint8_t)m->type);
 	put16(&w, (uint16_t)m->reads);
 	put32(&w, (uint32_t)(f->bytes - RLOG_FRAME_HEADER));
-	put32(&w, m->needs > 1 ? m->needs : 0);
+	put32(&w, m->needs);
 	put64(&w, hash);
 	put64(&w, XXH3_64bits(f->head, 24));
 	return f;
@@ -326,16 +319,16 @@ int rlog_frame_header_read(const uint8_t header[RLOG_FRAME_HEADER], struct rlog_
 	take(&r, magic, sizeof magic);
 	version = get8(&r);
 	type = get8(&r);
-	out->reads = rlog_format_or_first(get16(&r));
+	out->reads = get16(&r);
 	out->body_bytes = get32(&r);
-	out->needs = rlog_format_or_first(get32(&r));
+	out->needs = get32(&r);
+	out->needs = MAX(out->needs, 1);
 	out->body_hash = get64(&r);
 	if (memcmp(magic, frame_magic, sizeof magic) != 0)
 		return -EPROTO;
 	if (get64(&r) != XXH3_64bits(header, 24))
 		return -EBADMSG;
-	if (version != RLOG_WIRE_VERSION && (version != RLOG_WIRE_VERSION_TOO_OLD ||
-					     (type != RLOG_MSG_WELCOME && type != RLOG_MSG_JOINED)))
+	if (version != RLOG_WIRE_VERSION)
 		return -EPROTO;
 	if (type < RLOG_MSG_HELLO || type > RLOG_MSG_LAST ||
 	    out->body_bytes > (type == RLOG_MSG_APPEND || type == RLOG_MSG_FORWARD ? RLOG_FRAME_MAX

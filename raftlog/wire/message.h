@@ -9,8 +9,8 @@
  *   | 4 bytes | u8   | u8   | u16      | bytes u32 | u32      | the body, u64 | 24 bytes before |
  *   +---------+------+------+----------+-----------+----------+---------------+-----------------+
  *
- * `reads` and `needs` are levels (format.h): what the sender reads, and what its log needs. Builds that know
- * no levels write 0 there, which is level 1, and do not look at them. A log that needs level 1 is 0, too.
+ * `reads` and `needs` are levels (format.h): what the sender reads, and what its log needs. A `needs` of 0 is
+ * level 1, at which a new node of the previous release begins.
  *
  * The bodies are described above the function that reads them, in message.c. Bytes from a peer are
  * never trusted: what does not check out is refused with -EBADMSG (damaged) or -EPROTO (does not
@@ -25,11 +25,7 @@
 #include "base/record.h"
 #include "token.h"
 
-/* Version history: 1, the first.
- *   2: only of an answer RLOG_ANSWER_TOO_OLD, so that builds that do not know it refuse the frame, and say
- *      that the other is of another version. */
 #define RLOG_WIRE_VERSION 1
-#define RLOG_WIRE_VERSION_TOO_OLD 2
 #define RLOG_FRAME_HEADER 32
 /* The largest body that is accepted: one entry of this size, about. Only APPEND and FORWARD carry entries; whatever
  * else there is fits into RLOG_FRAME_SMALL. */
@@ -54,8 +50,7 @@ enum rlog_message_type {
 	RLOG_MSG_JOINED, /* the answer to it */
 	/* first on a connection that is the owner's from the answer, WELCOME, on; says what HELLO does */
 	RLOG_MSG_STREAM,
-	RLOG_MSG_NOTE, /* from owner to owner; from level RLOG_FORMAT_NOTES on */
-	/* from level RLOG_FORMAT_DELEGATIONS on */
+	RLOG_MSG_NOTE, /* from owner to owner */
 	RLOG_MSG_FORWARD,
 	RLOG_MSG_FORWARD_RESULT,
 	RLOG_MSG_SYNC,
@@ -80,8 +75,7 @@ enum rlog_answer {
 	RLOG_ANSWER_FULL,	   /* RLOG_MEMBERS_MAX members */
 	RLOG_ANSWER_NO_MEMBER,	   /* the dialler is none */
 	RLOG_ANSWER_TOO_OLD,	   /* the dialler reads less than what the log needs */
-	/* The dialler has none, or none that is good. If a member has used it, `address` is that member's; builds before
-	 * that neither say nor read it. */
+	/* The dialler has none, or none that is good. If a member has used it, `address` is that member's. */
 	RLOG_ANSWER_NO_TOKEN,
 };
 
@@ -134,12 +128,10 @@ struct rlog_tag rlog_tag_read(const uint8_t bytes[RLOG_TAG_BYTES]);
 
 struct rlog_message {
 	enum rlog_message_type type;
-	unsigned reads, needs; /* levels, of the sender; 0 is 1 */
-	/* APPEND_RESULT, from level 2 on: the first entry that the files of the sender's owner lack; 0: it does not
-	 * say. */
+	unsigned reads, needs; /* levels, of the sender */
+	/* APPEND_RESULT: the first entry that the files of the sender's owner lack; 0: it does not say. */
 	uint64_t missing;
-	/* APPEND_RESULT: the sender wants no vote; where it stands (0: it does not say). Builds before that neither say nor
-	 * read these. */
+	/* APPEND_RESULT: the sender wants no vote; where it stands (0: it does not say). */
 	bool stands_by;
 	uint16_t zone;
 	union {
@@ -155,7 +147,7 @@ struct rlog_message {
 			uint64_t cluster_id; /* 0: not known yet */
 			uint64_t id;
 			char address[RLOG_ADDRESS_MAX];
-			/* Only a node that was given one says it: builds before that refuse it. */
+			/* Only a node that was given one sends it. */
 			struct rlog_token token;
 		} join;
 		struct {
@@ -169,7 +161,7 @@ struct rlog_message {
 			 * buffer belong to the message. */
 			struct rlog_record *records;
 			unsigned count;
-			/* The hash of the payload at prev_index; 0: not given, as by releases that ignore it. */
+			/* The hash of the payload at prev_index; 0: not given. */
 			uint32_t prev_hash;
 		} append;
 		struct raft_append_entries_result append_result;
@@ -208,7 +200,7 @@ void rlog_frame_free(struct rlog_frame *f);
 
 struct rlog_frame_header {
 	enum rlog_message_type type;
-	unsigned reads, needs; /* 1 or more */
+	unsigned reads, needs;
 	uint32_t body_bytes;
 	uint64_t body_hash;
 };

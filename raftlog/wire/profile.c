@@ -1,5 +1,4 @@
-/* A profile is the body of a NOTE. Release 0.1.0 refuses a longer greeting and an unknown message type, but it passes
- * a NOTE to its owner, which ignores one that begins with four zero bytes.
+/* A profile is the body of a NOTE. No note of an owner begins with four zero bytes.
  *
  *   +-----+-------+------------+-------------+---------------------------+
  *   | 0   | flags | hold level | hold serial | version, zero-terminated  |      little-endian
@@ -26,7 +25,7 @@ enum {
 	CONTRADICTED = 32,
 };
 
-static_assert(FIXED_BYTES + RLOG_VERSION_SIZE <= RLOG_NOTE_SHORT, "a profile fits into a note");
+static_assert(FIXED_BYTES + RLOG_VERSION_SIZE <= RLOG_NOTE_MAX, "a profile fits into a note");
 
 void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_note *out)
 {

@@ -6,6 +6,7 @@
 #include <raft.h>
 
 #include "log/log.h"
+#include "log/meta.h"
 
 char last_line[512], last_warning[512];
 
@@ -130,4 +131,19 @@ int take_snapshot(struct memdisk *m, struct rlog_log *l, uint64_t index, uint64_
 		assert_int_equal(rlog_log_set_snapshot(l, image), 0);
 	rlog_buf_unref(image);
 	return rv;
+}
+
+void set_log_level(struct memdisk *m, unsigned level)
+{
+	struct rlog_disk *d = memdisk_disk(m);
+	char errmsg[RLOG_ERRMSG_SIZE];
+	struct rlog_meta meta;
+	int bad_slots;
+	const int handle = rlog_meta_open(d, &meta, &bad_slots, errmsg);
+
+	assert_true(handle >= 0);
+	meta.format = level;
+	for (unsigned slot = 0; slot < 2; slot++)
+		assert_int_equal(rlog_meta_store(d, handle, &meta), 0);
+	d->close(d, handle);
 }

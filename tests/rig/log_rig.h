@@ -41,5 +41,7 @@ struct rlog_buf *snapshot_image(struct rlog_snapshot s, const struct rlog_buf *c
 struct rlog_buf *own_image(uint64_t index, uint64_t term);
 /* Stores it and makes it the log's. 0, or -errno of the disk. */
 int take_snapshot(struct memdisk *m, struct rlog_log *l, uint64_t index, uint64_t term);
+/* Gives the closed log any format level, as an earlier release has left it. */
+void set_log_level(struct memdisk *m, unsigned level);
 
 #endif

@@ -261,6 +261,7 @@ void send_entries(struct rig *r, uint64_t leader_term, uint64_t prev, uint64_t p
 {
 	struct rlog_message m = {.type = RLOG_MSG_APPEND, .reads = RLOG_FORMAT_LEVEL};
 
+	m.needs = RLOG_FORMAT_OLDEST;
 	m.append.term = leader_term;
 	m.append.prev_index = prev;
 	m.append.prev_term = prev_term;

@@ -12,6 +12,7 @@ sim_sources = files(
   'simforward.c',
   'simnet.c',
   'simowner.c',
+  'simpace.c',
 )
 
 # Whole replicas with applications, in build/tests/sim/dqlitefs-world. `scripts/simulate` runs it.

@@ -11,7 +11,8 @@
  * shortened, and whoever is left behind fetches the state of another (simowner.c). In most runs nodes are of
  * different versions, up and down with their restarts (simformat.c). In others every node forwards its
  * submissions to the leader (simforward.c). A third of the higher seeds (seeds.h) have a tiebreaker, which must
- * not stay the leader. Then everything heals, and the cluster must converge and accept writes.
+ * not stay the leader, and a third have slow machines (simpace.c). Then everything heals, and the cluster must
+ * converge and accept writes.
  *
  * Checked all along (simcheck.h holds the history): at most one leader per term; every node applies
  * a prefix of one common sequence; nothing is applied before this node's disk has it; nothing is
@@ -37,6 +38,7 @@
 #include "sim.h"
 #include "simformat.h"
 #include "simforward.h"
+#include "simpace.h"
 
 #define TROUBLE_MS 20000
 #define HEAL_MS 30000
@@ -80,13 +82,11 @@ static int64_t io_room(void *ctx, uint64_t id, const char *address)
 static void io_send(void *ctx, uint64_t id, const char *address, const struct rlog_message *m)
 {
 	struct node *n = ctx;
-	struct rlog_message own = *m;
 	struct rlog_frame *f;
 	uint8_t *bytes, *at;
 
 	(void)address;
-	simformat_send(n, &own);
-	f = rlog_frame_new(&own);
+	f = rlog_frame_new(m);
 	assert(f != NULL);
 	at = bytes = malloc(f->bytes);
 	for (unsigned i = 0; i < f->iov_count; i++) {
@@ -105,13 +105,20 @@ static bool io_connected(void *ctx, uint64_t id)
 	return simnet_room(n->sim->net, n->number, (unsigned)id - 1) >= 0;
 }
 
+static uint32_t io_packets(void *ctx, uint64_t id, uint32_t *retransmitted)
+{
+	const struct node *n = ctx;
+
+	return simnet_packets(n->sim->net, n->number, (unsigned)id - 1, retransmitted);
+}
+
 static void await_disk(struct node *n)
 {
 	struct sim_random *r = &n->sim->random;
 
 	assert(!n->writing);
 	n->writing = true;
-	n->write_round = n->sim->round + 1 + sim_below(r, 6);
+	n->write_round = n->sim->round + 1 + sim_below(r, 6) + n->slow_disk_ms * ROUNDS_PER_MS;
 	if (sim_chance(r, 1) && !n->sim->steady)
 		n->write_round += sim_below(r, 3000);
 }
@@ -145,6 +152,7 @@ static void disk_round(struct node *n)
 	if (!ends)
 		return;
 	n->writing = false;
+	n->sim->counts->outrun += n->server->disk.is_outrun;
 	if (n->extending)
 		rlog_server_extended(n->server);
 	else
@@ -316,6 +324,7 @@ static void on_log(void *ctx, char level, const char *line)
 	const struct node *n = ctx;
 
 	(void)level;
+	simpace_logged(n->sim, line);
 	sim_say(n->sim, n, line);
 }
 
@@ -410,6 +419,7 @@ static void node_open(struct node *n)
 					   .segment_bytes = sim->segment_bytes,
 					   .cache_bytes = 64 << 10,
 					   .format_reads = n->reads,
+					   .is_for_node = true,
 					   .log = on_log,
 					   .ctx = n};
 	struct rlog_server_config config = {
@@ -431,6 +441,7 @@ static void node_open(struct node *n)
 	int rv;
 
 	config.cb.missing = on_missing;
+	config.io.packets = io_packets;
 	n->missing = n->again_ms = 0;
 	n->caught_up = false;
 	rv = rlog_log_open(&n->log, memdisk_disk(n->disk), &options, errmsg);
@@ -502,7 +513,6 @@ static void node_receive(struct node *n)
 	    rlog_message_read(&h, bytes + RLOG_FRAME_HEADER, &m) != 0) {
 		simcheck_fail(n->sim->check, "a message of node %u does not decode", from + 1);
 	} else {
-		simformat_receive(n, &m);
 		rlog_server_receive(n->server, from + 1, n->sim->nodes[from].address, &m);
 	}
 	free(bytes);
@@ -556,8 +566,7 @@ static struct node *any_leader(struct sim *sim)
 	return NULL;
 }
 
-/* False: there is nothing to be submitted. */
-static bool submit(struct sim *sim, struct node *n)
+bool sim_submit(struct sim *sim, struct node *n)
 {
 	struct submission *s = calloc(1, sizeof *s);
 
@@ -586,7 +595,7 @@ static void submit_some(struct sim *sim)
 		return;
 	for (unsigned left = 1 + (unsigned)sim_below(&sim->random, 4); left > 0; left--) {
 		/* Between two entries of one transaction much may happen. */
-		if (!submit(sim, n) || (owner_has_more(n) && sim_chance(&sim->random, 20)))
+		if (!sim_submit(sim, n) || (owner_has_more(n) && sim_chance(&sim->random, 20)))
 			break;
 	}
 }
@@ -713,7 +722,7 @@ static void make_trouble(struct sim *sim)
 
 /* ---- a run -------------------------------------------------------------------------------- */
 
-static void round_of_all(struct sim *sim)
+void sim_round(struct sim *sim)
 {
 	unsigned begin = (unsigned)sim_below(&sim->random, sim->count);
 
@@ -735,6 +744,7 @@ static void heal(struct sim *sim)
 {
 	simnet_split(sim->net, 0, false);
 	simnet_slow(sim->net, 4);
+	simpace_heal(sim);
 	sim->quiet_time = true;
 	for (unsigned i = 0; i < sim->count; i++) {
 		struct node *n = &sim->nodes[i];
@@ -818,7 +828,7 @@ static void check_told_wrongly(struct sim *sim)
 	for (unsigned i = 0; i < 1000 * ROUNDS_PER_MS; i++) {
 		if (i % (100 * ROUNDS_PER_MS) == 0)
 			rlog_server_gone(n->server, leader->number + 1);
-		round_of_all(sim);
+		sim_round(sim);
 	}
 	if (!rlog_server_leads(leader->server) || leader->server->raft.current_term != term)
 		simcheck_fail(sim->check,
@@ -841,12 +851,12 @@ static void check_forwarding_outlives(struct sim *sim)
 		struct node *n = &sim->nodes[sim_below(r, sim->count)];
 
 		if (i < 1000 * ROUNDS_PER_MS && sim->open < SUBMISSIONS_OPEN && sim_chance(r, 5))
-			submit(sim, n);
+			sim_submit(sim, n);
 		if (i == 200 * ROUNDS_PER_MS && any_leader(sim) != NULL)
 			rlog_server_transfer(any_leader(sim)->server, 0, 1000);
 		if (i == 700 * ROUNDS_PER_MS && any_leader(sim) != NULL)
 			simnet_break(sim->net, n->number, any_leader(sim)->number);
-		round_of_all(sim);
+		sim_round(sim);
 	}
 	if (sim->ended != ended)
 		simcheck_fail(sim->check, "%llu submissions or syncs fail in a healthy cluster",
@@ -865,7 +875,7 @@ static void check_tiebreaker_yields(struct sim *sim)
 	simnet_slow(sim->net, 1);
 	rlog_server_transfer(leader->server, TIEBREAKER + 1, 1000);
 	for (unsigned i = 0; i < 2 * TENURE_MS * ROUNDS_PER_MS; i++) {
-		round_of_all(sim);
+		sim_round(sim);
 		led_rounds += n->leads;
 	}
 	if (led_rounds > TENURE_MS * ROUNDS_PER_MS)
@@ -884,7 +894,7 @@ static void finish(struct sim *sim)
 	while (!converged(sim) && sim->now < until && simcheck_failure(sim->check) == NULL) {
 		if (sim->round % (50 * ROUNDS_PER_MS) == 0)
 			grow_cluster(sim);
-		round_of_all(sim);
+		sim_round(sim);
 	}
 	if (simcheck_failure(sim->check) != NULL)
 		return;
@@ -917,6 +927,7 @@ static void finish(struct sim *sim)
 	check_forwarding_outlives(sim);
 	if (sim->nodes[TIEBREAKER].is_tiebreaker)
 		check_tiebreaker_yields(sim);
+	simpace_check(sim);
 	number = simcheck_last(sim->check);
 	for (unsigned i = 0; i < 5000 * ROUNDS_PER_MS; i++) {
 		leader = any_leader(sim);
@@ -926,8 +937,8 @@ static void finish(struct sim *sim)
 			return;
 		}
 		if (sim->open == 0 && leader != NULL && simcheck_last(sim->check) == number)
-			submit(sim, leader);
-		round_of_all(sim);
+			sim_submit(sim, leader);
+		sim_round(sim);
 	}
 	if (simcheck_last(sim->check) == number)
 		simcheck_fail(sim->check, "the healed cluster takes no writes");
@@ -941,6 +952,7 @@ static bool run(uint64_t seed, unsigned count, bool verbose, struct sim_counts *
 			  .count = count,
 			  .verbose = verbose,
 			  .random = {seed},
+			  .pace_random = {~seed},
 			  .counts = all};
 	uint64_t counts[4];
 	const char *failure;
@@ -971,9 +983,10 @@ static bool run(uint64_t seed, unsigned count, bool verbose, struct sim_counts *
 			submit_some(&sim);
 		if (sim_below(&sim.random, 400 * ROUNDS_PER_MS) == 0)
 			make_trouble(&sim);
+		simpace_trouble(&sim);
 		if (sim.round % (50 * ROUNDS_PER_MS) == 0)
 			grow_cluster(&sim);
-		round_of_all(&sim);
+		sim_round(&sim);
 	}
 	if (simcheck_failure(sim.check) == NULL)
 		finish(&sim);
@@ -1074,6 +1087,9 @@ int main(int argc, char **argv)
 	       (unsigned long long)all.yielded, (unsigned long long)all.removed,
 	       (unsigned long long)all.replaced_voters);
 	printf("terms_led_by_a_tiebreaker=%llu\n", (unsigned long long)all.tiebreaker_terms);
+	printf("disks_outrun=%llu handovers_for: slow_disk=%llu slow_links=%llu lost_packets=%llu\n",
+	       (unsigned long long)all.outrun, (unsigned long long)all.slow_disks,
+	       (unsigned long long)all.slow_links, (unsigned long long)all.lossy_links);
 	printf("entries_of_newer_levels=%llu refused_for_their_level: entries=%llu starts=%llu joins=%llu\n",
 	       (unsigned long long)all.newer_entries, (unsigned long long)all.refused_entries,
 	       (unsigned long long)all.refused_starts, (unsigned long long)all.refused_joins);
@@ -1089,7 +1105,8 @@ int main(int argc, char **argv)
 	     all.yielded == 0 || all.newer_entries == 0 || all.refused_entries == 0 ||
 	     all.refused_starts == 0 || all.refused_joins == 0 || all.removed == 0 ||
 	     all.replaced_voters == 0 || all.forwarded == 0 || all.outlived == 0 ||
-	     all.delivered_first == 0 || all.syncs == 0)) {
+	     all.delivered_first == 0 || all.syncs == 0 || all.outrun == 0 ||
+	     (first >= SIM_FIRST_SLOW_MACHINE_SEED && all.slow_disks == 0))) {
 		printf("FAILED: something of this never happened, and so was not tested\n");
 		failed++;
 	}

@@ -68,7 +68,6 @@ struct node {
 	bool is_tiebreaker;
 	bool stands_by; /* it wants no vote */
 	uint16_t zone;	/* 0: it does not say */
-	bool former;	/* its version knows no levels, neither its own nor those of others */
 	unsigned reads, needs;	     /* levels: of its version; the last that its log has stored */
 	bool greeted[SIM_NODES_MAX]; /* and been greeted by */
 	uint64_t missing;	     /* the first entry that its files lack; 0: none */
@@ -76,6 +75,7 @@ struct node {
 	uint64_t led_term;	     /* the last that it led */
 	bool leads;
 	bool refuses_forwarded;
+	unsigned slow_disk_ms; /* added to each write: simpace.c */
 	uint64_t newest_submission; /* of its own that any node has applied */
 	uint64_t gone_round[SIM_NODES_MAX]; /* when it is told that a node has gone; 0: it is not */
 };
@@ -94,17 +94,20 @@ struct sim_counts {
 	uint64_t yielded;     /* by leaders that could not serve */
 	uint64_t removed;     /* members, which joined again */
 	uint64_t replaced_voters; /* who were silent, by one that stood by */
-	/* of levels above the first, that were applied; and what was refused for its level */
+	/* of levels above the oldest, that were applied; and what was refused for its level */
 	uint64_t newer_entries, refused_entries, refused_starts, refused_joins;
 	/* entries that were forwarded; committed in a later term; delivered by a follower first; refused by a leader that
 	 * wants none */
 	uint64_t forwarded, outlived, delivered_first, unwanted;
 	uint64_t syncs;
 	uint64_t tiebreaker_terms; /* that one has led */
+	uint64_t outrun;	   /* writes of a leader that took too long, while a majority had the entries */
+	uint64_t slow_disks, slow_links, lossy_links; /* for which a leader has handed over */
 };
 
 struct sim {
 	struct sim_random random;
+	struct sim_random pace_random; /* simpace.c */
 	struct simcheck *check;
 	struct simnet *net;
 	struct node nodes[SIM_NODES_MAX];
@@ -114,7 +117,7 @@ struct sim {
 	bool verbose, quiet_time;
 	bool steady; /* no write is slow any more */
 	bool mixed;	 /* nodes read different levels */
-	bool forwards;	 /* all read RLOG_FORMAT_DELEGATIONS instead: simforward.c */
+	bool forwards;	 /* nodes forward their submissions instead: simforward.c */
 	unsigned voters; /* how many the cluster wants when it begins; 0: all */
 	unsigned replace_after_ms;
 	uint8_t *levels; /* of submissions, by their number */
@@ -129,6 +132,10 @@ struct sim {
 };
 
 void sim_trace(struct sim *sim, uint64_t what, uint64_t a, uint64_t b);
+/* One round of all nodes. */
+void sim_round(struct sim *sim);
+/* Submits an entry to `n`. False: there is nothing to be submitted. */
+bool sim_submit(struct sim *sim, struct node *n);
 void sim_say(const struct sim *sim, const struct node *n, const char *what);
 
 /* The node has opened its log: takes up the snapshot's state. */

@@ -1,7 +1,7 @@
 /* See simformat.h. In most runs nodes differ; a node that starts may be of an older or a newer version than it
- * was, and some are of a version that knows no levels. Checked: no node stores or applies an entry that it does
- * not read, or that its log does not say it needs; a log that needs more than a node reads is not opened, and
- * any other is. */
+ * was. In half of these runs leaders raise the log by themselves; in the others only an entry does. Checked: no
+ * node stores or applies an entry that it does not read, or that its log does not say it needs; a log that needs
+ * more than a node reads is not opened, and any other is. */
 #include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
@@ -10,7 +10,7 @@
 
 static unsigned any_level(struct sim *sim)
 {
-	return 1 + (unsigned)sim_below(&sim->random, SIM_LEVELS);
+	return RLOG_FORMAT_OLDEST + (unsigned)sim_below(&sim->random, SIM_LEVELS);
 }
 
 void simformat_start(struct node *n)
@@ -18,26 +18,11 @@ void simformat_start(struct node *n)
 	struct sim *sim = n->sim;
 
 	if (n->reads == 0)
-		n->reads = sim->mixed ? any_level(sim) : sim->forwards ? RLOG_FORMAT_DELEGATIONS : 1;
+		n->reads = sim->mixed ? any_level(sim) : RLOG_FORMAT_OLDEST;
 	else if (sim->mixed && !sim->quiet_time && sim_chance(&sim->random, 30))
 		n->reads = any_level(sim);
-	n->former = n->reads == 1 && sim->mixed && sim_chance(&sim->random, 50);
-}
-
-void simformat_send(const struct node *n, struct rlog_message *m)
-{
-	if (n->former)
-		m->reads = m->needs = 0;
-}
-
-void simformat_receive(const struct node *n, struct rlog_message *m)
-{
-	if (m->missing != 0 && n->reads < 2)
-		simcheck_fail(n->sim->check,
-			      "node %u gets a message of a level that it does not read",
-			      n->number + 1);
-	if (n->former)
-		m->reads = m->needs = 1;
+	if (n->reads == RLOG_FORMAT_OLDEST && sim->mixed)
+		sim_random(&sim->random); /* named seeds depend on this draw: seeds.h */
 }
 
 bool simformat_started(struct node *n, int result)
@@ -47,13 +32,15 @@ bool simformat_started(struct node *n, int result)
 	if (result == 0 && n->reads < n->needs)
 		simcheck_fail(check, "node %u reads level %u and opens a log that needs %u",
 			      n->number + 1, n->reads, n->needs);
+	if (result == 0 && n->sim->seed % 4 >= 2)
+		rlog_server_limit_format(n->server, n->reads);
 	if (result != -ENOTSUP)
 		return false;
-	if (n->reads == SIM_LEVELS)
+	if (n->reads == SIM_NEWEST_LEVEL)
 		simcheck_fail(check, "node %u reads everything and does not open its log",
 			      n->number + 1);
 	n->sim->counts->refused_starts++;
-	n->reads = SIM_LEVELS;
+	n->reads = SIM_NEWEST_LEVEL;
 	return true;
 }
 
@@ -105,9 +92,8 @@ bool simformat_joins(struct node *n, const struct node *leader)
 	if (n->reads >= rlog_server_needs(leader->server))
 		return true;
 	n->sim->counts->refused_joins++;
-	n->former = false; /* an upgraded node says what it reads */
 	if (n->sim->quiet_time)
-		n->reads = SIM_LEVELS;
+		n->reads = SIM_NEWEST_LEVEL;
 	else if (n->server == NULL) /* a node that runs cannot become older */
 		n->reads = any_level(n->sim);
 	return false;
@@ -120,8 +106,8 @@ unsigned simformat_submit(struct node *n, uint64_t submission)
 
 	if (!sim->mixed)
 		level = sim->forwards && !sim->quiet_time && sim_chance(&sim->random, 1)
-				? RLOG_FORMAT_DELEGATIONS + 1
-				: 1;
+				? RLOG_FORMAT_OLDEST + 1
+				: RLOG_FORMAT_OLDEST;
 	else if (level > rlog_server_format(n->server) && sim_chance(&sim->random, 90))
 		level = rlog_server_format(n->server);
 	if (submission >= sim->level_room) {
@@ -138,8 +124,8 @@ void simformat_refused(struct sim *sim, uint64_t submission, int error)
 	if (error != -ENOTSUP)
 		return;
 	sim->counts->refused_entries++;
-	if (sim->levels[submission] == 1)
-		simcheck_fail(sim->check, "submission %llu of level 1 was refused for its level",
+	if (sim->levels[submission] == RLOG_FORMAT_OLDEST)
+		simcheck_fail(sim->check, "submission %llu was refused for the oldest level",
 			      (unsigned long long)submission);
 }
 
@@ -147,7 +133,7 @@ void simformat_applied(struct node *n, uint64_t submission)
 {
 	const unsigned level = n->sim->levels[submission];
 
-	n->sim->counts->newer_entries += level > 1;
+	n->sim->counts->newer_entries += level > RLOG_FORMAT_OLDEST;
 	note_stored_level(n);
 	if (level > n->reads || level > rlog_log_format(n->log))
 		simcheck_fail(n->sim->check,
@@ -167,7 +153,7 @@ bool simformat_fetches(struct node *n, const struct node *from)
 void simformat_heal(struct node *n)
 {
 	if (n->sim->mixed)
-		n->reads = SIM_LEVELS;
+		n->reads = SIM_NEWEST_LEVEL;
 }
 
 void simformat_free(struct sim *sim)

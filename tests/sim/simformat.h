@@ -5,7 +5,9 @@
 
 #include "sim.h"
 
-#define SIM_LEVELS 3 /* that there are */
+/* The simulator has two levels above the oldest, whether the product has them or not. */
+#define SIM_LEVELS 3
+#define SIM_NEWEST_LEVEL (RLOG_FORMAT_OLDEST + SIM_LEVELS - 1)
 
 /* What a node that is about to start reads. */
 void simformat_start(struct node *n);
@@ -14,9 +16,6 @@ bool simformat_started(struct node *n, int result);
 void simformat_stop(struct node *n); /* while it has its log */
 /* It makes, and gets, new connections. */
 void simformat_disconnect(struct node *n);
-/* A message as the version of the node sends it, and as it reads it. */
-void simformat_send(const struct node *n, struct rlog_message *m);
-void simformat_receive(const struct node *n, struct rlog_message *m);
 /* Greetings on connections that are new. */
 void simformat_round(struct sim *sim);
 /* May it join, as far as the leader knows? */

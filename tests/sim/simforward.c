@@ -26,10 +26,8 @@ struct call {
 
 void simforward_start(struct node *n)
 {
-	if (!n->sim->forwards)
-		return;
-	rlog_server_limit_format(n->server, RLOG_FORMAT_DELEGATIONS);
-	rlog_server_forward(n->server, !n->refuses_forwarded);
+	if (n->sim->forwards)
+		rlog_server_forward(n->server, !n->refuses_forwarded);
 }
 
 void simforward_submit(struct node *n, uint64_t number, struct rlog_request *req)
@@ -88,8 +86,7 @@ static void synced(struct rlog_sync *sync, int result)
 	struct call *call = (struct call *)sync;
 	const struct node *n = call->node;
 
-	if (result == 0 && rlog_server_needs(n->server) >= RLOG_FORMAT_DELEGATIONS &&
-	    n->server->raft.current_term >= call->applied.term) {
+	if (result == 0 && n->server->raft.current_term >= call->applied.term) {
 		n->sim->counts->syncs++;
 		if (n->server->delivery.index < call->applied.index)
 			simcheck_fail(n->sim->check,

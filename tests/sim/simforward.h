@@ -1,4 +1,4 @@
-/* Forwarding and the read index, in the runs whose nodes all read RLOG_FORMAT_DELEGATIONS. */
+/* Forwarding and the read index, in the runs whose nodes all read the same level. */
 #ifndef SIMFORWARD_H
 #define SIMFORWARD_H
 

@@ -5,6 +5,7 @@
 #include "simnet.h"
 
 #define ROOM (1 << 20)
+#define RETRANSMISSION_ROUNDS 820 /* a little over the 200 ms of Linux */
 
 struct packet {
 	struct packet *next;
@@ -18,6 +19,7 @@ struct connection {
 	uint64_t up_round; /* when it comes back */
 	uint64_t last_round;
 	size_t queued;
+	uint32_t packets, retransmitted;
 	struct packet *head, **tail;
 };
 
@@ -26,6 +28,7 @@ struct simnet {
 	unsigned count, side, max_delay;
 	bool one_way;
 	bool down[SIM_NODES_MAX];
+	unsigned extra_rounds[SIM_NODES_MAX], loss_percent[SIM_NODES_MAX];
 	uint64_t round;
 	struct connection connections[SIM_NODES_MAX][SIM_NODES_MAX];
 };
@@ -73,7 +76,7 @@ static void lose(struct connection *c)
 		c->head = next;
 	}
 	c->tail = &c->head;
-	c->queued = 0;
+	c->queued = c->packets = c->retransmitted = 0;
 	c->up = false;
 }
 
@@ -135,6 +138,7 @@ int64_t simnet_room(struct simnet *net, unsigned from, unsigned to)
 void simnet_send(struct simnet *net, unsigned from, unsigned to, const void *bytes, size_t len)
 {
 	struct connection *c = &net->connections[from][to];
+	const unsigned loss_percent = net->loss_percent[from] + net->loss_percent[to];
 	struct packet *p;
 
 	if (!c->up)
@@ -147,6 +151,12 @@ void simnet_send(struct simnet *net, unsigned from, unsigned to, const void *byt
 	p->round = net->round + 1 + sim_below(net->random, net->max_delay);
 	if (net->max_delay > 1 && sim_below(net->random, 500) == 0)
 		p->round += sim_below(net->random, 2000); /* a stall */
+	p->round += net->extra_rounds[from] + net->extra_rounds[to];
+	c->packets++;
+	if (loss_percent > 0 && sim_chance(net->random, loss_percent)) {
+		p->round += RETRANSMISSION_ROUNDS;
+		c->retransmitted++;
+	}
 	if (p->round < c->last_round)
 		p->round = c->last_round;
 	c->last_round = p->round;
@@ -198,4 +208,17 @@ void simnet_split(struct simnet *net, unsigned side, bool one_way)
 void simnet_slow(struct simnet *net, unsigned max_delay)
 {
 	net->max_delay = max_delay;
+}
+
+void simnet_impair(struct simnet *net, unsigned node, unsigned rounds, unsigned loss_percent)
+{
+	net->extra_rounds[node] = rounds;
+	net->loss_percent[node] = loss_percent;
+}
+
+uint32_t simnet_packets(const struct simnet *net, unsigned from, unsigned to,
+			uint32_t *retransmitted)
+{
+	*retransmitted = net->connections[from][to].retransmitted;
+	return net->connections[from][to].packets;
 }

@@ -37,5 +37,10 @@ void simnet_node_down(struct simnet *net, unsigned node, bool down);
 void simnet_split(struct simnet *net, unsigned side, bool one_way);
 /* Rounds that a message takes, at most; 1: and none is ever stalled. */
 void simnet_slow(struct simnet *net, unsigned max_delay);
+/* Every message to or from `node` takes `rounds` more, and `loss_percent` of them wait for a retransmission. */
+void simnet_impair(struct simnet *net, unsigned node, unsigned rounds, unsigned loss_percent);
+/* The messages sent on a connection, and how many of them were retransmitted. */
+uint32_t simnet_packets(const struct simnet *net, unsigned from, unsigned to,
+			uint32_t *retransmitted);
 
 #endif

@@ -32,7 +32,7 @@ static void answer_pre_vote(struct rig *r, bool granted)
 /* Does it say that it would vote for node 3? */
 static bool would_vote(struct rig *r)
 {
-	struct rlog_message m = {.type = RLOG_MSG_VOTE};
+	struct rlog_message m = {.type = RLOG_MSG_VOTE, .needs = RLOG_FORMAT_OLDEST};
 
 	m.vote = (struct raft_request_vote){.version = 2,
 					    .term = TERM + 1,
@@ -187,7 +187,7 @@ static void leader_that_speaks_again_is_followed_again(void **state)
 static void follower_that_still_writes_asks_when_that_has_ended(void **state)
 {
 	struct rig *r = *state;
-	struct rlog_message m = {.type = RLOG_MSG_APPEND};
+	struct rlog_message m = {.type = RLOG_MSG_APPEND, .needs = RLOG_FORMAT_OLDEST};
 
 	m.append.term = TERM;
 	m.append.prev_index = 4;
@@ -380,6 +380,7 @@ static void tiebreaker_is_ready_for_a_patient_server_and_stands_in_for_its_short
 	raft_set_election_timeout(&r->server->raft, 2500);
 	for (int round = 0; round < 20; round++) {
 		struct rlog_message m = {.type = RLOG_MSG_VOTE,
+					 .needs = RLOG_FORMAT_OLDEST,
 					 .vote = {.version = 2,
 						  .term = TERM + 1,
 						  .candidate_id = THIRD,

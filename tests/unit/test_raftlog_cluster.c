@@ -941,7 +941,7 @@ static void entry_of_a_level_waits_until_all_members_read_it(void **state)
 	assert_int_equal(submit_of(leader, NEWER, &error), RLOG_REFUSED);
 	assert_int_equal(error, -ENOTSUP);
 	assert_int_equal(submit_of(leader, 1, &error), RLOG_COMMITTED);
-	assert_int_equal(rlog_format_needed(leader->log), 1);
+	assert_int_equal(rlog_format_needed(leader->log), RLOG_FORMAT_OLDEST);
 
 	/* the last one is upgraded, and everybody may go back until the level is used */
 	restart(&nodes[2], NEWER);
@@ -987,7 +987,7 @@ static void member_that_returns_too_old_is_refused_until_it_is_upgraded(void **s
 	assert_int_equal(rlog_dial(late->log, 1, leader->address, 5000, errmsg), -ENOTSUP);
 	assert_non_null(strstr(errmsg, "upgrade this node"));
 	assert_false(has_applied(late, &one_entry));
-	assert_int_equal(rlog_format_needed(late->log), 1);
+	assert_int_equal(rlog_format_needed(late->log), RLOG_FORMAT_OLDEST);
 
 	restart(late, NEWER);
 	assert_true(wait_until(has_applied, late, &one_entry));

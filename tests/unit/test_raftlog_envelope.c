@@ -150,20 +150,18 @@ static bool compresses(enum rlog_compression mode, const struct rlog_conn *c)
 
 static void mode_and_peer_decide_whether_to_compress(void **state)
 {
-	const struct rlog_conn remote = {.reads = RLOG_FORMAT_COMPRESSION};
-	const struct rlog_conn local = {.reads = RLOG_FORMAT_COMPRESSION, .here = true};
-	const struct rlog_conn older = {.reads = RLOG_FORMAT_COMPRESSION - 1};
+	const struct rlog_conn remote = {};
+	const struct rlog_conn local = {.here = true};
 
 	assert_true(compresses(RLOG_COMPRESS_AUTO, &remote));
 	assert_false(compresses(RLOG_COMPRESS_AUTO, &local));
 	assert_true(compresses(RLOG_COMPRESS_ON, &local));
-	assert_false(compresses(RLOG_COMPRESS_ON, &older));
 	assert_false(compresses(RLOG_COMPRESS_OFF, &remote));
 }
 
 static void receivers_of_the_same_frame_share_its_envelope(void **state)
 {
-	const struct rlog_conn c = {.reads = RLOG_FORMAT_COMPRESSION};
+	const struct rlog_conn c = {};
 	struct rlog_compressor z = {.mode = RLOG_COMPRESS_ON};
 	struct rlog_buf *buf = payload(4096, TEXT);
 

@@ -31,6 +31,7 @@ static struct rlog_buf *entry(void)
 static void receive(struct rig *r, uint64_t from, struct rlog_message m)
 {
 	m.reads = RLOG_FORMAT_LEVEL;
+	m.needs = RLOG_FORMAT_OLDEST;
 	rlog_server_receive(r->server, from, from == OTHER ? "node2:1" : "node3:1", &m);
 	turns(r);
 }
@@ -52,7 +53,6 @@ static int set_up_follower(void **state)
 	struct rig *r = rig_new();
 
 	send_entries(r, TERM, 1, 1, TERM, LAST - 1, LAST);
-	assert_true(rlog_server_format_raise(r->server, RLOG_FORMAT_DELEGATIONS));
 	rlog_server_forward(r->server, true);
 	r->applied_count = 0;
 	*state = r;
@@ -299,7 +299,7 @@ static void owner_defers_admits_and_refuses_entries(void **state)
 static void receive_tagged(struct rig *r, uint64_t origin, uint64_t stream)
 {
 	const uint64_t last = rlog_log_last(r->log);
-	struct rlog_message m = {RLOG_MSG_APPEND, .reads = RLOG_FORMAT_LEVEL,
+	struct rlog_message m = {RLOG_MSG_APPEND, .needs = RLOG_FORMAT_OLDEST,
 				 .append = {TERM, last, TERM, last + 2, NULL, 2}};
 	struct rlog_record *records = calloc(2, sizeof *records);
 

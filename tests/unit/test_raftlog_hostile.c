@@ -14,7 +14,7 @@ static const uint64_t terms[] = {UINT64_MAX, UINT64_MAX - 1, (uint64_t)1 << 63, 
 static void send_all(struct rig *r, uint64_t term)
 {
 	for (enum rlog_message_type type = RLOG_MSG_APPEND; type <= RLOG_MSG_NEEDS_STATE; type++) {
-		struct rlog_message m = {.type = type, .reads = RLOG_FORMAT_LEVEL};
+		struct rlog_message m = {.type = type, .needs = RLOG_FORMAT_OLDEST};
 
 		if (type == RLOG_MSG_APPEND)
 			m.append.term = term;
@@ -78,7 +78,7 @@ static void leader_ignores_terms_that_cannot_be(void **state)
 static void many_terms_that_can_be_lead_nowhere_near_the_last(void **state)
 {
 	struct rig *r = rig_new();
-	struct rlog_message m = {.type = RLOG_MSG_VOTE, .reads = RLOG_FORMAT_LEVEL};
+	struct rlog_message m = {.type = RLOG_MSG_VOTE, .needs = RLOG_FORMAT_OLDEST};
 
 	(void)state;
 	m.vote.candidate_id = THIRD;
@@ -106,7 +106,7 @@ static void leader_stays_when_another_claims_its_term(void **state)
 static void follower_keeps_to_the_first_leader_of_a_term(void **state)
 {
 	struct rig *r = rig_new();
-	struct rlog_message m = {.type = RLOG_MSG_APPEND, .reads = RLOG_FORMAT_LEVEL};
+	struct rlog_message m = {.type = RLOG_MSG_APPEND, .needs = RLOG_FORMAT_OLDEST};
 
 	(void)state;
 	send_entries(r, 5, 1, 1, 5, 3, 2);
@@ -164,6 +164,7 @@ static void term_that_was_used_twice_is_found_by_the_payload(void **state)
 {
 	struct rig *r = rig_new();
 	struct rlog_message m = {.type = RLOG_MSG_APPEND,
+				 .needs = RLOG_FORMAT_OLDEST,
 				 .append = {.term = 2, .prev_index = 4, .prev_term = 1}};
 
 	(void)state;
@@ -267,8 +268,9 @@ static void some_message(const struct rig *r, uint64_t from, struct rlog_message
 
 	memset(m, 0, sizeof *m);
 	m->type = RLOG_MSG_APPEND + random_below(RLOG_MSG_NEEDS_STATE - RLOG_MSG_APPEND + 1);
-	m->reads = random_below(4);
-	m->needs = random_below(30) == 0 ? random_below(9) : 0;
+	m->reads = RLOG_FORMAT_OLDEST - 1 + random_below(4);
+	m->needs = random_below(30) == 0 ? RLOG_FORMAT_OLDEST - 4 + random_below(9)
+					 : RLOG_FORMAT_OLDEST;
 	if (m->type == RLOG_MSG_APPEND) {
 		m->append.term = term;
 		m->append.prev_index = index;
@@ -321,7 +323,7 @@ static void some_forwarding(const struct rig *r, struct rlog_message *m)
 			.stream = random_below(3),
 			.sequence = near(2),
 			.first = near(1),
-			.format = random_below(9),
+			.format = RLOG_FORMAT_OLDEST - 6 + random_below(9),
 			.buf = random_below(4) ? rlog_buf_new(0) : NULL,
 		};
 	else if (m->type == RLOG_MSG_FORWARD_RESULT)
@@ -339,7 +341,7 @@ static void next_entries(const struct rig *r, struct rlog_message *m)
 {
 	const uint64_t last = rlog_log_last(r->log);
 
-	*m = (struct rlog_message){.type = RLOG_MSG_APPEND};
+	*m = (struct rlog_message){.type = RLOG_MSG_APPEND, .needs = RLOG_FORMAT_OLDEST};
 	m->append.term = r->server->raft.current_term + (random_below(20) == 0);
 	m->append.prev_index = last;
 	m->append.prev_term = rlog_server_term_of(r->server, last);

@@ -1090,6 +1090,8 @@ static void other_cluster_or_node_is_refused_by_name(void **state)
 	memdisk_free(m);
 }
 
+#define NEWER (RLOG_FORMAT_OLDEST + 1)
+
 static int open_reading(struct memdisk *m, unsigned level, char errmsg[RLOG_ERRMSG_SIZE])
 {
 	struct rlog_log_options reading = options;
@@ -1114,19 +1116,19 @@ static void level_that_a_log_needs_outlives_power_failures_and_a_damaged_slot(vo
 		struct memdisk *m = disk_with_log(1);
 		struct rlog_log *l = open_log(m);
 
-		assert_int_equal(rlog_log_format(l), 1);
-		assert_int_equal(rlog_log_raise_format(l, 1), 0);
-		assert_int_equal(rlog_log_raise_format(l, 3), 0);
-		assert_int_equal(rlog_log_raise_format(l, 2), 0);
-		assert_int_equal(rlog_log_format(l), 3);
+		assert_int_equal(rlog_log_format(l), RLOG_FORMAT_OLDEST);
+		assert_int_equal(rlog_log_raise_format(l, RLOG_FORMAT_OLDEST), 0);
+		assert_int_equal(rlog_log_raise_format(l, NEWER + 1), 0);
+		assert_int_equal(rlog_log_raise_format(l, NEWER), 0);
+		assert_int_equal(rlog_log_format(l), NEWER + 1);
 		memdisk_crash(m);
 		rlog_log_close(l);
 		if (slot < 2)
 			memdisk_file_flip(m, RLOG_META_NAME, slot * RLOG_BLOCK + 50, 1);
-		assert_int_equal(open_reading(m, 2, errmsg), -ENOTSUP);
+		assert_int_equal(open_reading(m, NEWER, errmsg), -ENOTSUP);
 		assert_non_null(strstr(errmsg, "upgrade this node"));
-		assert_int_equal(open_reading(m, 3, errmsg), 3);
-		assert_int_equal(open_reading(m, 4, errmsg), 3);
+		assert_int_equal(open_reading(m, NEWER + 1, errmsg), NEWER + 1);
+		assert_int_equal(open_reading(m, NEWER + 2, errmsg), NEWER + 1);
 		memdisk_free(m);
 	}
 }
@@ -1144,13 +1146,36 @@ static void level_raised_while_the_power_fails_is_the_old_or_the_new(void **stat
 			int level;
 
 			memdisk_power_fail_at(m, call);
-			assert_int_equal(rlog_log_raise_format(l, 2), -EIO);
+			assert_int_equal(rlog_log_raise_format(l, NEWER), -EIO);
 			memdisk_crash(m);
 			rlog_log_close(l);
-			level = open_reading(m, 2, errmsg);
-			assert_true(level == 2 || (level == 1 && call == 1));
+			level = open_reading(m, NEWER, errmsg);
+			assert_true(level == NEWER ||
+				    (level == RLOG_FORMAT_OLDEST && call == 1));
 			memdisk_free(m);
 		}
+}
+
+static void older_log_opens_offline_but_not_for_a_node(void **state)
+{
+	struct rlog_log_options for_node = options;
+	char errmsg[RLOG_ERRMSG_SIZE] = "";
+	struct rlog_log *l;
+
+	(void)state;
+	for_node.is_for_node = true;
+	for (unsigned level = 1; level < RLOG_FORMAT_OLDEST; level++) {
+		struct memdisk *m = disk_with_log(1);
+		uint64_t changes;
+
+		set_log_level(m, level);
+		changes = memdisk_changes(m);
+		assert_int_equal(rlog_log_open(&l, memdisk_disk(m), &for_node, errmsg), -ENOEXEC);
+		assert_non_null(strstr(errmsg, RLOG_FORMAT_REMEDY));
+		assert_int_equal(memdisk_changes(m), changes);
+		assert_int_equal(open_reading(m, RLOG_FORMAT_LEVEL, errmsg), level);
+		memdisk_free(m);
+	}
 }
 
 static void entries_later_than_the_term_are_damage(void **state)
@@ -1611,6 +1636,7 @@ int main(void)
 		cmocka_unit_test(segment_of_an_earlier_log_is_damage),
 		cmocka_unit_test(other_cluster_or_node_is_refused_by_name),
 		cmocka_unit_test(level_that_a_log_needs_outlives_power_failures_and_a_damaged_slot),
+		cmocka_unit_test(older_log_opens_offline_but_not_for_a_node),
 		cmocka_unit_test(level_raised_while_the_power_fails_is_the_old_or_the_new),
 		cmocka_unit_test(entries_later_than_the_term_are_damage),
 		cmocka_unit_test(unknown_files_are_left_alone_and_spares_removed),

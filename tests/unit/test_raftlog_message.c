@@ -213,7 +213,6 @@ static void every_message_round_trip_same(void **state)
 	}
 }
 
-/* A build of level 1 takes an answer of that length only. */
 static void answer_says_what_files_lack_only_if_told_to(void **state)
 {
 	struct rlog_message m, back;
@@ -405,53 +404,19 @@ static void levels_are_told_in_the_header(void **state)
 	free(b.at);
 }
 
-/* Nodes of before the levels write zeros there, and are written what they were always written. */
-static void levels_not_told_are_the_first(void **state)
+/* As a new node of the previous release sends it. */
+static void log_level_of_0_is_the_first(void **state)
 {
-	static const uint8_t zeros[4];
 	struct rlog_message m, got;
 	struct bytes b;
 
 	(void)state;
 	make(&m, RLOG_MSG_VOTE);
-	m.reads = 0;
+	m.needs = 0;
 	b = encode(&m);
-	assert_memory_equal(b.at + 6, zeros, 2);
-	assert_memory_equal(b.at + 12, zeros, 4);
 	assert_int_equal(decode(b.at, b.len, &got), 0);
-	assert_int_equal(got.reads, 1);
 	assert_int_equal(got.needs, 1);
 	free(b.at);
-}
-
-/* To builds that do not know the answer it is a frame of another version, about which they have a line. */
-static void too_old_is_an_answer_in_a_frame_of_its_own_version(void **state)
-{
-	const enum rlog_message_type types[] = {RLOG_MSG_WELCOME, RLOG_MSG_JOINED};
-	struct rlog_message m, got;
-	struct rlog_frame_header h;
-	struct bytes b;
-
-	(void)state;
-	for (unsigned i = 0; i < 2; i++) {
-		make(&m, types[i]);
-		if (types[i] == RLOG_MSG_WELCOME)
-			m.welcome.answer = RLOG_ANSWER_TOO_OLD;
-		else
-			m.joined.answer = RLOG_ANSWER_TOO_OLD;
-		m.needs = 2;
-		b = encode(&m);
-		assert_int_equal(b.at[4], RLOG_WIRE_VERSION_TOO_OLD);
-		assert_int_equal(decode(b.at, b.len, &got), 0);
-		assert_int_equal(types[i] == RLOG_MSG_WELCOME ? got.welcome.answer
-							      : got.joined.answer,
-				 RLOG_ANSWER_TOO_OLD);
-		assert_int_equal(got.needs, 2);
-		b.at[5] = RLOG_MSG_JOIN;
-		seal(&b);
-		assert_int_equal(rlog_frame_header_read(b.at, &h), -EPROTO);
-		free(b.at);
-	}
 }
 
 static void configuration_cut_anywhere_refused(void **state)
@@ -482,8 +447,7 @@ int main(void)
 		cmocka_unit_test(append_terms_that_fall_refused),
 		cmocka_unit_test(header_of_another_version_refused),
 		cmocka_unit_test(levels_are_told_in_the_header),
-		cmocka_unit_test(levels_not_told_are_the_first),
-		cmocka_unit_test(too_old_is_an_answer_in_a_frame_of_its_own_version),
+		cmocka_unit_test(log_level_of_0_is_the_first),
 		cmocka_unit_test(configuration_cut_anywhere_refused),
 	};
 

@@ -173,7 +173,6 @@ static uint32_t word(struct memdisk *m, uint64_t at)
 	return v;
 }
 
-/* Builds that know no levels read version 1 only, and refuse a file of which a slot is of another. */
 static void meta_of_the_first_level_is_what_it_always_was(void **state)
 {
 	struct memdisk *m = disk_with_meta(1);

@@ -251,6 +251,22 @@ static void truncated_entries_do_not_come_back(void **state)
 	memdisk_free(to);
 }
 
+static void older_log_is_raised(void **state)
+{
+	struct memdisk *from = disk_with_entries(40), *to = memdisk_new(2);
+	char errmsg[RLOG_ERRMSG_SIZE];
+	struct rlog_log *l;
+
+	(void)state;
+	set_log_level(from, 5);
+	assert_int_equal(copy(from, to, errmsg), 0);
+	l = open_log_as(memdisk_disk(to), &new_options);
+	assert_int_equal(rlog_log_format(l), RLOG_FORMAT_OLDEST);
+	rlog_log_close(l);
+	memdisk_free(from);
+	memdisk_free(to);
+}
+
 /* What is in the log comes along, and with it the level that reading it needs. */
 static void level_that_the_log_needs_is_kept(void **state)
 {
@@ -738,6 +754,7 @@ int main(void)
 		cmocka_unit_test(whole_log_is_kept_and_ends_alone),
 		cmocka_unit_test(compacted_log_is_kept_from_its_snapshot_on),
 		cmocka_unit_test(truncated_entries_do_not_come_back),
+		cmocka_unit_test(older_log_is_raised),
 		cmocka_unit_test(level_that_the_log_needs_is_kept),
 		cmocka_unit_test(log_that_holds_nothing_is_refused),
 		cmocka_unit_test(damaged_log_is_refused_by_file_and_offset),

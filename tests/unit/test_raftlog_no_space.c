@@ -83,7 +83,7 @@ static void entries_replaced_during_a_failed_write_stay_replaced(void **state)
 /* Node 2 asks for the vote in term 5. Storing it fails, and so does the first retry. */
 static struct rig *asked_for_vote_without_space(void)
 {
-	struct rlog_message m = {.type = RLOG_MSG_VOTE};
+	struct rlog_message m = {.type = RLOG_MSG_VOTE, .needs = RLOG_FORMAT_OLDEST};
 	struct rig *r = rig_new();
 
 	m.vote = (struct raft_request_vote){.version = 2,

@@ -34,7 +34,7 @@ static int tear_down(void **state)
 	return 0;
 }
 
-static void member_that_reads_notes_is_sent_one(void **state)
+static void member_is_sent_a_note(void **state)
 {
 	struct rig *r = *state;
 
@@ -47,29 +47,16 @@ static void member_that_reads_notes_is_sent_one(void **state)
 	assert_memory_equal(&r->sent[0].m.note, &note, sizeof(note));
 }
 
-static void older_member_and_stranger_are_sent_none(void **state)
+static void stranger_and_unheard_member_are_sent_none(void **state)
 {
 	struct rig *r = *state;
 
-	rlog_server_reads(r->server, OTHER, "node2:1", RLOG_FORMAT_NOTES - 1);
 	r->sent_count = 0;
-	assert_int_equal(rlog_server_tell(r->server, OTHER, &note), -ENOTSUP);
 	assert_int_equal(rlog_server_tell(r->server, SELF, &note), -ENOENT);
 	assert_int_equal(rlog_server_tell(r->server, 99, &note), -ENOENT);
 	assert_int_equal(rlog_server_tell(r->server, THIRD, &note),
 			 -EHOSTUNREACH); /* never heard */
 	assert_int_equal(r->sent_count, 0);
-}
-
-static void long_note_is_sent_from_level_6_on(void **state)
-{
-	const struct rlog_note longer = {.len = RLOG_NOTE_SHORT + 1};
-	struct rig *r = *state;
-
-	assert_int_equal(rlog_server_tell(r->server, OTHER, &longer), 0);
-	rlog_server_reads(r->server, OTHER, "node2:1", RLOG_FORMAT_DELEGATIONS - 1);
-	assert_int_equal(rlog_server_tell(r->server, OTHER, &longer), -ENOTSUP);
-	assert_int_equal(rlog_server_tell(r->server, OTHER, &note), 0);
 }
 
 static void receive(struct rig *r, uint64_t from, const char *address)
@@ -112,11 +99,9 @@ static void leader_exchanges_notes_with_a_node_that_lacks_the_membership(void **
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(member_that_reads_notes_is_sent_one, set_up,
+		cmocka_unit_test_setup_teardown(member_is_sent_a_note, set_up,
 						tear_down),
-		cmocka_unit_test_setup_teardown(older_member_and_stranger_are_sent_none, set_up,
-						tear_down),
-		cmocka_unit_test_setup_teardown(long_note_is_sent_from_level_6_on, set_up,
+		cmocka_unit_test_setup_teardown(stranger_and_unheard_member_are_sent_none, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(note_of_a_member_is_told_and_changes_nothing,
 						set_up, tear_down),

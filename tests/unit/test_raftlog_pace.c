@@ -98,7 +98,6 @@ static int set_up(void **state)
 
 	entry_bytes = 8;
 	send_entries(r, 2, 1, 1, 2, 3, 4);
-	assert_true(rlog_server_format_raise(r->server, RLOG_FORMAT_NAMES));
 	lead(r);
 	acknowledge(r);
 	return 0;

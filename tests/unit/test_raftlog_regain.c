@@ -56,7 +56,7 @@ static uint64_t lose_majority(struct rig *r)
 /* Node 3 asks whether it would get this node's vote. True: it would. */
 static bool is_asked_for_its_vote(struct rig *r)
 {
-	struct rlog_message m = {.type = RLOG_MSG_VOTE};
+	struct rlog_message m = {.type = RLOG_MSG_VOTE, .needs = RLOG_FORMAT_OLDEST};
 
 	m.vote = (struct raft_request_vote){.version = 2,
 					    .term = r->server->raft.current_term + 1,
@@ -86,7 +86,7 @@ static void leader_whose_majority_is_back_goes_on_in_its_term(void **state)
 	assert_int_equal(r->applied_count, applied);
 	r->sent_count = 0;
 	r->lives[OTHER] = true;
-	rlog_server_reads(r->server, OTHER, "node2:1", 1); /* a greeting */
+	rlog_server_reads(r->server, OTHER, "node2:1", RLOG_FORMAT_LEVEL); /* a greeting */
 	pass(r, 10);
 	assert_int_equal(r->server->delivery.view.role, RLOG_LEADER);
 	assert_true(r->server->delivery.view.ready);
@@ -125,7 +125,7 @@ static void leader_of_a_term_that_has_passed_does_not_go_on(void **state)
 {
 	struct rig *r = *state;
 	const uint64_t term = lose_majority(r);
-	struct rlog_message m = {.type = RLOG_MSG_VOTE};
+	struct rlog_message m = {.type = RLOG_MSG_VOTE, .needs = RLOG_FORMAT_OLDEST};
 
 	m.vote = (struct raft_request_vote){.version = 2,
 					    .term = term + 1,
@@ -135,7 +135,7 @@ static void leader_of_a_term_that_has_passed_does_not_go_on(void **state)
 	rlog_server_receive(r->server, THIRD, "node3:1", &m);
 	assert_int_equal(r->server->raft.current_term, term + 1);
 	turns(r);
-	rlog_server_reads(r->server, OTHER, "node2:1", 1);
+	rlog_server_reads(r->server, OTHER, "node2:1", RLOG_FORMAT_LEVEL);
 	turns(r);
 	assert_int_not_equal(r->server->delivery.view.role, RLOG_LEADER);
 }
@@ -148,7 +148,7 @@ static void leader_that_started_again_does_not_go_on(void **state)
 	lose_majority(r);
 	stop(r);
 	start(r);
-	rlog_server_reads(r->server, OTHER, "node2:1", 1);
+	rlog_server_reads(r->server, OTHER, "node2:1", RLOG_FORMAT_LEVEL);
 	turns(r);
 	assert_int_not_equal(r->server->delivery.view.role, RLOG_LEADER);
 	assert_true(is_asked_for_its_vote(r));

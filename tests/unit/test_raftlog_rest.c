@@ -45,7 +45,7 @@ static unsigned longest_silence(struct rig *r, unsigned ms)
 
 static void ask_for_vote(struct rig *r)
 {
-	struct rlog_message m = {.type = RLOG_MSG_VOTE};
+	struct rlog_message m = {.type = RLOG_MSG_VOTE, .needs = RLOG_FORMAT_OLDEST};
 
 	m.vote = (struct raft_request_vote){.version = 2,
 					    .term = r->server->raft.current_term + 1,

@@ -77,7 +77,7 @@ static void assert_applied(struct rig *r, uint64_t first, uint64_t last)
 static void follower_left_behind_installs_and_follows(void **state)
 {
 	struct rig *r = rig_new();
-	struct rlog_message notice = {.type = RLOG_MSG_NEEDS_STATE};
+	struct rlog_message notice = {.type = RLOG_MSG_NEEDS_STATE, .needs = RLOG_FORMAT_OLDEST};
 
 	(void)state;
 	send_entries(r, 1, 1, 1, 1, 9, 10);
@@ -276,7 +276,7 @@ static void leader_with_a_newer_snapshot_sends_what_is_in_its_log(void **state)
 static void notice_is_answered_and_counts_as_a_heartbeat(void **state)
 {
 	struct rig *r = rig_new();
-	struct rlog_message notice = {.type = RLOG_MSG_NEEDS_STATE};
+	struct rlog_message notice = {.type = RLOG_MSG_NEEDS_STATE, .needs = RLOG_FORMAT_OLDEST};
 
 	(void)state;
 	notice.needs_state.term = 1;
@@ -319,7 +319,7 @@ static void notice_is_answered_and_counts_as_a_heartbeat(void **state)
 static void notice_is_answered_by_a_node_that_has_just_started(void **state)
 {
 	struct rig *r = rig_new();
-	struct rlog_message notice = {.type = RLOG_MSG_NEEDS_STATE};
+	struct rlog_message notice = {.type = RLOG_MSG_NEEDS_STATE, .needs = RLOG_FORMAT_OLDEST};
 
 	(void)state;
 	send_entries(r, 1, 1, 1, 1, 9, 10);

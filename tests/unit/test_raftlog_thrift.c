@@ -80,7 +80,6 @@ static int set_up(void **state)
 	struct rig *r = rig_new();
 
 	send_entries(r, TERM, 1, 1, TERM, LAST - 1, LAST);
-	assert_true(rlog_server_format_raise(r->server, RLOG_FORMAT_DELEGATIONS));
 	lead(r);
 	rlog_server_reads(r->server, OTHER, "node2:1", RLOG_FORMAT_LEVEL);
 	rlog_server_reads(r->server, THIRD, "node3:1", RLOG_FORMAT_LEVEL);

@@ -272,12 +272,26 @@ static void leader_that_resumes_its_term_has_served_in_it(void **state)
 
 /* ---- a disk that does not answer ------------------------------------------------------------- */
 
+static void leader_whose_write_the_others_have_outrun_hands_over_soon(void **state)
+{
+	struct cluster *c = *state;
+	struct rig *r = c->rig;
+
+	r->hangs = true;
+	assert_false(write_within(c, ELECTION_MS * 5 / 4 - HEARTBEAT_MS));
+	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 0);
+	pass(r, 3 * HEARTBEAT_MS);
+	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 1);
+}
+
+/* One other voter is no majority, so the disk is not outrun. */
 static void leader_whose_write_does_not_end_hands_over(void **state)
 {
 	struct cluster *c = *state;
 	struct rig *r = c->rig;
 
 	r->hangs = true;
+	r->lives[THIRD] = false;
 	assert_false(write_within(c, YIELD_MS - 2 * HEARTBEAT_MS));
 	assert_int_equal(r->asked[OTHER] + r->asked[THIRD], 0);
 	pass(r, 4 * HEARTBEAT_MS);
@@ -344,7 +358,7 @@ static void sole_writer_stays_until_the_others_have_stored_more(void **state)
 
 static unsigned answers_to_a_vote(struct rig *r, uint64_t term)
 {
-	struct rlog_message m = {.type = RLOG_MSG_VOTE};
+	struct rlog_message m = {.type = RLOG_MSG_VOTE, .needs = RLOG_FORMAT_OLDEST};
 	unsigned count = 0;
 
 	m.vote = (struct raft_request_vote){.version = 2,
@@ -393,6 +407,7 @@ int main(void)
 		TEST(leader_that_cannot_serve_stays_where_nobody_can),
 		TEST(leader_that_could_serve_once_does_not_hand_over),
 		TEST(leader_that_resumes_its_term_has_served_in_it),
+		TEST(leader_whose_write_the_others_have_outrun_hands_over_soon),
 		TEST(leader_whose_write_does_not_end_hands_over),
 		TEST(sole_writer_outlasts_a_pause_but_not_a_disk_that_hangs),
 		TEST(idle_sole_writer_is_as_patient),

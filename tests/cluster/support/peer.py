@@ -25,7 +25,7 @@ def identity(node):
 def frame(kind, body, claimed=None, reads=LEVEL):
     """A message; `claimed`: so many bytes its header says it has."""
     size = len(body) if claimed is None else claimed
-    head = b"dqlR" + struct.pack("<BBHIIQ", 1, kind, reads, size, 0, _hash(body, len(body)))
+    head = b"dqlR" + struct.pack("<BBHIIQ", 1, kind, reads, size, reads, _hash(body, len(body)))
     return head + struct.pack("<Q", _hash(head, len(head))) + body
 
 
