@@ -19,6 +19,7 @@
 #include <cmocka.h>
 #include <xxhash.h>
 
+#include "policy.h"
 #include "raftlog.h"
 
 #define CLUSTER 0x1122334455667788u
@@ -33,6 +34,7 @@ struct node {
 	char base[64], dir[96], address[64];
 	int listen_fd;
 	unsigned reads; /* a level; 0: this build's */
+	const char *version; /* NULL: it exchanges no profiles */
 	struct rlog *log;
 	pthread_mutex_t mutex; /* guards what follows */
 	pthread_cond_t changed;
@@ -269,6 +271,7 @@ static void node_open(struct node *n)
 		.address = n->address,
 		.listen_fd = n->listen_fd,
 		.format_reads = n->reads,
+		.version = n->version,
 		.election_timeout_ms = NO_ELECTION_MS,
 		.backend = backend,
 		.cb = {on_apply, on_view, on_caught_up, on_fatal, on_log, on_restore,
@@ -996,6 +999,59 @@ static void member_that_returns_too_old_is_refused_until_it_is_upgraded(void **s
 		node_remove(&nodes[i]);
 }
 
+static bool has_all_profiles(struct node *n, void *arg)
+{
+	struct rlog_status status;
+	unsigned count = 0;
+
+	(void)arg;
+	rlog_status(n->log, &status);
+	for (unsigned i = 0; i < status.member_count; i++)
+		count += status.members[i].profile.format_reads == NEWER &&
+			 status.members[i].profile.has_policy;
+	return count == 3;
+}
+
+static void hold_of_one_member_keeps_the_level_until_it_ends(void **state)
+{
+	unsigned newer = NEWER, voters = 3;
+	struct node nodes[3], *leader = &nodes[0];
+	char policy_file[96];
+	uint64_t took;
+	int error;
+
+	(void)state;
+	for (unsigned i = 0; i < 3; i++) {
+		node_init(&nodes[i], i + 1);
+		nodes[i].version = "1.0";
+		nodes[i].reads = i == 0 ? RLOG_FORMAT_OLDEST : NEWER;
+	}
+	bootstrap(leader);
+	join(&nodes[1], leader);
+	join(&nodes[2], leader);
+	for (unsigned i = 0; i < 3; i++)
+		assert_true(wait_until(all_voters, &nodes[i], &voters));
+	snprintf(policy_file, sizeof policy_file, "%s/policy", leader->base);
+	assert_int_equal(rlog_hold_format_in_file(policy_file, RLOG_FORMAT_OLDEST - 1), -ERANGE);
+	assert_int_equal(rlog_hold_format(leader->log, RLOG_FORMAT_OLDEST - 1), -ERANGE);
+
+	assert_int_equal(rlog_hold_format(nodes[2].log, RLOG_FORMAT_OLDEST), 0);
+	node_close(leader);
+	leader = find_leader(nodes, &took);
+	restart(&nodes[0], NEWER);
+	assert_true(wait_until(has_all_profiles, leader, NULL));
+	assert_int_equal(submit_of(leader, NEWER, &error), RLOG_REFUSED);
+	assert_int_equal(error, -ENOTSUP);
+	assert_int_equal(rlog_format_needed(leader->log), RLOG_FORMAT_OLDEST);
+
+	assert_int_equal(rlog_hold_format(nodes[0].log, 0), 0);
+	for (unsigned i = 0; i < 3; i++)
+		assert_true(wait_until(needs, &nodes[i], &newer));
+	assert_int_equal(rlog_hold_format(leader->log, RLOG_FORMAT_OLDEST), -ERANGE);
+	for (unsigned i = 0; i < 3; i++)
+		node_remove(&nodes[i]);
+}
+
 /* ---- a leader that ends, and one that does not --------------------------------------------- */
 
 static void leader_that_ends_is_succeeded_without_an_election_timeout(void **state)
@@ -1158,6 +1214,7 @@ int main(void)
 		ON_BOTH_BACKENDS(dial_of_a_wrong_node_or_of_nobody_is_refused),
 		ON_BOTH_BACKENDS(entry_of_a_level_waits_until_all_members_read_it),
 		ON_BOTH_BACKENDS(member_that_returns_too_old_is_refused_until_it_is_upgraded),
+		ON_BOTH_BACKENDS(hold_of_one_member_keeps_the_level_until_it_ends),
 		ON_BOTH_BACKENDS(leader_that_ends_is_succeeded_without_an_election_timeout),
 		ON_BOTH_BACKENDS(leader_whose_connections_break_goes_on),
 		ON_BOTH_BACKENDS(leader_whose_port_refuses_a_follower_goes_on),

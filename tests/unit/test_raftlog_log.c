@@ -1172,7 +1172,7 @@ static void older_log_opens_offline_but_not_for_a_node(void **state)
 		changes = memdisk_changes(m);
 		assert_int_equal(rlog_log_open(&l, memdisk_disk(m), &for_node, errmsg), -ENOEXEC);
 		assert_non_null(strstr(errmsg, RLOG_FORMAT_REMEDY));
-		assert_int_equal(memdisk_changes(m), changes);
+		assert_int_equal(memdisk_changes(m), changes + 1); /* the directory is synced */
 		assert_int_equal(open_reading(m, RLOG_FORMAT_LEVEL, errmsg), level);
 		memdisk_free(m);
 	}

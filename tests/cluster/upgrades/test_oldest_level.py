@@ -7,10 +7,11 @@ import pytest
 
 import former
 from harness import PROGRAM, Cluster, Node, run, sql, tree, until
-from peer import _hash
+from peer import HELLO, JOIN, Peer, _hash, frame, identity, text
 from releases import change, levels, no_complaints
 
 OLDEST = 10
+TOO_OLD = 8  # of enum rlog_answer
 REMEDY = "dqlitefs upgrade finalize"
 
 # The first test may have to build the release.
@@ -136,3 +137,16 @@ def test_older_leader_is_refused_until_it_is_finalized(workspace, release):
     cluster.wait_follows()
     check_all_write(cluster)
     assert node.log_text().count(REMEDY) == 2  # one line, with both commands
+
+
+@pytest.mark.parametrize("kind", [HELLO, JOIN])
+def test_program_that_reads_less_is_refused(workspace, kind):
+    cluster = Cluster(workspace, 2).start()
+    leader, (other,) = cluster.wait_leader(), cluster.followers()
+    other.stop()
+    numbers = [*identity(other), identity(leader)[1]] if kind == HELLO else identity(other)
+    with Peer(leader) as peer:
+        body = struct.pack(f"<{len(numbers)}Q", *numbers) + text(other.address)
+        peer.socket.sendall(frame(kind, body, reads=OLDEST - 1))
+        assert struct.unpack_from("<I", peer.receive()[1], 16 if kind == HELLO else 8) == (TOO_OLD,)
+    until("it names the remedy", lambda: f"upgrade that node, and run '{REMEDY} --data DIR'" in leader.log_text())
