@@ -1,7 +1,7 @@
 /* See simpace.h. A third of the higher seeds have slow machines, which are drawn from a generator of their own.
  *
- * Checked after the healing: disks that are all equally slow move no leadership; a leader whose disk alone is slow hands
- * over; and a leader whose links alone are slow hands over.
+ * Checked after the healing: disks that are all equally slow move no leadership; and a leader hands over if it alone has a
+ * slow disk, slow links, or links that lose packets.
  */
 #include "simpace.h"
 
@@ -13,8 +13,11 @@
 #define SLOW_LINK_MS 80 /* in each direction */
 #define LOSS_PERCENT 20
 #define SUBMIT_EVERY_MS 400
-#define SHARED_MS 5000	  /* longer than the periods after which a slow leader yields */
-#define HANDOVER_MS 15000 /* at most */
+#define SHARED_MS 5000		/* longer than the periods after which a slow leader yields */
+#define HANDOVER_MS 15000	/* at most */
+#define LOSSY_HANDOVER_MS 60000 /* the stalls have to add up */
+
+enum ailment { SLOW_DISK, SLOW_LINKS, LOSSY_LINKS, AILMENTS };
 
 static bool has_slow_machines(const struct sim *sim)
 {
@@ -29,6 +32,18 @@ static struct node *leader_of(struct sim *sim)
 	return NULL;
 }
 
+static void afflict(struct node *n, enum ailment ailment, unsigned disk_ms)
+{
+	static const char *const lines[] = {"its disk becomes slow", "its links become slow",
+					    "its links lose packets"};
+
+	n->slow_disk_ms = ailment == SLOW_DISK ? disk_ms : 0;
+	simnet_impair(n->sim->net, n->number,
+		      ailment == SLOW_LINKS ? SLOW_LINK_MS * ROUNDS_PER_MS : 0,
+		      ailment == LOSSY_LINKS ? LOSS_PERCENT : 0);
+	sim_say(n->sim, n, lines[ailment]);
+}
+
 void simpace_heal(struct sim *sim)
 {
 	for (unsigned i = 0; i < sim->count; i++) {
@@ -40,6 +55,7 @@ void simpace_heal(struct sim *sim)
 void simpace_trouble(struct sim *sim)
 {
 	struct sim_random *r = &sim->pace_random;
+	enum ailment ailment;
 	struct node *n;
 
 	if (!has_slow_machines(sim) ||
@@ -49,13 +65,8 @@ void simpace_trouble(struct sim *sim)
 	if (n == NULL)
 		return;
 	simpace_heal(sim);
-	if (sim_chance(r, 40))
-		n->slow_disk_ms = 1 + (unsigned)sim_below(r, 4ULL * SLOW_DISK_MS);
-	else if (sim_chance(r, 50))
-		simnet_impair(sim->net, n->number, SLOW_LINK_MS * ROUNDS_PER_MS, 0);
-	else
-		simnet_impair(sim->net, n->number, 0, LOSS_PERCENT);
-	sim_say(sim, n, "its machine becomes slow");
+	ailment = (enum ailment)sim_below(r, AILMENTS);
+	afflict(n, ailment, 1 + (unsigned)sim_below(r, 4ULL * SLOW_DISK_MS));
 }
 
 void simpace_logged(struct sim *sim, const char *line)
@@ -109,17 +120,15 @@ static void check_shared_slowness(struct node *leader)
 	simpace_heal(sim);
 }
 
-static void check_handover(struct node *leader, bool by_disk)
+static void check_handover(struct node *leader)
 {
 	struct sim *sim = leader->sim;
+	const enum ailment ailment = (enum ailment)sim_below(&sim->pace_random, AILMENTS);
 
-	if (by_disk)
-		leader->slow_disk_ms = SLOW_DISK_MS;
-	else
-		simnet_impair(sim->net, leader->number, SLOW_LINK_MS * ROUNDS_PER_MS, 0);
-	if (keeps_leading(leader, HANDOVER_MS))
-		simcheck_fail(sim->check, "node %u keeps leading with slow %s", leader->number + 1,
-			      by_disk ? "writes" : "links");
+	afflict(leader, ailment, SLOW_DISK_MS);
+	if (keeps_leading(leader, ailment == LOSSY_LINKS ? LOSSY_HANDOVER_MS : HANDOVER_MS))
+		simcheck_fail(sim->check, "node %u keeps leading although its machine is slow",
+			      leader->number + 1);
 	simpace_heal(sim);
 }
 
@@ -134,6 +143,6 @@ void simpace_check(struct sim *sim)
 	simnet_slow(sim->net, 1);
 	check_shared_slowness(leader);
 	if (simcheck_failure(sim->check) == NULL && has_successor(leader))
-		check_handover(leader, sim_chance(&sim->pace_random, 50));
+		check_handover(leader);
 	simnet_slow(sim->net, 4);
 }
