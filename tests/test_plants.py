@@ -194,7 +194,6 @@ def test_repair_leaves_alone_the_database_that_a_lost_one_has_replaced():
 
 
 def test_reader_leaves_its_journal_to_a_database_that_is_being_copied():
-    """Below format level 8, that journal is a local file."""
     status, output = simulate("--seed", 5300000322)
     assert status == 0, output
 
@@ -242,7 +241,6 @@ def counts_of(*words):
 def test_everyday_seeds_have_the_modes_that_users_run():
     counts = counts_of("--seeds", 40, "--set=seconds=1", "--set=others=0")
     assert counts["modes: --mode=single"] >= 16 and counts["modes: --mode=all"] >= 12
-    assert 1 <= counts["modes: an old format level"] <= 2
 
 
 def test_everyday_seeds_have_no_finding():

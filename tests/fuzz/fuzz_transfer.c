@@ -130,7 +130,7 @@ static void add_answers(struct fuzz_bytes *to, unsigned level, enum variant vari
 		add_pages(to, database_bytes);
 	if (level >= 3)
 		add_pages(to, WREP_PLAIN_PAGE_BYTES);
-	frame_append(to, WREP_STREAM_END, (uint8_t[8]){10}, 8);
+	frame_append(to, WREP_STREAM_END, (uint8_t[16]){10, [8] = 10}, 16);
 	rlog_buf_unref(manifest);
 	rlog_buf_unref(image);
 }

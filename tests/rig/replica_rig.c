@@ -28,7 +28,6 @@ static void *cb_ctx;
 static pthread_mutex_t loop = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;
 /* Guards what was submitted, and the notes. */
 static pthread_mutex_t door = PTHREAD_MUTEX_INITIALIZER;
-_Atomic unsigned format_level = RLOG_FORMAT_LEVEL;
 struct rlog_request *submitted[ROOM];
 unsigned submitted_count, taken;
 void (*_Atomic overtakes_submitter)(void);
@@ -74,17 +73,17 @@ WRAPPED(rlog_post_naming);
 
 unsigned __wrap_rlog_format_needed(struct rlog *log)
 {
-	return format_level;
+	return RLOG_FORMAT_LEVEL;
 }
 
 unsigned __wrap_rlog_format_level(struct rlog *log)
 {
-	return format_level;
+	return RLOG_FORMAT_LEVEL;
 }
 
 unsigned __wrap_rlog_format_of(struct rlog *log, uint64_t id)
 {
-	return format_level;
+	return RLOG_FORMAT_LEVEL;
 }
 
 /* The node has no other member to wait for. */
@@ -231,8 +230,8 @@ void __wrap_rlog_status(struct rlog *log, struct rlog_status *out)
 	/* No log to speak of: a durable point is taken when asked for. */
 	*out = (struct rlog_status){.log_room = UINT64_MAX,
 				    .format_reads = RLOG_FORMAT_LEVEL,
-				    .format_needed = format_level,
-				    .format_level = format_level};
+				    .format_needed = RLOG_FORMAT_LEVEL,
+				    .format_level = RLOG_FORMAT_LEVEL};
 	out->view.leader_id = other_leader;
 	if (other_leader)
 		strcpy(out->leader_address, "leader.invalid:1");
@@ -331,7 +330,8 @@ enum wrep_entry_type deliver(bool known)
 	int admitted;
 
 	assert_int_equal(wrep_entry_decode(buf, &e), 0);
-	assert_in_range(rlog_format_or_first(req->format), wrep_entry_level(&e), format_level);
+	assert_in_range(req->format ? req->format : RLOG_FORMAT_OLDEST, wrep_entry_level(&e),
+			RLOG_FORMAT_LEVEL);
 	pthread_mutex_lock(&loop);
 	admitted = cb.admit(cb_ctx, SELF, buf, index_now + 1);
 	pthread_mutex_unlock(&loop);
@@ -401,7 +401,7 @@ uint64_t foreign_database(const char *name)
 /* ---- in the place of fusefs -------------------------------------------------------------------- */
 
 pid_t locker;
-_Atomic unsigned latecomers, refused_sizes;
+_Atomic unsigned refused_sizes;
 
 static int host_open(void *ctx, const char *name, int flags)
 {
@@ -503,11 +503,6 @@ static void host_log(void *ctx, char level, const char *line)
 
 static void host_view(void *ctx, const struct rlog_view *view)
 {
-}
-
-static void host_latecomer(void *ctx)
-{
-	latecomers++;
 }
 
 void op_done(struct wrep_op *op, int result)
@@ -770,8 +765,7 @@ void start(void)
 			 .blocker = host_blocker,
 			 .fatal = host_fatal,
 			 .log = host_log,
-			 .view = host_view,
-			 .latecomer = host_latecomer},
+			 .view = host_view},
 	};
 	char errmsg[RLOG_ERRMSG_SIZE] = "";
 
@@ -811,18 +805,11 @@ int setup_single(void **state)
 	return setup(state);
 }
 
-int setup_at_level(void **state)
-{
-	format_level = *(unsigned *)*state;
-	return setup(state);
-}
-
 int teardown(void **state)
 {
 	(void)state;
 	wrep_close(w);
 	memset(opened, 0, sizeof opened);
-	format_level = RLOG_FORMAT_LEVEL;
 	is_single = false;
 	kept_journal = NULL;
 	return failure[0] != 0;

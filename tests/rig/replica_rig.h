@@ -5,7 +5,7 @@
  * might have submitted. The test's thread is raftlog's. A second thread takes turns with it, and only hands over the notes
  * that the node sends to itself. Time decides nothing there: raftlog ticks only in lead().
  *
- * The node has the daemon's default options and the newest format level, unless a test chooses others. */
+ * The node has the daemon's default options, unless a test chooses others. */
 #ifndef REPLICA_RIG_H
 #define REPLICA_RIG_H
 
@@ -36,8 +36,6 @@ extern char last_error[1024];	     /* the last line that it logged as an error *
 
 /* ---- in the place of raftlog ------------------------------------------------------------------- */
 
-/* The level that the log needs, and all members read. teardown() sets it back to RLOG_FORMAT_LEVEL. */
-extern _Atomic unsigned format_level;
 /* Submitted, in order; those before `taken` have been dealt with. */
 extern struct rlog_request *submitted[ROOM];
 extern unsigned submitted_count, taken;
@@ -79,8 +77,6 @@ uint64_t foreign_database(const char *name);
 /* Who holds every lock; 0: the application here takes no locks, and is alone. */
 extern pid_t locker;
 
-/* So often somebody committed where a pause had waited in vain. */
-extern _Atomic unsigned latecomers;
 
 /* So many more times the kernel does not accept a file's new size. */
 extern _Atomic unsigned refused_sizes;
@@ -140,12 +136,8 @@ void start(void);
 int setup(void **state);
 /* The same with --mode=single. */
 int setup_single(void **state);
-/* The same at the level of TEST_AT_LEVEL(). */
-int setup_at_level(void **state);
 int teardown(void **state);
 #define TEST_SINGLE(test) {#test " (single)", test, setup_single, teardown, NULL}
-#define TEST_AT_LEVEL(test, level) \
-	{#test " (level " #level ")", test, setup_at_level, teardown, &(unsigned){level}}
 void wipe_state(void);
 /* Runs the tests between making the directories and removing them: main()'s result. */
 int replica_run(const char *name, const struct CMUnitTest *tests, size_t count);

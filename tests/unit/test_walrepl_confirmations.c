@@ -1,4 +1,5 @@
-/* When a writer waits for the nodes that read its changes: the rules alone, with the test's clock. */
+/* When a writer waits for the nodes that read its changes: the rules alone, with the test's clock. A wait that lacks only a
+ * waiver is abandoned at once here; test_walrepl_read_leases.c has those. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -40,14 +41,24 @@ static void changed(void *ctx, uint64_t node, bool is_late)
 	t.is_late[node] = is_late;
 }
 
+static void ask_for_waiver(void *ctx, uint64_t node, bool is_late)
+{
+}
+
+static void abandoned(void *ctx)
+{
+}
+
 static int set_up(void **state)
 {
 	static const struct wrep_confirmation_effects effects = {.send = send_note,
 								 .release = release,
-								 .changed = changed};
+								 .changed = changed,
+								 .ask_for_waiver = ask_for_waiver,
+								 .abandoned = abandoned};
 
 	t = (__typeof__(t)){
-		.rules = wrep_confirmations_new(PATIENCE_MS, &effects),
+		.rules = wrep_confirmations_new(PATIENCE_MS, 0, &effects),
 		.now_ms = 1000000,
 		.members = {{B, RLOG_VOTER, true, false}, {C, RLOG_VOTER, true, false}},
 		.member_count = 2,
@@ -77,7 +88,7 @@ static void submit(uint64_t subject, uint64_t version, unsigned readers)
 	wrep_confirmations_ask(t.rules, &n, t.now_ms);
 }
 
-/* True: it waits. */
+/* True: it waits for a confirmation. */
 static bool commit(uint64_t subject, uint64_t version, unsigned readers)
 {
 	const struct wrep_notice n = notice(subject, version, readers);
@@ -87,7 +98,8 @@ static bool commit(uint64_t subject, uint64_t version, unsigned readers)
 		return false;
 	t.wait_count++;
 	t.waiting++;
-	return true;
+	wrep_confirmations_tick(t.rules, t.members, t.member_count, t.now_ms);
+	return !t.waits[t.wait_count - 1].is_abandoned;
 }
 
 static void says(uint64_t node, enum wrep_fresh_kind kind, uint64_t subject, uint64_t version)
@@ -186,7 +198,6 @@ static void silent_reader_delays_once_for_all_databases(void **state)
 	struct wrep_confirmation_counts counts;
 
 	make_b_silent();
-	assert_true(t.last[B].flags & WREP_CONFIRM_UNAWAITED);
 	pass_ms(60000);
 	assert_false(commit(DB, 2, 1));
 	assert_false(commit(OTHER_DB, 1, 1));
@@ -194,7 +205,7 @@ static void silent_reader_delays_once_for_all_databases(void **state)
 	says(C, WREP_FRESH_SHOWN, DB, 3);
 	assert_int_equal(t.waiting, 0);
 	wrep_confirmations_count(t.rules, &counts);
-	assert_int_equal(counts.waits, 2);
+	assert_int_equal(counts.waits, 4); /* two of them only for a waiver */
 	assert_int_equal(counts.timeouts, 1);
 	assert_int_equal(counts.late_count, 1);
 	assert_int_equal(counts.late[0], B);
@@ -317,7 +328,8 @@ static void standby_is_awaited_once_it_has_spoken(void **state)
 {
 	t.members[0].role = RLOG_STANDBY;
 	assert_false(commit(DB, 1, 1));
-	says(B, WREP_FRESH_HELLO, 0, 0);
+	assert_true(t.is_late[B]);
+	says(B, WREP_FRESH_SHOWN, DB, 1);
 	assert_true(commit(DB, 2, 1));
 }
 

@@ -37,7 +37,6 @@ static struct wrep_sessions sessions;
 static struct wrep_table table;
 static uint64_t now_ms, leader, last_index, last_commit[FILES + 1];
 static unsigned loss_per_mille, messages;
-static bool renewals; /* all nodes read the level for those */
 
 #define EACH_NODE(n) for (struct node * (n) = nodes + 1; (n) <= nodes + NODES; (n)++)
 
@@ -72,8 +71,6 @@ static void tick_leader(void)
 							   .connected = !n->is_cut,
 							   .is_gone = n->is_dead};
 	wrep_table_forget(&table, wrep_sessions_tick(&sessions, members, NODES, now_ms));
-	for (unsigned slot = 0; slot < RLOG_MEMBERS_MAX; slot++)
-		sessions.peers[slot].renews = renewals;
 	wrep_table_tick(&table, last_index);
 	wrep_table_review(&table);
 }
@@ -169,7 +166,6 @@ static void begin(unsigned timeout_ms)
 	memset(last_commit, 0, sizeof last_commit);
 	now_ms = 1000;
 	last_index = FILES;
-	renewals = true;
 	loss_per_mille = 0;
 	table = (struct wrep_table){.sessions = &sessions};
 	wrep_table_init(&table);
@@ -599,14 +595,6 @@ static void holder_whose_disk_is_known_to_hang_forfeits_it_at_once(void **state)
 	assert_in_range(wait_for_turn(10, 9999), 1, 10);
 }
 
-static void holder_of_an_earlier_level_needs_no_renewal(void **state)
-{
-	begin_with_stuck_holder(0);
-	renewals = false;
-	wait_ms(RLOG_TICK_MS);
-	assert_int_equal(wait_for_turn(10, 9999), 9999);
-}
-
 static void dead_holder_loses_it_at_once(void **state)
 {
 	begin(TIMEOUT_MS);
@@ -778,7 +766,6 @@ int main(void)
 		cmocka_unit_test_teardown(commit_keeps_it_only_while_its_node_keeps_up, end),
 		cmocka_unit_test_teardown(holder_whose_disk_is_known_to_hang_forfeits_it_at_once,
 					  end),
-		cmocka_unit_test_teardown(holder_of_an_earlier_level_needs_no_renewal, end),
 		cmocka_unit_test_teardown(leader_that_hears_no_majority_takes_nothing_away, end),
 		cmocka_unit_test_teardown(dead_holder_loses_it_at_once, end),
 		cmocka_unit_test_teardown(new_leader_moves_no_delegation, end),

@@ -589,7 +589,6 @@ static int decode_with_content(struct wrep_entry commit, enum wrep_entry_type ty
 	rc = wrep_entry_decode(buf, &out);
 	if (rc == 0) {
 		assert_string_equal(out.name, "d/a");
-		assert_int_equal(wrep_entry_level(&out), 9);
 		wrep_entry_first_commit(&out, 7, &first);
 		assert_int_equal(first.db_id, 7);
 		assert_int_equal(wrep_entry_file_bytes(&first), commit.tail);
@@ -629,7 +628,7 @@ static void content_of_a_create_is_a_whole_regular_file(void **state)
 		assert_int_equal(decode_with_content(bad[i], WREP_ENTRY_CREATE), -EBADMSG);
 }
 
-static void time_of_a_database_commit_needs_level_10(void **state)
+static void database_commit_keeps_its_time(void **state)
 {
 	for (unsigned bits = 0; bits < 8; bits++) {
 		struct wrep_entry out, e = {.type = WREP_ENTRY_COMMIT,
@@ -645,7 +644,6 @@ static void time_of_a_database_commit_needs_level_10(void **state)
 		struct rlog_buf *buf = wrep_entry_encode(&e);
 
 		assert_int_equal(wrep_entry_decode(buf, &out), 0);
-		assert_int_equal(wrep_entry_level(&out), 10);
 		assert_int_equal(out.mtime_ns, e.mtime_ns);
 		assert_int_equal(out.joins, e.joins);
 		assert_int_equal(out.tail, e.tail);
@@ -661,7 +659,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup(random_entries_come_back, setup),
-		cmocka_unit_test(time_of_a_database_commit_needs_level_10),
+		cmocka_unit_test(database_commit_keeps_its_time),
 		cmocka_unit_test_setup(every_page_size_comes_back, setup),
 		cmocka_unit_test_setup(every_truncation_and_extension_is_refused, setup),
 		cmocka_unit_test_setup(random_damage_is_refused_or_harmless, setup),

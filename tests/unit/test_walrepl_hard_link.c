@@ -154,7 +154,6 @@ static void entry_keeps_its_bytes(void **state)
 	assert_int_equal(wrep_entry_decode(buf, &e), 0);
 	assert_int_equal(e.link_to, 5);
 	assert_string_equal(e.name, "b");
-	assert_int_equal(wrep_entry_level(&e), RLOG_FORMAT_NAMES);
 	for (size_t at = 1; at <= 8; at++) {
 		buf->data[at] ^= 5;
 		assert_int_equal(wrep_entry_decode(buf, &e), -EBADMSG);

@@ -1042,7 +1042,6 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 		TEST(removal_commits_all_that_name_it),
 		TEST_SINGLE(removal_commits_all_that_name_it),
-		TEST_AT_LEVEL(removal_commits_all_that_name_it, 5),
 		TEST(empty_main_database_has_a_super_journal_too),
 		TEST(removal_commits_nothing_when_a_journal_cannot_be_read),
 		TEST(removal_with_one_or_none_to_commit_is_no_group),

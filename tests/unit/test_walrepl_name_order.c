@@ -155,9 +155,6 @@ static void removal_after_unknown_rename_that_is_lost_succeeds(void **state)
 	make_closed("tmp.db");
 	rlog_buf_unref(rename_in_doubt());
 	serve(&o, remove_tmp);
-	if (format_level <
-	    RLOG_FORMAT_PRECONDITIONS) /* an entry without effect decides the rename */
-		assert_int_equal(deliver(true), WREP_ENTRY_SETATTR);
 	await_submission();
 	assert_int_equal(deliver(true), WREP_ENTRY_UNLINK);
 	assert_int_equal(wait_op(&o), 0);
@@ -376,11 +373,6 @@ int main(void)
 		TEST(rename_after_unknown_rename_spares_the_target),
 		TEST(removal_after_unknown_rename_that_is_lost_succeeds),
 		TEST(removal_before_a_rename_is_applied_spares_the_target),
-		/* Without preconditions the node has to find that out before it submits. */
-		TEST_AT_LEVEL(removal_after_unknown_rename_spares_the_target, 6),
-		TEST_AT_LEVEL(rename_after_unknown_rename_spares_the_target, 6),
-		TEST_AT_LEVEL(removal_after_unknown_rename_that_is_lost_succeeds, 6),
-		TEST_AT_LEVEL(removal_before_a_rename_is_applied_spares_the_target, 6),
 		TEST(file_that_a_later_entry_removes_has_its_name_until_then),
 		TEST(lookup_finds_the_file_that_has_just_replaced_another),
 		TEST(link_without_a_target_is_refused),

@@ -178,47 +178,14 @@ static void path_is_bounded_as_a_whole_and_in_parts(void **state)
 	check(NULL, path, path, WREP_DB);
 }
 
-/* Below the level of long names. */
-static void short_name_leaves_room_for_side_files(void **state)
+static void refusal_says_whether_a_shorter_name_would_do(void **state)
 {
-	static const struct {
-		size_t dir_bytes; /* of "ddd/", 0 for none */
-		size_t name_bytes;
-		const char *end;
-		bool is_short;
-	} cases[] = {
-		{0, 247, ".db", true},
-		{0, 248, ".db", false},
-		{0, 255, ".db", false},
-		{0, 256, ".db", false},
-		{0, 255, ".db-journal", true},
-		{0, 255, ".db-wal", false},
-		{0, 10, ".txt", true},
-		{0, 247, ".txt", true},
-		{0, 248, ".txt", false},
-		{0, 256, ".txt", false},
-		{800, 200, ".db", true},
-		{800, 201, ".db", false},
-		{800, 215, ".db", false},
-		{800, 204, ".db-wal", true},
-		{800, 205, ".db-wal", false},
-		{800, 200, ".txt", true},
-		{900, 101, ".txt", false},
-	};
+	char name[257] = "";
 
-	(void)state;
-	for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-		const size_t end_bytes = strlen(cases[i].end);
-		char path[1200] = "";
-
-		for (size_t at = 0; at < cases[i].dir_bytes; at++)
-			path[at] = at % 100 == 99 ? '/' : 'd';
-		memset(path + cases[i].dir_bytes, 'n', cases[i].name_bytes - end_bytes);
-		strcat(path, cases[i].end);
-		assert_int_equal(wrep_names_is_short(path), cases[i].is_short);
-		assert_int_equal(wrep_names_refusal(path),
-				 cases[i].name_bytes > 255 ? -ENAMETOOLONG : -EPERM);
-	}
+	memset(name, 'n', 255);
+	assert_int_equal(wrep_names_refusal(name), -EPERM);
+	name[255] = 'n';
+	assert_int_equal(wrep_names_refusal(name), -ENAMETOOLONG);
 }
 
 /* Which name a database may have does not hang on the globs; what is beside it does not hang on them either. */
@@ -266,7 +233,7 @@ int main(void)
 		cmocka_unit_test(glob_for_everything_keeps_side_files_side_files),
 		cmocka_unit_test(database_name_leaves_room_for_its_journal),
 		cmocka_unit_test(path_is_bounded_as_a_whole_and_in_parts),
-		cmocka_unit_test(short_name_leaves_room_for_side_files),
+		cmocka_unit_test(refusal_says_whether_a_shorter_name_would_do),
 		cmocka_unit_test(path_is_split_whatever_it_is_called),
 	};
 

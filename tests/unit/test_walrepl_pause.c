@@ -62,34 +62,6 @@ static void writer_ends_his_transaction_and_nobody_begins_one(void **state)
 	close_database(f);
 }
 
-/* He is in a transaction that takes longer than others want to wait: they learn when it ends. */
-static void writer_who_outlasts_a_pause_is_told_of_at_his_commit(void **state)
-{
-	struct wrep_file *f;
-	struct op o;
-	int fd;
-
-	(void)state;
-	lead();
-	f = make_database("a.db");
-	fd = begin_to_write("a.db");
-	assert_int_equal(wrep_pause_writers(w, SOON_MS), -EBUSY);
-	latecomers = 0;
-	assert_int_equal(write_transaction(f, 1, 1, &o), WREP_PENDING);
-	assert_int_equal(latecomers, 1);
-	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
-	assert_int_equal(wait_op(&o), 0);
-	close(fd);
-	assert_int_equal(wrep_pause_writers(w, LONG_MS), 0);
-	wrep_resume_writers(w);
-	wait_until_writable("a.db");
-	assert_int_equal(write_transaction(f, 1, 2, &o), WREP_PENDING);
-	assert_int_equal(latecomers, 1);
-	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
-	assert_int_equal(wait_op(&o), 0);
-	close_database(f);
-}
-
 static void pause_covers_a_database_whose_backing_file_is_removed(void **state)
 {
 	struct wrep_file *f;
@@ -259,19 +231,15 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(writer_ends_his_transaction_and_nobody_begins_one,
 						setup, teardown),
-		cmocka_unit_test_setup_teardown(
-			writer_who_outlasts_a_pause_is_told_of_at_his_commit, setup, teardown),
 		cmocka_unit_test_setup_teardown(database_that_comes_into_a_pause_cannot_be_written,
 						setup, teardown),
 		cmocka_unit_test_setup_teardown(who_gets_the_lock_behind_a_pause_may_write, setup,
 						teardown),
 		TEST_SINGLE(writer_ends_his_transaction_and_nobody_begins_one),
-		TEST_SINGLE(writer_who_outlasts_a_pause_is_told_of_at_his_commit),
 		TEST_SINGLE(database_that_comes_into_a_pause_cannot_be_written),
 		TEST_SINGLE(pause_covers_a_database_whose_backing_file_is_removed),
 		TEST_SINGLE(pause_fails_while_a_database_cannot_be_locked),
 		TEST_SINGLE(who_does_not_lead_has_no_writers_to_pause),
-		TEST_AT_LEVEL(who_does_not_lead_has_no_writers_to_pause, 5),
 		cmocka_unit_test_setup_teardown(
 			databases_that_stood_still_can_be_made_to_again_at_once, setup, teardown),
 		cmocka_unit_test_setup_teardown(quiesce_waits_only_for_work_that_holds_changes_back,

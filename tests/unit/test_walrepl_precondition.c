@@ -165,7 +165,6 @@ static void precondition_is_decoded_as_it_was_encoded(void **state)
 	memset(e.precondition.source_name, 'n', 255);
 	e.condition = (struct wrep_rename_condition){true, 8, 9};
 	assert_int_equal(decode(&e, 0, &back), 0);
-	assert_int_equal(wrep_entry_level(&back), RLOG_FORMAT_PRECONDITIONS);
 	assert_int_equal(back.db_id, 7);
 	assert_string_equal(back.name, "d/to");
 	assert_int_equal(back.condition.version, 9);

@@ -23,7 +23,7 @@ struct gate {
 	_Atomic unsigned arrivals;
 };
 
-static struct gate attaching, clearing;
+static struct gate attaching, clearing, next_job;
 
 static void pass(struct gate *gate)
 {
@@ -122,14 +122,21 @@ static void *pause_writers(void *result)
 	return NULL;
 }
 
-static bool has_tried_fence(struct wrep_db *db)
+static void arrive(struct wrep *replica, struct wrep_work *work)
 {
-	bool has;
+	pass(&next_job);
+}
 
-	pthread_mutex_lock(&db->lock);
-	has = db->apply.outlasts_pause;
-	pthread_mutex_unlock(&db->lock);
-	return has;
+/* Returns when the applier has ended its present job, or put it off. */
+static void await_next_job(void)
+{
+	static const struct wrep_work_ops ops = {.name = "next", .run = arrive};
+	struct wrep_work *work = wrep_work_make(sizeof *work, &ops);
+
+	next_job.arrivals = 0;
+	wrep_work_is_about(work, WREP_LANE_NAMES);
+	wrep_queue_push(w->queue, work);
+	await_arrival(&next_job);
 }
 
 /* The applier has found no writer. SQLite then commits, and releases its lock before the applier takes it. */
@@ -145,8 +152,7 @@ static void closing_fence_keeps_a_transaction_that_was_just_acknowledged(void **
 	await_arrival(&attaching);
 	write_without_journal(file, 2);
 	attaching.is_closed = false;
-	while (!has_tried_fence(file->db))
-		usleep(100);
+	await_next_job();
 	assert_int_equal(wrep_file_read(file, page, PAGE, PAGE), PAGE);
 
 	report_release_of_lock();

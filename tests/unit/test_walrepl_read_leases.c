@@ -56,13 +56,12 @@ static int set_up(void **state)
 	};
 
 	t = (__typeof__(t)){
-		.rules = wrep_confirmations_new(PATIENCE_MS, &effects),
+		.rules = wrep_confirmations_new(PATIENCE_MS, LIMIT_MS, &effects),
 		.now_ms = 1000000,
 		.reader = {.id = READER, .role = RLOG_VOTER, .connected = true},
 		.has_leader = true,
 		.may_read = true,
 	};
-	wrep_confirmations_need_waivers(t.rules, LIMIT_MS);
 	wrep_confirmations_tick(t.rules, &t.reader, 1, t.now_ms);
 	return 0;
 }

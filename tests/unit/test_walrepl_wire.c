@@ -139,41 +139,41 @@ static void silence_ends_when_told_to_stop(void **state)
 	end(&p);
 }
 
-static int ask_end(size_t len, const struct wrep_manifest *theirs, struct wrep_manifest *ours)
+static int ask_end(const struct wrep_manifest *theirs, struct wrep_manifest *ours)
 {
 	const uint8_t question = WREP_STREAM_WITH_VERDICTS;
 	struct pair p;
 	int rc;
 
 	start(&p);
-	assert_int_equal(wrep_wire_send(&p.a, WREP_STREAM_END, &question, len), 0);
+	assert_int_equal(wrep_wire_send(&p.a, WREP_STREAM_END, &question, 1), 0);
 	assert_int_equal(wrep_wire_receive(&p.b), 0);
 	assert_int_equal(wrep_wire_answer_end(&p.b, theirs), 0);
 	assert_int_equal(wrep_wire_receive(&p.a), 0);
-	assert_true(len || p.a.len == 8); /* earlier releases accept no other */
 	rc = wrep_wire_take_end(&p.a, ours);
 	end(&p);
 	return rc;
 }
 
-static void end_has_verdicts_only_on_request(void **state)
+static void end_has_the_verdicts_in_their_order(void **state)
 {
 	uint64_t indices[] = {5, 8};
 	const struct wrep_manifest theirs = {
 		.redo_until = 9, .judged_until = 8, .group_count = 2, .groups = indices};
 	struct wrep_manifest ours = {.judged_until = 3};
 
-	assert_int_equal(ask_end(0, &theirs, &ours), 0);
+	assert_int_equal(ask_end(&theirs, &ours), 0);
 	assert_int_equal(ours.redo_until, 9);
-	assert_int_equal(ours.judged_until, 3);
-	assert_int_equal(ask_end(1, &theirs, &ours), 0);
 	assert_int_equal(ours.judged_until, 8);
 	assert_int_equal(ours.group_count, 2);
 	assert_memory_equal(ours.groups, indices, sizeof indices);
 	indices[1] = 5;
-	assert_int_equal(ask_end(1, &theirs, &ours), -EBADMSG);
+	assert_int_equal(ask_end(&theirs, &ours), -EBADMSG);
 	indices[1] = 9;
-	assert_int_equal(ask_end(1, &theirs, &ours), -EBADMSG);
+	assert_int_equal(ask_end(&theirs, &ours), -EBADMSG);
+	assert_int_equal(
+		wrep_wire_take_end(&(struct wrep_wire){.body = (uint8_t[8]){}, .len = 8}, &ours),
+		-EBADMSG);
 	wrep_manifest_clear(&ours);
 }
 
@@ -181,7 +181,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(frames_arrive_whole_and_in_order),
-		cmocka_unit_test(end_has_verdicts_only_on_request),
+		cmocka_unit_test(end_has_the_verdicts_in_their_order),
 		cmocka_unit_test(altered_body_refused),
 		cmocka_unit_test(body_without_measure_refused),
 		cmocka_unit_test(closed_in_the_middle_is_an_error),

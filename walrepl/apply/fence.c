@@ -671,16 +671,6 @@ static bool is_awaited(struct wrep_db *db)
 	return commits && db->w->applier->fences_await_until_ns;
 }
 
-/* While writers pause, notes whether this one outlasts the pause. Its next commit is then the time to try again. */
-static void note_outlasting(struct wrep_db *db, bool is)
-{
-	if (!db->w->applier->fences_await_until_ns)
-		return;
-	pthread_mutex_lock(&db->lock);
-	db->apply.outlasts_pause = is;
-	pthread_mutex_unlock(&db->lock);
-}
-
 /* May the journal's writer be dead? A recall then stops waiting for it. Closing the fence fails while it holds its lock. */
 static bool may_be_abandoned(struct wrep_db *db)
 {
@@ -708,7 +698,6 @@ static bool try_to_close(struct wrep_db *db)
 			   (fence_waits(db) && !is_awaited(db) && !may_be_abandoned(db));
 	const int rc = waits ? -EBUSY : wrep_fence_close(db);
 
-	note_outlasting(db, rc == -EBUSY);
 	if (!rc || rc == -EBUSY)
 		return rc;
 	if (rc == -ENOENT && wrep_salvage_watch(db))

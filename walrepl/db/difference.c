@@ -216,8 +216,7 @@ int wrep_difference_begin(struct wrep_db *db)
 	/* A job that was cancelled may have written its pages without advancing db->local. */
 	base.index = db->state.index;
 	base.is_wal = db->local.wal_mode;
-	base.has_copy_mark = !d && db->local.version == db->state.version &&
-			     rlog_format_needed(db->w->log) >= RLOG_FORMAT_SETTINGS;
+	base.has_copy_mark = !d && db->local.version == db->state.version;
 	base.copy_mark = db->state.copy_mark;
 	wrep_difference_end(db);
 	d = calloc(1, sizeof *d);

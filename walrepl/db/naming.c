@@ -43,7 +43,7 @@ static size_t first_builtin(const struct wrep *w)
 
 bool wrep_has_namesakes(struct wrep *w)
 {
-	return rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES;
+	return true;
 }
 
 static bool begins_like_database(struct wrep *w, const char *name)
@@ -64,7 +64,7 @@ bool wrep_name_replicates_bytes(struct wrep *w, const char *name)
 
 	if (w->config.replicates_files)
 		return true;
-	if (!wrep_has_namesakes(w) || !wrep_names_is_side(name))
+	if (!wrep_names_is_side(name))
 		return false;
 	if (wrep_is_namesake(w, name) || wrep_names_kind(w->config.match, name, &kind, NULL))
 		return true;
@@ -77,10 +77,8 @@ bool wrep_db_replicates_bytes(const struct wrep_db *db)
 {
 	struct wrep *w = db->w;
 
-	return w->config.replicates_files ||
-	       (wrep_has_namesakes(w) &&
-		(wrep_is_namesake(w, db->name) || wrep_any_side_is_taken(w, db->name) ||
-		 wrep_path_is_staging(db->name)));
+	return w->config.replicates_files || wrep_is_namesake(w, db->name) ||
+	       wrep_any_side_is_taken(w, db->name) || wrep_path_is_staging(db->name);
 }
 
 /* As wrep_name_resolve(), if every glob and every empty file reserved the names of side files. */
@@ -141,8 +139,6 @@ static enum need need_beside(struct wrep *w, const char *name)
 
 	if (!wrep_names_split(name, &kind, base) || kind == WREP_DB || wrep_is_namesake(w, name))
 		return NEEDS_NOTHING;
-	if (!wrep_has_namesakes(w))
-		return NEEDS_IT;
 	db = wrep_db_by_name(w, base);
 	need = db ? need_of(db, kind) : NEEDS_NOTHING;
 	wrep_db_unref(db);
@@ -160,8 +156,7 @@ enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_d
 	enum wrep_kind kind = resolve_widely(w, name, &found);
 
 	if (kind != WREP_DB && kind != WREP_LOCAL &&
-	    (found ? need_of(found, kind) : need_beside(w, name)) == NEEDS_NOTHING &&
-	    wrep_has_namesakes(w))
+	    (found ? need_of(found, kind) : need_beside(w, name)) == NEEDS_NOTHING)
 		kind = WREP_LOCAL;
 	if (!db || kind == WREP_LOCAL)
 		wrep_db_unref(TAKE_POINTER(found));
@@ -222,14 +217,10 @@ bool wrep_name_is_left_over(struct wrep *w, const char *path, bool is_in_data)
 
 int wrep_name_admits_directory(struct wrep *w, const char *path)
 {
-	enum wrep_kind kind;
-
 	if (!wrep_names_path_valid(path, strlen(path)))
 		return wrep_name_refusal(path);
 	/* Else a database's side file might find its place taken. */
-	if (wrep_has_namesakes(w))
-		return wrep_name_is_reserved(w, path) ? -EPERM : 0;
-	return wrep_name_kind(w, path, &kind) && kind != WREP_DB && kind != WREP_LOCAL ? -EPERM : 0;
+	return wrep_name_is_reserved(w, path) ? -EPERM : 0;
 }
 
 const char *wrep_local_glob(const struct wrep *w, size_t i)
@@ -251,17 +242,12 @@ int wrep_name_refusal(const char *name)
 
 bool wrep_has_long_names(struct wrep *w)
 {
-	return rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES;
+	return true;
 }
 
 unsigned wrep_name_max(struct wrep *w)
 {
-	return wrep_has_long_names(w) ? NAME_MAX : WREP_DB_NAME_MAX;
-}
-
-bool wrep_name_suits_level(struct wrep *w, const char *name)
-{
-	return wrep_names_is_short(name) || wrep_has_long_names(w) || wrep_name_is_local(w, name);
+	return NAME_MAX;
 }
 
 static bool matches(const char *const *globs, const char *name)
@@ -275,7 +261,6 @@ static bool matches(const char *const *globs, const char *name)
 bool wrep_name_may_be_local(struct wrep *w, const char *name)
 {
 	return wrep_names_path_valid(name, strlen(name)) &&
-	       (strlen(name) <= WREP_SHORT_PATH_MAX || wrep_has_long_names(w)) &&
 	       wrep_name_resolve(w, name, NULL) == WREP_LOCAL;
 }
 

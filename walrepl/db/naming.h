@@ -17,13 +17,13 @@ struct wrep_db;
 enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db);
 /* May new replicated files have the suffixes of side files (db/namesakes.h)? */
 bool wrep_has_namesakes(struct wrep *w);
-/* Does --files let a new file of this name be a replicated regular file? A copied side file is part of its database, so with
- * namesakes every policy does (file/pair.h). No database's lock held. */
+/* Does --files let a new file of this name be a replicated regular file? A copied side file is part of its database, so every
+ * policy does (file/pair.h). No database's lock held. */
 bool wrep_name_replicates_bytes(struct wrep *w, const char *name);
 /* The same for a file that the Raft log has, which may be either part of such a pair. db->lock held. */
 bool wrep_db_replicates_bytes(const struct wrep_db *db);
-/* Can only a side file get this name? With namesakes, that holds beside a database, and beside a file that matches a glob and is
- * being written. Otherwise the suffix is enough. No database's lock held. */
+/* Can only a side file get this name? That holds beside a database, and beside a file that matches a glob and is being written.
+ * No database's lock held. */
 bool wrep_name_is_reserved(struct wrep *w, const char *name);
 /* Does a replicated file other than `db`, which may be NULL, have the name? A request that has resolved it to `db` and then
  * found nothing has met the applier, and has not seen the name free. */
@@ -47,7 +47,5 @@ int wrep_name_admits_directory(struct wrep *w, const char *path);
 
 /* Does the format level allow file names of 255 bytes, and paths of WREP_PATH_MAX? */
 bool wrep_has_long_names(struct wrep *w);
-/* Is the name of a new file short enough for the format level? */
-bool wrep_name_suits_level(struct wrep *w, const char *name);
 
 #endif

@@ -40,16 +40,6 @@ static int judge(struct wrep_xattr *list, const struct wrep_entry *e)
 	       memcmp(x->value, e->xattr.value, x->size) != 0;
 }
 
-int wrep_xattr_judge(struct wrep *w, struct wrep_xattr **list, const struct wrep_entry *e)
-{
-	int rc;
-
-	pthread_mutex_lock(&w->lock);
-	rc = judge(*list, e);
-	pthread_mutex_unlock(&w->lock);
-	return rc;
-}
-
 /* Changes nothing unless it returns 0. w->lock held. */
 static int change(struct wrep_xattr **list, const struct wrep_entry *e, uint64_t index)
 {

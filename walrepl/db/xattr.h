@@ -9,11 +9,8 @@
 
 /* Those of a database, or an ordinary file; guarded by w->lock, as a directory's. */
 struct wrep_xattr **wrep_db_xattrs(struct wrep_db *db);
-/* Would the XATTR entry change the list? 1: yes; 0: it is so already; -ENODATA, -EEXIST or -ENOSPC as from setxattr(2), by
- * `e->precondition.xattr_flags`. No lock held. */
-int wrep_xattr_judge(struct wrep *w, struct wrep_xattr **list, const struct wrep_entry *e);
-/* Does what the XATTR entry at `index` says; 0 for the index stands for a change that no other node learns of. Returns 0, an
- * error of wrep_xattr_judge(), -EIO if a restored list has the outcome already, or -ENOMEM. No lock held. */
+/* Does what the XATTR entry at `index` says; 0 for the index stands for a change that no other node learns of. Returns 0; -ENODATA,
+ * -EEXIST or -ENOSPC as from setxattr(2); -EIO if a restored list has the outcome already; or -ENOMEM. No lock held. */
 int wrep_xattr_apply(struct wrep *w, struct wrep_xattr **list, const struct wrep_entry *e,
 		     uint64_t index);
 /* Those of the manifest are what there is. The databases and directories are known. 0 or -ENOMEM. */

@@ -317,16 +317,6 @@ static uint64_t watch_members(struct wrep *w, struct wrep_delegations *d, uint64
 	return revoked ? d->sessions.peers[__builtin_ctz(revoked)].node : 0;
 }
 
-/* Notes which members can renew delegations. One that has just greeted may have no slot until the next tick. */
-static void note_levels(struct wrep_delegations *d, const struct rlog_status *status)
-	REQUIRES(d->lock)
-{
-	for (struct wrep_peer *p = d->sessions.peers; p < d->sessions.peers + RLOG_MEMBERS_MAX; p++)
-		for (unsigned i = 0; i < status->member_count; i++)
-			if (status->members[i].id == p->node)
-				p->renews = status->members[i].format_reads >= WREP_FORMAT_RENEWALS;
-}
-
 /* The previous leader, if it was the only node that could write when this one replaced it; or 0. A leader that hands over at
  * once, like a tiebreaker, passes its own on. */
 static uint64_t deposed_writer(const struct wrep *w, const struct wrep_delegations *d,
@@ -433,8 +423,6 @@ void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view)
 	struct wrep_delegations *d = w->delegations;
 	bool has_recovered;
 
-	if (rlog_format_needed(w->log) < RLOG_FORMAT_DELEGATIONS)
-		return;
 	enter(w, d);
 	d->view = *view;
 	/* A commit of unknown outcome may still take effect, until the leader has delivered its barrier. */
@@ -473,8 +461,6 @@ void wrep_delegations_tick(struct wrep *w)
 	uint64_t revoked = 0;
 	bool has_recovered;
 
-	if (rlog_format_needed(w->log) < RLOG_FORMAT_DELEGATIONS)
-		return;
 	rlog_status(w->log, &status);
 	pthread_mutex_lock(&d->lock);
 	d->log_delivered = status.delivered_index;
@@ -483,10 +469,8 @@ void wrep_delegations_tick(struct wrep *w)
 	wrep_session_tick(&d->session, d->claims.now_ms);
 	wrep_claims_tick(&d->claims);
 	note_progress(d, &status);
-	if (d->sessions.term) {
-		note_levels(d, &status);
+	if (d->sessions.term)
 		revoked = watch_members(w, d, status.last_index);
-	}
 	has_recovered = finish_recovery(d);
 	leave(w, d);
 	if (revoked)

@@ -1,8 +1,8 @@
 /* Write delegations as the replica uses them: this node's claims and, on the leader, the table, under one lock.
  *
- * From format level 6 on every node reports the databases that it has open. A node *delegates* if it also follows
- * writers, and its leader does too: then it writes a file only while it holds that file's delegation. Otherwise it writes
- * only while it leads (base/phase.h), and its claims only tell it who the readers are.
+ * Every node reports the databases that it has open. A node *delegates* if it also follows writers, and its leader does too:
+ * then it writes a file only while it holds that file's delegation. Otherwise it writes only while it leads (base/phase.h), and
+ * its claims only tell it who the readers are.
  *
  * The lock is a leaf. Any thread may call these functions, under any lock of walrepl, except where a comment says
  * otherwise. Files are known by their IDs.

@@ -180,8 +180,7 @@ enum wrep_session_event wrep_sessions_receive(struct wrep_sessions *s, uint64_t 
 					.node = from,
 					.session = m->session,
 					.received = m->seq,
-					.heard_ms = now_ms,
-					.renews = p->renews};
+					.heard_ms = now_ms};
 		return WREP_SESSION_BROKEN;
 	}
 	if (!has_session(p) || p->session != m->session) {
@@ -203,7 +202,7 @@ enum wrep_session_event wrep_sessions_receive(struct wrep_sessions *s, uint64_t 
 		wrep_sessions_send(s, *slot,
 				   &(struct wrep_message){.kind = WREP_MSG_PONG,
 							  .flags = s->pong_flags,
-							  .index = p->renews ? s->delivered : 0});
+							  .index = s->delivered});
 	return WREP_SESSION_MESSAGE;
 }
 

@@ -23,8 +23,6 @@
  * All numbers are little-endian. Pure.
  */
 
-#define WREP_FORMAT_RENEWALS 7u
-
 enum wrep_message_kind {
 	/* From a node to the leader. */
 	WREP_MSG_HELLO = 0x40, /* begins a session in the term `index` */
@@ -33,10 +31,9 @@ enum wrep_message_kind {
 	WREP_MSG_REPORT, /* all that the node has and wants of the file `id`: WREP_REPORT_* */
 	WREP_MSG_FLOCK_REPORT,
 	/* From the leader to a node. */
-	WREP_MSG_PONG =
-		0x50,	  /* WREP_PONG_*; from level 7, `index`: what the leader has delivered */
-	WREP_MSG_RESET,	  /* the leader does not know this session */
-	WREP_MSG_VERDICT, /* all that the node has to know of the file `id`: WREP_VERDICT_* */
+	WREP_MSG_PONG = 0x50, /* WREP_PONG_*; `index`: what the leader has delivered */
+	WREP_MSG_RESET,	      /* the leader does not know this session */
+	WREP_MSG_VERDICT,     /* all that the node has to know of the file `id`: WREP_VERDICT_* */
 	WREP_MSG_FLOCK_VERDICT,
 	WREP_MSG_END = 0x60,
 };
@@ -61,7 +58,6 @@ enum wrep_message_kind {
 #define WREP_VERDICT_CONFIRM \
 	8u /* to the holder: answer, because opens wait until it knows `readers` */
 #define WREP_VERDICT_OPENED 16u
-/* These three go only to nodes that read level 7. */
 #define WREP_VERDICT_TIMED 32u	  /* the holder must renew a recalled delegation, or it loses it */
 #define WREP_VERDICT_RENEWED 64u  /* to a node that waits: the holder has done so */
 #define WREP_VERDICT_REVOKED 128u /* to the holder: it has not */
@@ -143,7 +139,6 @@ struct wrep_peer {
 	enum wrep_peer_state state;
 	uint64_t node, session, sent, received, heard_ms;
 	uint16_t trip_ms;
-	bool renews; /* it reads level 7; the owner keeps this current */
 };
 
 /* A member keeps its slot, so a set of members is a mask of slots. */

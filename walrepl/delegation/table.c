@@ -113,11 +113,6 @@ static void start_timing(struct wrep_table *t, struct wrep_table_entry *e)
 	TAILQ_INSERT_TAIL(&t->recalled, e, in_recalled);
 }
 
-static bool renews(const struct wrep_table *t, int slot)
-{
-	return slot != NOBODY && t->sessions->peers[slot].renews;
-}
-
 static void remove_entry(struct wrep_table *t, struct wrep_table_entry *e)
 {
 	stop_timing(t, e);
@@ -199,7 +194,7 @@ static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry
 				 .node = node_of(t, e->holder)};
 
 	assert(!(flags & WREP_VERDICT_GRANTED) || slot == e->holder);
-	if (renews(t, slot) && renews(t, e->holder))
+	if (e->holder != NOBODY)
 		m.flags |= WREP_VERDICT_TIMED | (e->is_renewed ? WREP_VERDICT_RENEWED : 0);
 	if (slot == e->holder)
 		m.reader_count = nodes_of(t, e->told_readers, m.readers);
@@ -229,7 +224,7 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 		return;
 	t->recalls += (flags & ~e->told_flags & WREP_VERDICT_RECALLED) != 0;
 	/* A withdrawn recall keeps its time, or writers that wait only briefly would never get their turn. */
-	if (next != NOBODY && !e->recalled_ms && renews(t, e->holder))
+	if (next != NOBODY && !e->recalled_ms)
 		start_timing(t, e);
 	e->told_flags = flags;
 	e->told_readers = readers;

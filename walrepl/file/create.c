@@ -126,14 +126,10 @@ static int create_in(struct wrep_db *db, const struct creation *c, struct wrep_o
 			     ? create_side_file(db, c->kind, c->as, c->internal, &f)
 			     : -EPERM;
 	pthread_mutex_unlock(&db->lock);
-	if (copied > 0 && wrep_has_namesakes(db->w)) {
+	if (copied > 0) {
 		rc = wrep_pair_before_copy(db, op);
 		if (!rc)
 			rc = wrep_database_create(db->w, c->name, c->as, false, op);
-	} else if (copied > 0) {
-		rc = wrep_links_admit_side_copy(db, c->name);
-		if (!rc)
-			rc = wrep_local_create(db->w, c->name, WREP_LOCAL_ORPHAN, c->as, op);
 	} else if (rc) {
 		wrep_file_unref(f);
 		rc = wrep_file_cannot_open(db, rc);
@@ -198,8 +194,6 @@ static int create_by_log(struct wrep *w, const char *name, const struct wrep_new
  * that may be SQLite gets an undecided local file instead (local/undecided.h), on which its busy timeout works. */
 static bool is_created_by_log(struct wrep *w, int flags)
 {
-	if (!wrep_has_preconditions(w))
-		return wrep_delegating(w) && wrep_opens_as(flags, WREP_COPIER);
 	/* With --follow-writer=off no open waits long for an election. The copier's write or close does. */
 	if (!w->config.follow_writer && wrep_opens_as(flags, WREP_COPIER))
 		return is_entitled(w);
@@ -228,7 +222,7 @@ static int create_of_none(struct wrep *w, const char *name, const struct wrep_ne
 	if (is_shared && !is_local(w, name)) {
 		if (is_created_by_log(w, as->flags))
 			return create_by_log(w, name, as, op);
-		if (wrep_has_preconditions(w) && wrep_wait_right(w, op, SQLITE_WAITS_MS))
+		if (wrep_wait_right(w, op, SQLITE_WAITS_MS))
 			return WREP_AGAIN;
 	}
 	rc = wrep_local_create(w, name, WREP_LOCAL_ORDINARY, as, op);
@@ -274,8 +268,6 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 
 	if (!wrep_name_kind(w, name, &kind))
 		return wrep_name_refusal(name);
-	if (!wrep_name_suits_level(w, name))
-		return -ENAMETOOLONG;
 	if (!internal && wrep_lost_bars_open(w, name, op->tid))
 		return -EIO;
 	if (!internal && wrep_opens_as(as->flags, WREP_COPIER) && wrep_leftover_remove(w, name, op))

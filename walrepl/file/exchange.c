@@ -155,7 +155,7 @@ static int exchange_sides(struct wrep *w, const struct side sides[2], struct wre
 int wrep_exchange(struct wrep *w, const char *from, const char *to, struct wrep_op *op)
 {
 	struct side sides[2] = {{.path = from}, {.path = to}};
-	int rc = rlog_format_needed(w->log) < RLOG_FORMAT_NAMES ? -EINVAL : 0;
+	int rc = 0;
 
 	for (int i = 0; i < 2 && !rc; i++)
 		rc = resolve(w, &sides[i], op);

@@ -115,8 +115,7 @@ enum wrep_content_kind wrep_undecided_judge(const struct wrep_write *change);
 bool wrep_undecided_name_is_replicated(struct wrep *w, const char *name);
 /* Is the undecided file `f` to be on all nodes by its name, though nothing was ever written to it? */
 bool wrep_undecided_is_replicated(struct wrep_file *f);
-/* Would the ordinary local file `f`, if it were called `name`, be a side file with a transaction that another node may need?
- * False below format level 8. */
+/* Would the ordinary local file `f`, if it were called `name`, be a side file with a transaction that another node may need? */
 bool wrep_undecided_needs_database(struct wrep_file *f, const char *name);
 
 /* The undecided file whose -journal, -wal or super-journal is `name`, with a reference, if SQLite may open that name with `flags`

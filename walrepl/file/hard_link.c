@@ -146,20 +146,10 @@ static int link_local(struct wrep_file *f, const char *to, struct wrep_op *op)
 
 int wrep_hard_link(struct wrep_file *f, const char *to, struct wrep_op *op)
 {
-	static atomic_flag told = ATOMIC_FLAG_INIT; /* git tries one for each object */
-	struct wrep *w;
-
 	f = wrep_file_now(f);
-	w = f->kind == WREP_LOCAL ? f->w : f->db->w;
-	if (rlog_format_needed(w->log) < RLOG_FORMAT_NAMES)
-		return atomic_flag_test_and_set(&told)
-			       ? -EPERM
-			       : refuse(w, to,
-					"the mount has no hard links below format level 8; upgrade "
-					"all nodes, or copy the file (logged once)");
 	if (f->kind == WREP_LOCAL)
 		return link_local(f, to, op);
 	if (f->kind != WREP_DB)
-		return refuse(w, to, "a side file has only one name; copy it instead");
+		return refuse(f->db->w, to, "a side file has only one name; copy it instead");
 	return link_replicated(f, to, op);
 }

@@ -91,12 +91,9 @@ int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_d
 
 	if (!wrep_names_path_valid(name, strlen(name)) || !wrep_name_kind(w, name, &kind))
 		return wrep_name_refusal(name);
-	if (!wrep_name_suits_level(w, name))
-		return -ENAMETOOLONG;
 	if (!is_database && wrep_name_is_local(w, name))
 		return 0;
-	if (!is_database && bytes && !w->config.replicates_files &&
-	    !(wrep_has_namesakes(w) && wrep_names_is_side(name)))
+	if (!is_database && bytes && !w->config.replicates_files && !wrep_names_is_side(name))
 		return -EPERM;
 	if (bytes > (is_database ? w->config.max_transaction_bytes : w->config.max_file_bytes))
 		return -EFBIG;

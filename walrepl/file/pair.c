@@ -455,7 +455,7 @@ bool wrep_pair_replaces(struct wrep_file *f, int flags)
 	struct wrep *w = f->db ? f->db->w : f->w;
 	struct stat st;
 
-	if (wrep_opens_as(flags, WREP_SQLITE | WREP_READER) || !wrep_has_namesakes(w) ||
+	if (wrep_opens_as(flags, WREP_SQLITE | WREP_READER) ||
 	    (f->db && wrep_opens_as(flags, WREP_ANY_UPDATER) && is_open(f->db)))
 		return false;
 	if (f->db ? fstatat(wrep_dir_fd(w, f->kind), f->name, &st, AT_SYMLINK_NOFOLLOW)
@@ -556,8 +556,6 @@ int wrep_pair_before_name(struct wrep *w, struct wrep_file *f, const char *to, s
 	struct wrep_db *base;
 	int rc = 0;
 
-	if (!wrep_has_namesakes(w))
-		return 0;
 	f = wrep_file_now(f);
 	base = base_of(w, to, &kind);
 	if (base && wrep_name_is_reserved(w, to))
@@ -706,8 +704,7 @@ int wrep_pair_before_rename(struct wrep *w, const char *from, const char *to, st
 
 static bool is_candidate(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return db->state.plain && db->life == WREP_LIVE && db->files[WREP_DB] &&
-	       rlog_format_needed(db->w->log) >= RLOG_FORMAT_NAMES;
+	return db->state.plain && db->life == WREP_LIVE && db->files[WREP_DB];
 }
 
 enum header { HEADER_OTHER, HEADER_BLANK, HEADER_DATABASE, HEADER_UNCHECKED };

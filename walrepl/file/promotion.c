@@ -468,7 +468,7 @@ static bool read_whole(struct wrep_promotion *p)
 	const char *to = p->rename.name;
 	int rc;
 
-	if (config->follow_writer || !wrep_content_is_supported(p->w) ||
+	if (config->follow_writer || !config->replicates_files ||
 	    (p->st.st_mode & ~(mode_t)0777) != S_IFREG || size > WREP_PUBLISH_BYTES_MAX ||
 	    size > config->max_file_bytes || size > config->max_transaction_bytes ||
 	    (size > WREP_PLAIN_PAGE_BYTES && (size_t)p->st.st_blocks * 512 < size))

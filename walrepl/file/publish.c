@@ -48,7 +48,7 @@ int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep
 
 	if (!wrep_writers_may_begin(w))
 		return -EROFS;
-	if (!wrep_content_is_supported(w) || !is_ordinary(w, file))
+	if (!w->config.replicates_files || !is_ordinary(w, file))
 		return -EOPNOTSUPP;
 	/* A committed entry could only wait for room, and would hold up all names. */
 	if (wrep_space_is_short(w, (size_t)st->st_size + WREP_PLAIN_PAGE_BYTES))

@@ -82,8 +82,6 @@ static int rename_database(struct wrep_db *db, const char *from, const char *to,
 
 	if (!rc)
 		rc = wrep_rename_entry(db->w, from, to, flags, &e);
-	if (!rc)
-		rc = wrep_name_confirm(db, from, op);
 	return rc ? rc : wrep_db_rename(db, &e, op);
 }
 

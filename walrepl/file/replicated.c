@@ -78,8 +78,7 @@ int wrep_database_create(struct wrep *w, const char *name, const struct wrep_new
 		wrep_dir_unref(dir);
 		return as->flags & O_EXCL ? -EEXIST : -EISDIR;
 	}
-	if ((!wrep_has_namesakes(w) || wrep_opens_as(as->flags, WREP_SQLITE)) &&
-	    side_is_taken(w, name))
+	if (wrep_opens_as(as->flags, WREP_SQLITE) && side_is_taken(w, name))
 		return -EPERM;
 	if (begun ? !wrep_writers_may_go_on(w) : !wrep_writers_may_begin(w))
 		return -EROFS;

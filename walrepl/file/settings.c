@@ -13,7 +13,7 @@
 
 bool wrep_has_settings(struct wrep *w)
 {
-	return rlog_format_needed(w->log) >= RLOG_FORMAT_SETTINGS;
+	return true;
 }
 
 uint64_t wrep_last_change_of_files(struct wrep *w)
@@ -41,8 +41,6 @@ int wrep_setting_set(struct wrep *w, const char *name, const char *value, struct
 			       .precondition.is_set = true};
 
 	assert(name[0] && strlen(name) <= WREP_XATTR_NAME_MAX);
-	if (!wrep_has_settings(w))
-		return -EOPNOTSUPP;
 	if (strlen(text) >= WREP_SETTING_SIZE)
 		return -E2BIG;
 	snprintf(e.name, sizeof e.name, "%s", name);

@@ -146,7 +146,7 @@ static bool is_free(struct wrep *w, const char *name)
 	enum wrep_kind kind;
 	bool is;
 
-	if (!wrep_has_namesakes(w) || wrep_name_is_reserved(w, name))
+	if (wrep_name_is_reserved(w, name))
 		return false;
 	if (!wrep_names_split(name, &kind, base) || kind == WREP_DB || wrep_local_find(w, base, &f))
 		return true;
@@ -162,7 +162,7 @@ bool wrep_side_opener_may_be_sqlite(struct wrep *w, const char *name, int flags)
 
 	if (wrep_opens_as(flags, WREP_COPIER))
 		return false;
-	return wrep_opens_as(flags, WREP_SQLITE) || !wrep_has_namesakes(w) ||
+	return wrep_opens_as(flags, WREP_SQLITE) ||
 	       (wrep_names_split(name, &kind, base) && wrep_previous_is_open(w, base));
 }
 
@@ -207,9 +207,9 @@ bool wrep_undecided_needs_database(struct wrep_file *f, const char *name)
 	enum wrep_kind kind;
 	int holds;
 
-	if (!wrep_has_namesakes(f->w) || !wrep_names_split(name, &kind, base) ||
-	    (kind != WREP_WAL && kind != WREP_JOURNAL) || !S_ISREG(wrep_file_type(f)) ||
-	    has_local_base(f->w, name) || wrep_local_open(f, 0, true))
+	if (!wrep_names_split(name, &kind, base) || (kind != WREP_WAL && kind != WREP_JOURNAL) ||
+	    !S_ISREG(wrep_file_type(f)) || has_local_base(f->w, name) ||
+	    wrep_local_open(f, 0, true))
 		return false;
 	holds = kind == WREP_WAL ? wrep_playback_wal_holds(f->fd)
 				 : wrep_playback_journal_holds(f->fd);
@@ -223,8 +223,8 @@ static bool copies_side_file(const struct wrep_write *change, const char *name)
 	const struct wrep_handle *handle = change->op->handle;
 	struct wrep *w = change->file->w;
 
-	return handle && wrep_plain_begins_side_file(w, change) &&
-	       !wrep_name_is_reserved(w, name) && !has_local_base(w, name) &&
+	return handle && wrep_plain_begins_side_file(change) && !wrep_name_is_reserved(w, name) &&
+	       !has_local_base(w, name) &&
 	       !(wrep_names_is_side(name) &&
 		 wrep_side_opener_may_be_sqlite(w, name, handle->flags));
 }

@@ -94,10 +94,8 @@ static int propose_removal(struct wrep_db *db, const char *name, struct wrep_ent
 static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op *op)
 {
 	struct wrep_entry e = {.type = WREP_ENTRY_UNLINK, .db_id = db->id};
-	int rc = wrep_name_confirm(db, name, op);
+	int rc = wrep_pair_before_unlink(db, name, op);
 
-	if (!rc)
-		rc = wrep_pair_before_unlink(db, name, op);
 	if (rc)
 		return rc;
 	pthread_mutex_lock(&db->lock);

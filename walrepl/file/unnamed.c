@@ -13,7 +13,7 @@ int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct w
 	char name[sizeof WREP_UNNAMED_PREFIX + 16];
 	uint64_t number;
 
-	if (!w->config.replicates_files || rlog_format_needed(w->log) < RLOG_FORMAT_NAMES)
+	if (!w->config.replicates_files)
 		return -EOPNOTSUPP;
 	/* The name is random, so that no other user can reach the file of a private directory. */
 	if (getrandom(&number, sizeof number, 0) < 0)

@@ -1,7 +1,6 @@
 /* Extended attributes: read from memory, changed by an entry of the log (db/xattr.h).
  *
- * The Raft log decides XATTR_CREATE, XATTR_REPLACE and the limit of their size. Where entries have no preconditions this node
- * does, which is exact as long as one node writes: the kernel holds the file's lock until the answer.
+ * The Raft log decides XATTR_CREATE, XATTR_REPLACE and the limit of their size.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -69,8 +68,6 @@ int wrep_xattr_set(struct wrep_file *f, struct wrep_dir *d, const struct wrep_xa
 			       .xattr.value = wish->value,
 			       .xattr.bytes = (uint32_t)wish->size};
 	struct owner o;
-	bool is_removed;
-	int rc;
 
 	if (!may_be_called(wish->name) || strlen(wish->name) > WREP_XATTR_NAME_MAX)
 		return -EOPNOTSUPP;
@@ -88,12 +85,10 @@ int wrep_xattr_set(struct wrep_file *f, struct wrep_dir *d, const struct wrep_xa
 	e.db_id = o.id;
 	snprintf(e.name, sizeof e.name, "%s", wish->name);
 	e.precondition.xattr_flags = wish->flags & (XATTR_CREATE | XATTR_REPLACE);
-	is_removed = o.db && wrep_db_is_removed(o.db); /* only those who have it open know it */
-	e.precondition.is_set = is_removed || wrep_has_preconditions(o.w);
-	if (is_removed)
+	e.precondition.is_set = true;
+	if (o.db && wrep_db_is_removed(o.db)) /* only those who have it open know it */
 		return wrep_xattr_apply(o.w, o.list, &e, 0);
-	rc = e.precondition.is_set ? 1 : wrep_xattr_judge(o.w, o.list, &e);
-	return rc <= 0 ? rc : wrep_propose(o.w, o.db, &e, 0, op);
+	return wrep_propose(o.w, o.db, &e, 0, op);
 }
 
 ssize_t wrep_xattr_get(struct wrep_file *f, struct wrep_dir *d, const char *name,

@@ -165,8 +165,7 @@ struct subject {
 
 struct wrep_confirmations {
 	struct wrep_confirmation_effects effects;
-	unsigned patience_ms;
-	unsigned waiver_limit_ms; /* 0: no waivers are needed */
+	unsigned patience_ms, waiver_limit_ms;
 	struct subject *subjects;
 	LIST_HEAD(, reader) readers;
 	uint64_t ticked_ms;
@@ -285,7 +284,7 @@ static void send_question(struct wrep_confirmations *c, uint64_t subject,
 {
 	const struct wrep_fresh_note note = {
 		.kind = WREP_FRESH_CONFIRM,
-		.flags = (uint8_t)(flags | (p->is_late ? WREP_CONFIRM_UNAWAITED : 0)),
+		.flags = (uint8_t)flags,
 		.subject = subject,
 		.version = version,
 	};
@@ -295,8 +294,7 @@ static void send_question(struct wrep_confirmations *c, uint64_t subject,
 
 static void ask_for_waiver(struct wrep_confirmations *c, struct reader *r, uint64_t now_ms)
 {
-	if (c->waiver_limit_ms && (r->late_count || r->is_slow) &&
-	    now_ms - r->waiver_asked_ms >= WAIVER_AGAIN_MS) {
+	if ((r->late_count || r->is_slow) && now_ms - r->waiver_asked_ms >= WAIVER_AGAIN_MS) {
 		r->waiver_asked_ms = now_ms;
 		c->effects.ask_for_waiver(c->effects.ctx, r->id, r->late_count);
 	}
@@ -325,8 +323,7 @@ static enum lack lack_of(const struct wrep_confirmations *c, const struct subjec
 			continue;
 		if (!p->is_late)
 			return LACKS_CONFIRMATION;
-		if (c->waiver_limit_ms)
-			lack = LACKS_WAIVER;
+		lack = LACKS_WAIVER;
 	}
 	return lack;
 }
@@ -358,12 +355,6 @@ static void release_waits(struct wrep_confirmations *c, struct subject *s, uint6
 }
 
 /* ---- waivers --------------------------------------------------------------------------------------- */
-
-void wrep_confirmations_need_waivers(struct wrep_confirmations *c, unsigned limit_ms)
-{
-	assert(limit_ms > 0);
-	c->waiver_limit_ms = limit_ms;
-}
 
 void wrep_confirmations_waived(struct wrep_confirmations *c, uint64_t node, uint64_t until_ms,
 			       uint64_t now_ms)
@@ -445,7 +436,7 @@ bool wrep_confirmations_await(struct wrep_confirmations *c, const struct wrep_no
 		p->is_guess = notice->is_guess && (p->is_guess || !is_owed(p));
 		if (is_awaited(p->reader, contact))
 			owe(c, p, notice->version, contact->connected, now_ms);
-		else if (c->waiver_limit_ms && !p->reader->is_eventual)
+		else if (!p->reader->is_eventual)
 			owe(c, p, notice->version, false, now_ms);
 		ask_for_waiver(c, p->reader, now_ms);
 		if (contact->connected && p->asked < notice->version) {
@@ -535,8 +526,7 @@ static void update_readers(struct wrep_confirmations *c, const struct rlog_conta
 			is_member |= members[i].id == r->id;
 			r->is_connected |= members[i].id == r->id && members[i].connected;
 		}
-		if (c->waiver_limit_ms &&
-		    !r->is_connected) /* it may come back with another option */
+		if (!r->is_connected) /* it may come back with another option */
 			r->is_eventual = false;
 		if (!is_member) {
 			cancel_all_pending(c, r, now_ms);
@@ -628,7 +618,7 @@ void wrep_confirmations_tick(struct wrep_confirmations *c, const struct rlog_con
 
 /* ---- beginning and end ----------------------------------------------------------------------------- */
 
-struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms,
+struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms, unsigned waiver_limit_ms,
 						  const struct wrep_confirmation_effects *effects)
 {
 	struct wrep_confirmations *c = calloc(1, sizeof *c);
@@ -636,6 +626,7 @@ struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms,
 	if (c) {
 		c->effects = *effects;
 		c->patience_ms = patience_ms;
+		c->waiver_limit_ms = waiver_limit_ms;
 	}
 	return c;
 }

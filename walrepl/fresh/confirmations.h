@@ -12,9 +12,9 @@
  * until it has made up for the subjects that it *missed*, it is late at once for every other one, and delays the writer
  * only once. A subject that is merely locked by an application there (WREP_FRESH_LOCKED) does not count as missed.
  *
- * With read leases (stale.h), being late is not enough. The wait ends only while this node has a *waiver*: the leader's word
- * that the reader has no lease, and so knows that it is stale. If no leader answers, the wait is *abandoned* after a limit.
- * A reader that has lost its lease already is waived before it is late, so it does not cost every writer the patience.
+ * Being late is not enough. The wait ends only while this node has a *waiver*: the leader's word that the reader has no read
+ * lease (stale.h), and so knows that it is stale. If no leader answers, the wait is *abandoned* after a limit. A reader that
+ * has lost its lease already is waived before it is late, so it does not cost every writer the patience.
  *
  * Pure: no thread, no lock and no clock. Times are in milliseconds of one clock. One caller at a time.
  */
@@ -28,7 +28,7 @@
 
 /* ---- messages ----------------------------------------------------------------------------------- */
 
-/* The messages about fresh reads. They travel as notes of raftlog, from format level 6 on.
+/* The messages about fresh reads. They travel as notes of raftlog.
  *
  *	0     1      2        10       18
  *	kind  flags  subject  version
@@ -41,7 +41,7 @@
  *	WREP_SUBJECT_FIRST | an ID    all names, and that database's first commit where applications have it open
  *	WREP_SUBJECT_RECALL | ...     what the node watches (watches.h); `version` numbers the writer's changes
  *
- * The messages about read leases (stale.h) and watches exist from format level 7 on, and use the two numbers otherwise:
+ * The messages about read leases (stale.h) and watches use the two numbers otherwise:
  *
  *	                     subject               version
  *	RENEW                the lease's serial    the sender's clock, in milliseconds
@@ -103,15 +103,14 @@ enum wrep_fresh_kind {
 	WREP_FRESH_UNUSED,
 	WREP_FRESH_ASK_MOVE, /* these two: see moves.h */
 	WREP_FRESH_MOVE_ENDED,
-	/* From a leader to its successor. Earlier releases neither send nor read it. */
+	/* From a leader to its successor. */
 	WREP_FRESH_EXPIRED, /* all leases that the node got in that term, or before, have ended */
 	WREP_FRESH_END,
 };
 
 /* Flags of WREP_FRESH_CONFIRM. */
 #define WREP_CONFIRM_COMMITTED 1U /* otherwise the version is only submitted, and may never come */
-#define WREP_CONFIRM_REPEATED 2U
-#define WREP_CONFIRM_UNAWAITED 4U /* the writer does not wait, because the node is late */
+#define WREP_CONFIRM_REPEATED 2U  /* the flag 4 may arrive too, and is ignored */
 /* Flag of WREP_FRESH_HELLO. */
 #define WREP_HELLO_WATCHES 1U /* otherwise the node watches nothing */
 /* Flags of WREP_FRESH_RENEW. */
@@ -211,7 +210,6 @@ struct wrep_confirmation_effects {
 	void (*release)(void *ctx, struct wrep_confirmation_wait *wait);
 	/* The node has become late for a first subject, or is late for none any more. */
 	void (*changed)(void *ctx, uint64_t node, bool is_late);
-	/* These three are called only after wrep_confirmations_need_waivers(). */
 	/* Unless the node `is_late`, the leader is to grant it only if the node has no lease anyway. */
 	void (*ask_for_waiver)(void *ctx, uint64_t node, bool is_late);
 	void (*abandoned)(void *ctx); /* a wait is about to be released without a waiver */
@@ -235,16 +233,13 @@ struct wrep_confirmation_counts {
 	uint64_t late[RLOG_MEMBERS_MAX]; /* IDs of nodes */
 };
 
-/* Creates the state of a writer's waits for its readers. NULL: out of memory. The other functions abort then, like
- * wrep_work_make(). */
-struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms,
+/* Creates the state of a writer's waits for its readers. A wait that lacks only a waiver is abandoned after `waiver_limit_ms`.
+ * NULL: out of memory. The other functions abort then, like wrep_work_make(). */
+struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms, unsigned waiver_limit_ms,
 						  const struct wrep_confirmation_effects *effects);
 /* Releases all waits. Accepts NULL. */
 void wrep_confirmations_free(struct wrep_confirmations *c);
 
-/* From now on, a wait for a reader that does not confirm also needs a waiver: the leader's word that the reader has no read
- * lease. Without one it is abandoned after `limit_ms`, which is not 0. */
-void wrep_confirmations_need_waivers(struct wrep_confirmations *c, unsigned limit_ms);
 /* Notes the leader's word that `node` has no read lease before `until_ms`, so that writers may stop waiting for its
  * confirmation. */
 void wrep_confirmations_waived(struct wrep_confirmations *c, uint64_t node, uint64_t until_ms,

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/io.h"
-#include "format.h"
 #include "fresh/arrival.h"
 #include "fresh/confirmations.h"
 #include "fresh/gate.h"
@@ -19,10 +18,7 @@
 #include "fresh/watcher.h"
 #include "reads.h"
 
-/* A writer reminds a late node once in WREP_CONFIRM_LATE_AGAIN_MS. */
-#define UNAWAITED_MS (WREP_CONFIRM_LATE_AGAIN_MS * 3 / 2)
 #define GREET_AGAIN_MS 2000U
-#define FORMAT_READ_LEASES 7U
 
 static void nudged(struct rlog_sync *sync, int result)
 {
@@ -70,7 +66,7 @@ void wrep_fresh_free(struct wrep *w)
 
 /* ---- raftlog's callbacks --------------------------------------------------------------------------- */
 
-/* Updates the flags that follow the members and the format level. Before the replica is opened, the next tick does that. */
+/* Updates `has_peers`. Before the replica is opened, the next tick does that. */
 void wrep_fresh_opened(struct wrep *w)
 {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -79,10 +75,6 @@ void wrep_fresh_opened(struct wrep *w)
 	if (!wrep_opened(w))
 		return;
 	atomic_store(&f->has_peers, atomic_load(&f->follows) || rlog_contacts(w->log, members) > 1);
-	if (rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS)
-		atomic_store(&f->is_on, true);
-	if (rlog_format_needed(w->log) >= FORMAT_READ_LEASES)
-		atomic_store(&f->may_lease, true);
 }
 
 void wrep_fresh_viewed(struct wrep *w, const struct rlog_view *view)
@@ -138,8 +130,6 @@ void wrep_fresh_tick(struct wrep *w)
 	wrep_fresh_opened(w);
 	wrep_stale_tick(w);
 	wrep_in_use_tick(w);
-	if (!atomic_load(&f->is_on))
-		return;
 	count = rlog_contacts(w->log, members);
 	greet(f, members, count);
 	wrep_gates_tick(f, members, count);
@@ -166,8 +156,6 @@ static void asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *n
 		say_mode(w, from);
 		return;
 	}
-	if (note->flags & WREP_CONFIRM_UNAWAITED)
-		atomic_store(&w->fresh->unawaited_until_ms, wrep_now_ms() + UNAWAITED_MS);
 	if (note->flags & WREP_CONFIRM_REPEATED)
 		wrep_reader_excuse(w, from, note);
 	if (!wrep_is_ready(w)) {

@@ -59,9 +59,6 @@ static struct wrep_op *gate_for(struct wrep_fresh *f, const struct wrep_notice *
 	gate->is_recall = wrep_subject_is_recall(notice->subject);
 	gate->op.done = op_done;
 	pthread_mutex_lock(&f->lock);
-	if (f->confirmations && wrep_fresh_has_leases(f))
-		wrep_confirmations_need_waivers(f->confirmations,
-						wrep_delegation_session_ms(f->w) * 3 / 2);
 	waits = f->confirmations &&
 		wrep_confirmations_await(f->confirmations, notice, &gate->wait, wrep_now_ms());
 	pthread_mutex_unlock(&f->lock);
@@ -114,7 +111,7 @@ static bool find_readers(struct wrep_db *db, struct wrep_notice *notice) REQUIRE
 	unsigned id_count, member_count;
 
 	/* A regular file is consistent from close to open: its open catches up (arrival.h). */
-	if (!atomic_load(&db->w->fresh->is_on) || wrep_db_is_plain(db))
+	if (wrep_db_is_plain(db))
 		return false;
 	notice->is_guess = !knows_readers(db->w, db->id);
 	id_count = wrep_delegation_readers(db, ids);
@@ -151,8 +148,7 @@ static bool may_have_unknown_readers(const struct wrep_db *db) REQUIRES(db->lock
 {
 	enum wrep_kind kind;
 
-	return db->state.version == 1 && atomic_load(&db->w->fresh->is_on) &&
-	       !wrep_db_is_plain(db) &&
+	return db->state.version == 1 && !wrep_db_is_plain(db) &&
 	       !wrep_names_kind(db->w->config.match, db->name, &kind, NULL);
 }
 
@@ -240,7 +236,7 @@ static bool removes_open_database(struct wrep *w, const struct wrep_entry *e, st
 
 struct wrep_op *wrep_gate_regular(struct wrep_db *db, struct wrep_op *op)
 {
-	if (!op || !atomic_load(&db->w->fresh->is_on))
+	if (!op)
 		return op;
 	return gate_for_all(db->w, WREP_SUBJECT_NAMES | db->id, db->state.index, op);
 }
@@ -255,7 +251,7 @@ void wrep_gate_names(struct wrep *w, const struct wrep_entry *e, uint64_t index,
 	/* No lock of the kernel's keeps lookups behind wrep_publish(). So they wait for it as for another node's entry. */
 	if (!op || e->content.commit)
 		atomic_store(&w->fresh->foreign_names, index);
-	if (op && *op && atomic_load(&w->fresh->is_on) && changes_kept_name(w, e, db))
+	if (op && *op && changes_kept_name(w, e, db))
 		*op = gate_for_all(w, WREP_SUBJECT_NAMES | id, index, *op);
 }
 
@@ -344,7 +340,9 @@ int wrep_gates_start(struct wrep_fresh *f) UNCHECKED /* no other thread knows it
 	const unsigned patience_ms =
 		f->election_ms > 2 * RLOG_TICK_MS ? f->election_ms - RLOG_TICK_MS : RLOG_TICK_MS;
 
-	f->confirmations = wrep_confirmations_new(patience_ms, &effects);
+	f->confirmations =
+		wrep_confirmations_new(patience_ms, wrep_delegation_session_ms(f->w) * 3 / 2,
+				       &effects);
 	return f->confirmations ? 0 : -ENOMEM;
 }
 

@@ -1,4 +1,4 @@
-/* Asks the other nodes whether an application has a database open, or is copying a file, from format level 8 on.
+/* Asks the other nodes whether an application has a database open, or is copying a file.
  *
  * WREP_FRESH_ASK_USE has the database's ID as `subject`, and the asker's clock in nanoseconds as `version`. Its `flags` are an enum
  * wrep_use_question. The answer repeats the first two. Its `flags` are the number of members that the sender is connected to, itself

@@ -26,8 +26,6 @@ struct wrep_fresh {
 	/* The node is stale, and may have missed a recall. Ends all watches, and begins none until it is fresh. True: the kernel has
 	 * forgotten what they covered. [raftlog's thread, no lock held] */
 	bool (*give_up_watches)(struct wrep *w);
-	_Atomic bool is_on;	/* the log has reached the format level of fresh reads */
-	_Atomic bool may_lease; /* ... and that of read leases */
 	_Atomic bool has_peers;
 	_Atomic bool
 		follows; /* another node leads; a node that joins knows that before it knows the members */
@@ -35,8 +33,6 @@ struct wrep_fresh {
 	_Atomic uint64_t foreign_names;
 	/* The last entry of another node that has removed or replaced a database that is open here. */
 	_Atomic uint64_t open_removed;
-	/* Until then a writer is known not to wait for this node. */
-	_Atomic uint64_t unawaited_until_ms;
 	/* How often this node may have missed announcements, and how many of these gaps are closed (moves.h). */
 	_Atomic uint64_t gaps, closed_gaps;
 
@@ -69,13 +65,13 @@ struct wrep_fresh {
 /* Are commits of other nodes to wait for this one, and its lookups to catch up? */
 static inline bool wrep_fresh_is_wanted(const struct wrep_fresh *f)
 {
-	return atomic_load(&f->is_on) && !f->w->config.eventual_reads;
+	return !f->w->config.eventual_reads;
 }
 
 /* Does this node need a read lease to be fresh, and a waiver to stop waiting for another one? */
 static inline bool wrep_fresh_has_leases(const struct wrep_fresh *f)
 {
-	return atomic_load(&f->may_lease) && atomic_load(&f->has_peers);
+	return atomic_load(&f->has_peers);
 }
 
 /* Has the kernel yet to learn that a name has changed? */

@@ -11,8 +11,7 @@
  * Writers announce nothing to a node without a read lease. So with each new lease this node may have missed announcements. That
  * state is a *gap*: any name may be moving, so every call by name catches up first. The gap ends when every member has answered
  * a WATCH message of this node, and this node has caught up (watches.h). A member answers only after the changes that it had
- * begun have ended, so no missed move is left. Below format level 8 a member may announce nothing, so the gap never ends. A
- * change of this node whose outcome is unknown (in_doubt.h) begins a gap too.
+ * begun have ended, so no missed move is left. A change of this node whose outcome is unknown (in_doubt.h) begins a gap too.
  *
  * The move of an unreachable writer may still be committed. It becomes a gap once the writer is removed, or its process has
  * ended and a move of that ID is applied. A move that is delivered without an announcement begins as ENDED.

@@ -102,21 +102,11 @@ static void end_lease(struct wrep_stale *s, enum wrep_staleness cause, uint64_t 
 /* Why the node is stale however far it has caught up, apart from the leader and the lease. */
 static enum wrep_staleness condition(struct wrep *w)
 {
-	const struct wrep_fresh *f = w->fresh;
-
 	if (wrep_stopping(w))
 		return WREP_STALE_STOPPING;
 	if (!wrep_is_ready(w))
 		return WREP_STALE_CATCHING_UP;
-	if (w->config.strict_reads && !atomic_load(&f->may_lease) && atomic_load(&f->has_peers))
-		return WREP_STALE_NO_LEASES;
-	if (!atomic_load(&f->is_on) && atomic_load(&f->has_peers))
-		return WREP_STALE_OLD_FORMAT;
-	if (wrep_has_no_space(w))
-		return WREP_STALE_NO_SPACE;
-	if (!wrep_fresh_has_leases(f) && wrep_now_ms() < atomic_load(&f->unawaited_until_ms))
-		return WREP_STALE_LATE;
-	return WREP_NOT_STALE;
+	return wrep_has_no_space(w) ? WREP_STALE_NO_SPACE : WREP_NOT_STALE;
 }
 
 /* Takes the lock, and brings the state up to date. */
@@ -390,8 +380,6 @@ static void renew(struct wrep_stale *s)
 {
 	struct wrep_fresh_note note = {.kind = WREP_FRESH_RENEW};
 
-	if (!atomic_load(&s->w->fresh->may_lease)) /* a single node is ready for a second one */
-		return;
 	enter(s);
 	note.flags = atomic_load(&s->lease_until_ms) ? 0 : WREP_RENEW_NEW;
 	note.flags |= s->is_on_probation ? WREP_RENEW_NONE : 0;

@@ -10,9 +10,9 @@
  *	   └─────────────────────────────┴────────────────────┴───────────────────┘
  *	                     a wait gives up, or the lease ends
  *
- * A node cannot see that a writer has stopped waiting for it. So from format level 7 on it needs a *read lease* from the
- * leader (confirmations.h), which it renews ten times a second, and counts from the moment of its request. There are two ways
- * to be left out, and both end the lease first:
+ * A node cannot see that a writer has stopped waiting for it. So it needs a *read lease* from the leader (confirmations.h),
+ * which it renews ten times a second, and counts from the moment of its request. There are two ways to be left out, and both
+ * end the lease first:
  *
  *  - The leader loses the node's session, and takes it off the lists of readers. No lease outlasts the session, and a new
  *    one begins only when all holders of delegations know the node again.
@@ -41,7 +41,7 @@ void wrep_stale_free(struct wrep *w);
 /* Declares the node stale: it may answer with old data from now on. [any thread; a database's lock may be held] */
 void wrep_stale_declare(struct wrep *w, enum wrep_staleness cause);
 
-/* Does the leader keep this node's lists of readers complete? True where there are no leases. [any thread, any lock] */
+/* Does the leader keep this node's lists of readers complete? True without other members. [any thread, any lock] */
 bool wrep_stale_has_lease(struct wrep *w);
 
 /* May a lookup have answered with an outdated name since the node was last fresh? [any thread, no lock but wrep->paths] */

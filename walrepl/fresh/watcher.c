@@ -48,7 +48,6 @@ struct wrep_watcher {
 	uint64_t next_number GUARDED_BY(lock);
 	/* As of the last tick: */
 	bool is_fresh GUARDED_BY(lock);
-	_Atomic bool all_announce;
 	_Atomic uint64_t committed_members; /* a value of rlog_members_index() that is committed */
 };
 
@@ -121,7 +120,7 @@ static void advance(struct wrep_watcher *k)
 	view.oldest_change = oldest_change(k);
 	view.has_changes_in_doubt =
 		!view.oldest_change || k->committed_members != rlog_members_index(k->w->log);
-	view.gaps = k->is_fresh && k->all_announce ? k->w->fresh->gaps : k->w->fresh->closed_gaps;
+	view.gaps = k->is_fresh ? k->w->fresh->gaps : k->w->fresh->closed_gaps;
 	view.now_ms = wrep_now_ms();
 	syncs = wrep_watches_advance(k->watches, &view);
 	k->w->fresh->closed_gaps = wrep_watches_closed_gaps(k->watches);
@@ -404,8 +403,7 @@ static void recall(struct change *c)
 {
 	struct wrep_watcher *k = c->w->fresh->watcher;
 	struct rlog_contact others[RLOG_MEMBERS_MAX];
-	const bool may_be_watched = atomic_load(&c->w->fresh->may_lease);
-	const unsigned count = may_be_watched ? other_members(c->w, others) : 0;
+	const unsigned count = other_members(c->w, others);
 	/* A leader waives a member whose process has ended. Without a leader to ask, this node judges alike. */
 	const bool skips_gone = !atomic_load(&c->w->fresh->follows);
 	struct wrep_op *op = &c->op;
@@ -586,7 +584,6 @@ void wrep_watcher_tick(struct wrep *w)
 	struct wrep_reads_status reads;
 
 	note_members(k);
-	k->all_announce = rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES;
 	wrep_moves_tick(w, last_applied(w));
 	wrep_stale_describe(w, &reads);
 	if (reads.staleness)
@@ -662,7 +659,7 @@ enum wrep_watch wrep_watch_look(struct wrep *w, uint64_t dir_id, unsigned quiet_
 	enum wrep_watch watch;
 	bool is_wanted;
 
-	if (!atomic_load(&w->fresh->may_lease) || !wrep_catches_up(w) || !wrep_stale_has_lease(w))
+	if (!wrep_catches_up(w) || !wrep_stale_has_lease(w))
 		return WREP_UNWATCHED;
 	pthread_mutex_lock(&k->lock);
 	watch = wrep_watches_hold(k->watches, slot, wrep_now_ms());

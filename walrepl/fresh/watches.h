@@ -54,8 +54,7 @@ static inline uint64_t wrep_recall_name(uint64_t subject)
 	return subject & WREP_ALL_NAMES;
 }
 
-/* The subject of the recall that announces the move of `id` (moves.h). Earlier releases take it for a plain recall of the
- * slot. */
+/* The subject of the recall that announces the move of `id` (moves.h). */
 static inline uint64_t wrep_move_subject(unsigned slot, uint64_t id)
 {
 	return wrep_recall_subject(WREP_WATCH_SLOTS + slot, id);

@@ -18,7 +18,7 @@ bool wrep_has_settings(struct wrep *w);
 /* Copies the value that this node knows. Returns false, with an empty `out`, if the setting has none. Waits for nothing. */
 bool wrep_setting_get(struct wrep *w, const char *name, char out[WREP_SETTING_SIZE]);
 
-/* Proposes a value; NULL or "" removes it. Returns WREP_PENDING, -EOPNOTSUPP below the format level, -E2BIG or -ENOMEM.
+/* Proposes a value; NULL or "" removes it. Returns WREP_PENDING, -E2BIG or -ENOMEM.
  * `op` ends within the commit timeout: with 0 when this node shows the value; -EROFS without a leader; -ENOSPC if the settings
  * or the leader's disk have no room; or -EIO if the outcome is unknown. It is also unknown to a node that lags by more
  * than that timeout, or gets a snapshot meanwhile. A snapshot ends a change that was not sent yet with -EROFS. */

@@ -8,7 +8,7 @@
 
 /* Gives `f` the further name `to`, after what was written to it is committed. A replicated file stays so under any name.
  * Returns as wrep_rename(). -EEXIST; -EMLINK; -ENOENT, -ESTALE: it is removed, or replaced; -EXDEV: it is local, and `to` is
- * not; -EPERM, with a log line: it is an open database or a side file, or the format level is below RLOG_FORMAT_NAMES. */
+ * not; -EPERM, with a log line: it is an open database or a side file. */
 int wrep_hard_link(struct wrep_file *f, const char *to, struct wrep_op *op);
 
 /* Is it a replicated file with several names, in the Raft log or on this node, or the -wal of one? The kernel must keep

@@ -19,7 +19,7 @@ struct wrep_whole_file {
  * If `st` describes a directory, this makes one, with the present time.
  *
  * Returns WREP_PENDING; -EEXIST; -ENOSPC if the disk is nearly full; -EOPNOTSUPP for a database, a set-ID program, a larger
- * file, a name with rules of its own, or below format level 9; or -errno. `op` ends with 0 or an error; -EIO leaves open
+ * file, or a name with rules of its own; or -errno. `op` ends with 0 or an error; -EIO leaves open
  * whether the file appears. [any thread] */
 int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep_op *op);
 

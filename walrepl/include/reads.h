@@ -5,7 +5,7 @@
 
 #include "walrepl.h"
 
-/* Do requests catch up at all? Not with eventual reads, below format level 6, or while the node is not ready. */
+/* Do requests catch up at all? Not with eventual reads, or while the node is not ready. */
 bool wrep_catches_up(struct wrep *w);
 
 /* Can another node change what `path` leads to? False for the side files of databases and for local files. */

@@ -37,7 +37,7 @@ struct wrep_request;
 
 /* Names are paths relative to the mount, of at most so many bytes, each part of at most 255. */
 #define WREP_PATH_MAX 4095
-#define WREP_SHORT_PATH_MAX 1000 /* below RLOG_FORMAT_NAMES, without a side file's suffix */
+#define WREP_SHORT_PATH_MAX 1000 /* in a stored entry without `has_long_names` */
 #define WREP_STATE_DIR ".dqlitefs" /* nothing at the top is called so, or begins like it */
 
 /* A file is one of the four of a database, or a local file of this node (local/local.h). SUPER and STRAY are kinds of names only:
@@ -150,10 +150,10 @@ const char *wrep_local_glob(const struct wrep *w, size_t i);
 int wrep_admits_copy(struct wrep *w, const char *name, uint64_t bytes, bool is_database);
 
 /* One line for what is refused, naming the rule. */
-#define WREP_NAME_RULE                                                                              \
-	"SQLite databases reserve their names with -wal, -journal and -shm (below format level "    \
-	"8, every such name is reserved); devices are not supported; with --files=refuse ordinary " \
-	"files are only taken if they are to stay on this node (--local GLOB, --files=local)"
+#define WREP_NAME_RULE                                                                         \
+	"SQLite databases reserve their names with -wal, -journal and -shm; devices are not "  \
+	"supported; with --files=refuse ordinary files are only taken if they are to stay on " \
+	"this node (--local GLOB, --files=local)"
 
 /* What the request of an entry has assumed. Every node refuses the entry if that no longer holds. Directories are given by
  * their IDs, and 0 is the top. */
@@ -574,12 +574,11 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op);
 /* Give a database another name; a database that has it is removed with that. `flags`: RENAME_NOREPLACE
  * or 0. While an application has it open, which a moment later it may not any more, this waits a little. The same for a
  * directory, with all that is in it; it takes the place of an empty one only.
- * -EBUSY when it stays open, -EEXIST, -EISDIR, -ENOTDIR, -ENOTEMPTY, -EINVAL (a directory into itself), -EXDEV (a member
- * runs a version that cannot rename directories: copy it), -EPERM (a database's side file, or no name
- * for what it is), -ESTALE (another node has changed the target of a lock file: local/lock_file.h), -EROFS (this node may not
- * write), WREP_PENDING. What is no database's is renamed here alone.
+ * -EBUSY when it stays open, -EEXIST, -EISDIR, -ENOTDIR, -ENOTEMPTY, -EINVAL (a directory into itself), -EPERM (a database's
+ * side file, or no name for what it is), -ESTALE (another node has changed the target of a lock file: local/lock_file.h),
+ * -EROFS (this node may not write), WREP_PENDING. What is no database's is renamed here alone.
  * With RENAME_EXCHANGE each of two files or directories gets the name of the other: -ENOENT if one is missing, -EXDEV if only
- * one is local, -EINVAL below RLOG_FORMAT_NAMES. */
+ * one is local. */
 int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags,
 		struct wrep_op *op);
 
@@ -705,8 +704,8 @@ struct wrep_verifier {
 };
 
 /* Read pages of database `name` from the disk of the node, from v->page on (1 is the first), for half a second or so, and
- * compare them with what was committed. 0; -ENOENT: there is no such database there; -ENOTSUP: that node is of an older
- * version; -errno. But for -ENOENT `errmsg` has a line. Blocks. [any thread but raftlog's] */
+ * compare them with what was committed. 0; -ENOENT: there is no such database there; -errno.
+ * But for -ENOENT `errmsg` has a line. Blocks. [any thread but raftlog's] */
 int wrep_verify_pages(struct wrep_verifier *by, const char *name, struct wrep_verified *v,
 		      char errmsg[RLOG_ERRMSG_SIZE]);
 void wrep_verifier_hang_up(struct wrep_verifier *by);

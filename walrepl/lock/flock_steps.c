@@ -223,13 +223,11 @@ static void begin_audit(struct wrep_flock *l, struct wrep_flock_action *a)
 					.written_ns = l->loss ? l->reported_ns : 0};
 }
 
-/* Takes a step to regain a lost lock, or makes the loss final: if a call is queued (calls wait in
- * wrep_flock_await()), or if the leader may be older, and grant before it has committed an entry. */
+/* Takes a step to regain a lost lock, or makes the loss final if a call is queued (calls wait in wrep_flock_await()). */
 static void regain(struct wrep_flocks *all, struct wrep_flock *l, struct wrep_flock_action *a)
 	REQUIRES(*all->lock)
 {
-	if (!l->claim.held.serial || l->has_lost_writes || !TAILQ_EMPTY(&l->calls) ||
-	    rlog_format_needed(l->w->log) < RLOG_FORMAT_NAMES) {
+	if (!l->claim.held.serial || l->has_lost_writes || !TAILQ_EMPTY(&l->calls)) {
 		wrep_flock_claims_forfeit(&all->claims, &l->claim, rlog_clock_ms());
 		l->loss = WREP_LOSS_FINAL;
 		a->kind = LOG_LOSS;

@@ -30,13 +30,9 @@ static bool claims_exist(const struct wrep_flock_claims *claims)
 static struct wrep_flock_log describe_log(void *ctx)
 {
 	struct wrep *w = ctx;
-	struct wrep_flock_log log = {0};
 
-	if (rlog_is_synced(w->log))
-		log.read_index = w->delivery.last;
-	if (rlog_format_needed(w->log) >= RLOG_FORMAT_NAMES)
-		log.members_index = rlog_members_index(w->log);
-	return log;
+	return (struct wrep_flock_log){.read_index = rlog_is_synced(w->log) ? w->delivery.last : 0,
+				       .members_index = rlog_members_index(w->log)};
 }
 
 /* No other thread knows them yet. */

@@ -18,7 +18,7 @@
  *	node        value
  *	readers[0]  time_ms
  *	readers[1]  process; from the leader its read index, or 0
- *	readers[2]  term, from RECLAIM on; releases below format level 8 ignore those types
+ *	readers[2]  term, from RECLAIM on
  *
  * A clock is only ever compared with itself: a time that comes from the other side is sent back, or added to.
  */
@@ -668,7 +668,7 @@ static void mark_busy(struct wrep_flock_leader *l, uint64_t file, uint64_t now_m
 
 static void find_shared_only(struct wrep_flock_leader *l, uint64_t now_ms)
 {
-	if (l->table.is_frozen || !l->shared_only.members_index)
+	if (l->table.is_frozen)
 		return;
 	EACH_FILE(f, &l->table)
 		EACH_ROW(r, f)
@@ -790,8 +790,6 @@ void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_conta
 	if (members_index != l->shared_only.members_index)
 		l->called_ms = 0;
 	l->shared_only.members_index = members_index;
-	if (!members_index)
-		table_announce(&l->table, ~l->shared_only.buckets);
 	memcpy(l->members, members, count * sizeof *members);
 	l->member_count = count;
 	wrep_history_lead(l->history, l->sessions->term, l->sessions->previous_term);
@@ -1282,7 +1280,7 @@ void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
 		       &(struct wrep_flock_claim){.file = all->shared_only.buckets,
 						  .ticket = all->shared_only.members_index},
 		       0);
-	all->shared_only.buckets = 0; /* a leader below format level 8 announces nothing */
+	all->shared_only.buckets = 0; /* until the next CALL */
 }
 
 /* Extends this node's lease by the message LEASE. Once the leader has seen the report of every lock, that also confirms each

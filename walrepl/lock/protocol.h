@@ -24,7 +24,6 @@
  *
  * A *range lease* stands for the fcntl locks of one owner. It conflicts only with range leases of other nodes, because each
  * node decides the ranges among its own programs. If two nodes both wait to raise a shared one, the second is denied.
- * A leader of release 0.2.0 takes a range lease for an flock on an unknown file, and so only finds more conflicts.
  */
 
 /* The `file` of a range lease is the file's id with this bit. */
@@ -113,7 +112,7 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
  * The clocks need not agree, but their rates must within a tenth, and all nodes must have the same T. While the table is
  * empty, only changes are sent.
  *
- * A shared lock need not wait for a missing member. From format level 8, each CALL names the *shared-only* buckets, which have no
+ * A shared lock need not wait for a missing member. Each CALL names the *shared-only* buckets, which have no
  * exclusive lock; a frozen table has none. An exclusive grant is told only when its bucket is *announced*: a majority of the voters
  * has answered a CALL without it. Each node reports the shared-only buckets of its last CALL, and none after a restart. A bucket
  * that a majority of the same voters reports to a new leader has no exclusive holder, and no earlier leader can announce it any
@@ -158,7 +157,7 @@ struct wrep_flock_peer {
 /* What the leader's Raft log says now. */
 struct wrep_flock_log {
 	uint64_t read_index;	/* no member has delivered a later entry; 0: not known */
-	uint64_t members_index; /* of the last change of members; 0: the format level is below 8 */
+	uint64_t members_index; /* of the last change of members */
 };
 
 /* Begins zeroed, but for the first five fields. */

@@ -16,7 +16,7 @@ bool wrep_kind_is_side_file(enum wrep_kind kind)
 
 bool wrep_flocks_span_nodes(struct wrep *w)
 {
-	return rlog_format_needed(w->log) >= RLOG_FORMAT_DELEGATIONS;
+	return true;
 }
 
 uint64_t wrep_flock_shared_id(struct wrep_file *file)
@@ -47,7 +47,7 @@ int wrep_flock_share_file(struct wrep_file *file, struct wrep_op *op)
 	char name[WREP_PATH_MAX + 1];
 	int rc;
 
-	if (f->kind != WREP_LOCAL || !wrep_flocks_span_nodes(f->w))
+	if (f->kind != WREP_LOCAL)
 		return 0;
 	if (wrep_undecided_is_replicated(f)) {
 		/* The file is new, and only this node knows it. It is created on all nodes first. */
@@ -80,16 +80,13 @@ bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes
 	const bool is_sqlites = bytes->first >= WREP_PENDING_BYTE &&
 				bytes->last < WREP_SHARED_FIRST + WREP_SHARED_BYTES;
 	char name[WREP_PATH_MAX + 1];
-	bool is_shared;
 
 	if (is_sqlites)
-		is_shared = wrep_file_is_regular(file);
-	else if (wrep_file_now(file)->kind == WREP_LOCAL &&
-		 (wrep_undecided_is_replicated(file) || is_misplaced(file, name)))
-		is_shared = true;
-	else /* it may have been replicated just now */
-		is_shared = wrep_file_now(file)->kind == WREP_DB;
-	return is_shared && wrep_flocks_span_nodes(file->db ? file->db->w : file->w);
+		return wrep_file_is_regular(file);
+	if (wrep_file_now(file)->kind == WREP_LOCAL &&
+	    (wrep_undecided_is_replicated(file) || is_misplaced(file, name)))
+		return true;
+	return wrep_file_now(file)->kind == WREP_DB; /* it may have been replicated just now */
 }
 
 /* Lets the local locks on the file of `l` hold across the cluster, if they can by now. */
@@ -97,7 +94,7 @@ static void flock_widen(struct wrep_flocks *all, const struct wrep_flock *l) REQ
 {
 	const bool is_local = l->claim.is_local && l->claim.state != WREP_FLOCK_NONE;
 
-	if (l->id && wrep_flocks_span_nodes(l->w))
+	if (l->id)
 		wrep_flock_claims_adopt(&all->claims, is_local ? l->claim.file : l->number, l->id,
 					rlog_clock_ms());
 }
@@ -127,7 +124,7 @@ void wrep_flock_choose_scope(struct wrep_flocks *all, struct wrep_flock *l)
 	flock_widen(all, l);
 	if (l->claim.state != WREP_FLOCK_NONE)
 		return;
-	l->claim.is_local = !l->id || !wrep_flocks_span_nodes(l->w);
+	l->claim.is_local = !l->id;
 	l->claim.file = l->claim.is_local ? l->number : l->id;
 	WREP_EACH_FLOCK(other, all) {
 		if (!other->is_lease && is_same_file(l, other) && sets_scope(&other->claim)) {

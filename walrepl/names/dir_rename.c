@@ -86,7 +86,7 @@ static int check_place(struct wrep *w, struct wrep_entry *e)
 		return rc;
 	if (wrep_dir_lookup(w, e->name, &there))
 		return 0;
-	if (e->precondition.is_set && !e->precondition.replaced_dir)
+	if (!e->precondition.replaced_dir)
 		e->precondition.replaced_dir = there->id;
 	wrep_dir_unref(there);
 	if (e->keep)
@@ -103,17 +103,7 @@ static int submit(struct wrep_dir *dir, const struct wrep_entry *asked, struct w
 	if (wrep_dir_is_gone(dir))
 		return WREP_OUTDATED;
 	rc = check_place(w, &e);
-	if (rc)
-		return rc;
-	if (rlog_format_level(w->log) < WREP_DIR_RENAME_LEVEL) {
-		wrep_logf(w, 'I',
-			  "a directory cannot be renamed atomically, only copied: a member runs an "
-			  "earlier version, or has not been heard of since this node was started, "
-			  "or the format level is held name=%s",
-			  wrep_dir_path(dir));
-		return -EXDEV;
-	}
-	return wrep_propose(w, NULL, &e, O_EXCL, op);
+	return rc ? rc : wrep_propose(w, NULL, &e, O_EXCL, op);
 }
 
 int wrep_dir_rename(struct wrep_dir *dir, const char *to, unsigned flags, struct wrep_op *op)

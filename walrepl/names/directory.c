@@ -98,7 +98,7 @@ static void release(struct wrep_work *work)
 /* Makes and shows it. 0 or -errno. */
 static int place(struct wrep_dir *d, const struct wrep_entry *e, uint64_t index)
 {
-	/* Below that level, a database beside it may be using the name. */
+	/* With an entry from before format level 8, a database beside it may be using the name. */
 	const bool takes_name = e->precondition.has_long_names;
 	int rc;
 

@@ -66,7 +66,7 @@ void wrep_pagesum_close(struct wrep_pagesum *s);
  * is written in place and may be torn by a crash, or be ahead of the durable version: a hash that
  * differs from that version's belongs to a page which the log's tail writes again (snapshot/restore.c).
  *
- * An empty database needs no such file. From format level 6 on, neither does one with a single page (record/manifest.h).
+ * An empty database needs no such file. Neither does one with a single page (record/manifest.h).
  */
 
 /* Writes the hashes of database `id` that have changed (their marks are cleared). `lock` guards `sum` and is held

@@ -65,8 +65,9 @@
  *
  * The images come before the page numbers so that they stay aligned.
  *
- * The version says how an entry reads. A later one is written only where rlog_format_level() allows its level
- * (format.h), which rlog_submit() is told; versions 1 and 2 are of level 1.
+ * The version says how an entry reads. An entry gets the lowest one that can express it, and all of them decode, because stored
+ * logs and archives have them. A version of a new level is written only where rlog_format_level() allows it (format.h), and
+ * wrep_entry_level() names that level to rlog_submit().
  *
  * Version history: 1, the first. (DISCARD and GROUP joined it before any release.)
  *   2: PAGES may repeat pages of those before them, in any order from one to the next, and a COMMIT may

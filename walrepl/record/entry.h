@@ -40,9 +40,6 @@ enum wrep_entry_type {
 #define WREP_ENTRY_BYTES (1u << 20)
 #define WREP_NAME_MAX WREP_PATH_MAX
 
-/* The level (format.h) from which on a RENAME may name a directory: before, it was passed over. */
-#define WREP_DIR_RENAME_LEVEL 3u
-/* The level from which on a RENAME may have a condition. */
 #define WREP_CONDITION_LEVEL 6u
 
 /* How the transaction was written, which decides how it is applied. REPLACE: not by SQLite (`cp`
@@ -150,24 +147,10 @@ static inline bool wrep_entry_is_setting(const struct wrep_entry *e)
 	return e->type == WREP_ENTRY_XATTR && e->db_id == WREP_SETTINGS_ID;
 }
 
-/* The level of the entry's form (format.h), for struct rlog_request. */
+/* The level of the entry's form (format.h), for struct rlog_request. A form that a higher level adds is recognized here. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
-	if (e->is_timed)
-		return RLOG_FORMAT_TIMES;
-	if (wrep_entry_is_setting(e))
-		return RLOG_FORMAT_SETTINGS;
-	if (e->content.commit)
-		return RLOG_FORMAT_CONTENT;
-	if (e->link_to || e->exchanges || (e->tail && !e->plain) || e->checks_directories ||
-	    e->joins || e->is_query)
-		return RLOG_FORMAT_NAMES;
-	if (e->precondition.is_set)
-		return e->precondition.has_long_names ? RLOG_FORMAT_NAMES
-						      : RLOG_FORMAT_PRECONDITIONS;
-	if (e->condition.is_set)
-		return WREP_CONDITION_LEVEL;
-	return e->type == WREP_ENTRY_XATTR ? 5 : e->plain ? 3 : 1;
+	return RLOG_FORMAT_OLDEST;
 }
 
 /* The file's size in bytes after this COMMIT. */

@@ -24,16 +24,12 @@
  *    0: u32 xattr_count | 4: u32 0
  *   and for each extended attribute of a database or directory, and from level 9 each setting of the cluster, with id 0
  *    0: u64 id | 8: u16 name_len | 10: u16 0 | 12: u32 value_bytes | 16: name, without a NUL, and the value
- *   Databases and directories stand in the order of their ids. (Versions from before level 3 make the directories in
- *   that order, and find none before the one that it is in, as long as none was renamed.)
+ *   Databases and directories stand in the order of their ids.
  *
- * A later version is written only where rlog_format_needed() allows its level (format.h): other nodes read
- * manifests, and the version before may have to. Versions 1 to 3 are of level 1, 4 of level 3, and 5 of level 5: the
- * latter are written only where there are ordinary files, or extended attributes, so the log has an entry of that level.
- * Version 6 is of level 6, and is written only if a file has flag 8; version 7, of level 7, only if there is a stamp.
+ * A manifest gets the lowest version that can express it, and all of them decode. A version of a new level is written only where
+ * rlog_format_needed() allows it (format.h): other nodes read manifests, and the previous release may have to.
  *
- * Who does not know of backlogs reads 0 there, and takes the database for gone, which it is told to be: so it
- * fetches the file, which is not whole. (Manifests that name backlogs are for this node alone.)
+ * A manifest that names backlogs is for this node alone.
  *
  * Version history: 1, the first.
  *   2: groups. In version 1 group_count is 0, and nothing stands behind the databases.
@@ -44,7 +40,7 @@
  *   7: an extended attribute with an empty name is a stamp (db/xattr.c), and its value a u64.
  *   8 (level 8): flags 16, 128 and 256.
  *   9 (level 10): the time of each database. It is written only if a database has one.
- *   From level 9 on, any version may have the mark of the last copy. Earlier releases ignore those bits.
+ *   From level 9 on, any version may have the mark of the last copy.
  */
 #include "record/manifest.h"
 

@@ -11,8 +11,6 @@
 #include "base/xattr.h"
 #include "record/entry.h"
 
-#define WREP_WITHOUT_SUMFILE_LEVEL 6u
-
 /* One database: its file on disk holds everything up to `version`, and perhaps more (snapshot/restore.c). */
 struct wrep_manifest_db {
 	const char *name; /* see wrep_manifest_keep() */
@@ -21,17 +19,17 @@ struct wrep_manifest_db {
 	uint64_t index; /* of the entry that led to it: entries up to here are not applied again */
 	/* As of a version that may be newer than `version`, and older than what will be redone. */
 	uint64_t checksum;
-	int64_t mtime_ns; /* as in struct wrep_version; format level 10 */
+	int64_t mtime_ns; /* as in struct wrep_version */
 	uint32_t page_size, page_count;
 	uint16_t tail; /* as in struct wrep_entry */
-	uint16_t copy_mark; /* as in struct wrep_version; format level 9 */
+	uint16_t copy_mark; /* as in struct wrep_version */
 	bool wal_mode : 1;
 	bool plain : 1;    /* an ordinary file */
-	bool is_copy : 1; /* as in struct wrep_version; format level 8 */
+	bool is_copy : 1; /* as in struct wrep_version */
 	bool is_unqueried : 1; /* the same */
 	/* An entry behind `names_index` removes it, and its file was gone already. */
 	bool gone : 1;
-	/* It has one page, whose hash is `checksum`, and needs no file of hashes. Format level 6. */
+	/* It has one page, whose hash is `checksum`, and needs no file of hashes. */
 	bool without_sumfile : 1;
 	bool is_hard_link : 1;
 	union {

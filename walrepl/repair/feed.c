@@ -363,11 +363,6 @@ static int read_pages(struct wrep_feed *f, const void **bytes, size_t *len)
 		rc = fetch_pages(f, count);
 	else /* it has become shorter */
 		memset(f->pages, 0, (size_t)count * d->page_size);
-	/* A daemon of an earlier release also says "gone" of a file that is being renamed, but not for its hashes. */
-	if (rc == -ENOENT) {
-		rc = ask_hashes(f);
-		rc = rc ? rc : -EAGAIN;
-	}
 	if (rc == -EINPROGRESS) { /* the next answer with hashes tells how the repair has ended */
 		f->first = f->next;
 		f->count = 0;

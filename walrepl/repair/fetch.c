@@ -108,7 +108,6 @@ struct wrep_fetch {
 	uint8_t *question; /* the body of the next PAGES */
 	uint64_t logged_ms;
 	unsigned transfers; /* tried */
-	bool may_omit_sumfiles;
 	struct wrep_dirs_lag lag;
 	struct wrep_manifest places; /* where the files lie: only IDs and names */
 	struct wrep_fetch_sync sync; /* gets every file that is complete */
@@ -186,7 +185,7 @@ static void fetch_sync_end(struct wrep_fetch_sync *s)
 /* Databases and regular files on their way from the leader.
  *
  * A file takes two questions: for the hashes of its pages, and for the pages that differ here. Small files go in groups,
- * whose questions are sent together, so a group takes two round trips. Every release answers questions in their order.
+ * whose questions are sent together, so a group takes two round trips. The answers come in the order of the questions.
  */
 
 #define LOG_MS 10000 /* between two lines about progress, or about failures */
@@ -525,8 +524,7 @@ static int write_sums(struct wrep_fetch *f, struct file *file)
 	int rc;
 
 	/* If the page has changed since the snapshot, the manifest's checksum is not its hash. */
-	d->without_sumfile = f->may_omit_sumfiles && d->page_count == 1 && file->hash &&
-			     file->hash[0] == d->checksum;
+	d->without_sumfile = d->page_count == 1 && file->hash && file->hash[0] == d->checksum;
 	if (!d->page_count || d->without_sumfile)
 		return 0;
 	rc = wrep_pagesum_load(&sum, d->page_size, d->page_count, file->hash);
@@ -1076,7 +1074,6 @@ static int fetch_databases(struct wrep_fetch *f, struct wrep_manifest *m)
 {
 	uint64_t bytes = atomic_load(&f->w->transfer.compared_bytes); /* in earlier attempts */
 	int rc = wrep_dirs_prepare(f->w, m, false);
-	struct rlog_status status;
 
 	for (size_t i = 0; i < m->count; i++)
 		bytes += m->dbs[i].gone ? 0 : (uint64_t)m->dbs[i].page_count * m->dbs[i].page_size;
@@ -1084,8 +1081,6 @@ static int fetch_databases(struct wrep_fetch *f, struct wrep_manifest *m)
 	atomic_store(&f->w->transfer.fetched_files, 0);
 	atomic_store(&f->w->transfer.files_to_fetch, m->count);
 
-	rlog_status(f->w->log, &status);
-	f->may_omit_sumfiles = status.format_needed >= WREP_WITHOUT_SUMFILE_LEVEL;
 	fetch_sync_begin(&f->sync, f->w->config.data_fd, m->count);
 	if (!rc)
 		rc = fetch_files(f, m->dbs, m->count);

@@ -1,7 +1,6 @@
 /* The scrub's progress, which the file `scrub` in the state directory keeps across restarts.
  *
- * The record only saves reads. So it is never synced, and a node without a sound record begins a pass. Earlier releases ignore
- * the file, and the time that they run counts like the time of a stopped node.
+ * The record only saves reads. So it is never synced, and a node without a sound record begins a pass.
  */
 #ifndef WALREPL_REPAIR_SCRUB_RECORD_H
 #define WALREPL_REPAIR_SCRUB_RECORD_H

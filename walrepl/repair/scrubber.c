@@ -528,28 +528,6 @@ static bool is_regular(struct wrep_db *db) REQUIRES(db->lock)
 		!wrep_names_kind(db->w->config.match, db->name, &kind, NULL));
 }
 
-/* Checks that the node understands VERIFY. 0; or -ENOTSUP or -ENOTCONN, with a line in `errmsg`. A member that was never
- * heard counts as level 1, but is not an old one. */
-static int check_level(struct wrep *w, const struct rlog_member *node,
-		       char errmsg[RLOG_ERRMSG_SIZE])
-{
-	if (rlog_format_of(w->log, node->id) >= WREP_VERIFY_LEVEL ||
-	    node->profile.format_reads >= WREP_VERIFY_LEVEL)
-		return 0;
-	if (node->profile.format_reads) {
-		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "the node at %.128s runs an older version, which cannot be verified: "
-			 "upgrade it",
-			 node->address);
-		return -ENOTSUP;
-	}
-	snprintf(errmsg, RLOG_ERRMSG_SIZE,
-		 "the node at %.128s is down, unreachable or still joining: run verify again when "
-		 "'dqlitefs wait' succeeds there",
-		 node->address);
-	return -ENOTCONN;
-}
-
 int wrep_verify_pages(struct wrep_verifier *by, const char *name, struct wrep_verified *v,
 		      char errmsg[RLOG_ERRMSG_SIZE])
 {
@@ -577,9 +555,13 @@ int wrep_verify_pages(struct wrep_verifier *by, const char *name, struct wrep_ve
 		wrep_db_unref(db);
 		return rc;
 	}
-	rc = check_level(w, node, errmsg);
-	if (rc)
-		return rc;
+	if (!node->connected && !node->profile.format_reads) { /* this node has not heard of it */
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "the node at %.128s is down, unreachable or still joining: run verify "
+			 "again when 'dqlitefs wait' succeeds there",
+			 node->address);
+		return -ENOTCONN;
+	}
 	if (!by->is_connected)
 		by->fd = rlog_dial(w->log, node->id, node->address, DIAL_MS, errmsg);
 	if (by->fd < 0)

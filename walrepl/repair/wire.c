@@ -192,7 +192,6 @@ int wrep_wire_receive(struct wrep_wire *s)
 
 int wrep_wire_answer_end(struct wrep_wire *s, const struct wrep_manifest *m)
 {
-	const bool with_verdicts = s->len && s->body[0] == WREP_STREAM_WITH_VERDICTS;
 	const size_t len = VERDICTS_AT + m->group_count * 8;
 	uint8_t *body = malloc(len);
 	int rc;
@@ -203,7 +202,7 @@ int wrep_wire_answer_end(struct wrep_wire *s, const struct wrep_manifest *m)
 	rlog_put64(body + 8, m->judged_until);
 	for (size_t i = 0; i < m->group_count; i++)
 		rlog_put64(body + VERDICTS_AT + i * 8, m->groups[i]);
-	rc = wrep_wire_send(s, WREP_STREAM_END, body, with_verdicts ? len : 8);
+	rc = wrep_wire_send(s, WREP_STREAM_END, body, len);
 	free(body);
 	return rc;
 }
@@ -228,10 +227,8 @@ static int take_verdicts(const struct wrep_wire *s, struct wrep_manifest *m)
 
 int wrep_wire_take_end(const struct wrep_wire *s, struct wrep_manifest *m)
 {
-	int rc = !s->len || s->len % 8 ? -EBADMSG : 0;
+	const int rc = s->len < VERDICTS_AT || s->len % 8 ? -EBADMSG : take_verdicts(s, m);
 
-	if (!rc && s->len >= VERDICTS_AT)
-		rc = take_verdicts(s, m);
 	if (!rc)
 		m->redo_until = rlog_get64(s->body);
 	return rc;

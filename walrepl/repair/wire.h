@@ -16,8 +16,8 @@
  *                                                        32: hashes from that page on
  *   PAGES  0: u64 id | 8: u32 page_size            PAGES  the pages, one behind the other
  *         12: u32 flags | 16: page numbers, u32
- *   END    nothing, or u8 1: with verdicts         END    0: u64 index; with verdicts:
- *                                                         8: u64 judged_until | 16: indices, u64
+ *   END    0: u8 1                                 END    0: u64 index | 8: u64 judged_until
+ *                                                        16: the verdicts: indices, u64
  *   VERIFY 0: u64 id | 8: u32 page                 VERIFY 0: u32 next page, 0: that was all
  *                                                         4: u32 page_count | 8: u32 1: one is damaged
  *                                                        12: u32 0 | 16: u64 version, checksum
@@ -28,20 +28,14 @@
  *                                                            u32 bytes, u32 0, these, zeros to 8 bytes
  *
  * SUMS from page WREP_STREAM_ATTRIBUTES gets a u64 in place of hashes: the attributes are of that entry or a later one.
- * Release 0.7.0 neither asks for it nor sends it.
  *
  * LOG is asked by archives on the same machine alone (feed.c). It waits so long, more or less, for something new. GONE:
  * the log has let go of that entry.
  *
- * The verdicts are the list of state/multi_list.h. A node that cannot read level 8 neither asks for them nor sends them, and
- * its log needs none.
- *
- * What is drawn here is of level 1 (format.h), but for ordinary files, of which only logs of level 3 know, and
- * VERIFY, which is of level 4. Both sides know the level that the other reads from their
- * greetings (rlog_format_of()): a later form may be sent where both read its level.
+ * The verdicts are the list of state/multi_list.h.
  *
  * Instead of an answer: GONE (the database is no more), CHANGED (its page size has), REFUSED (a line).
- * DAMAGED replaces SUMS for a damaged file, with the same body. A release that does not know it ends its attempt.
+ * DAMAGED replaces SUMS for a damaged file, with the same body.
  * All numbers are little-endian. What comes from a peer is checked.
  */
 #ifndef WALREPL_STREAM_H
@@ -73,11 +67,10 @@ enum wrep_wire_type {
 #define WREP_STREAM_PAGES_BYTES (1u << 20) /* pages in one answer, at least one */
 #define WREP_STREAM_BODY_MAX (256u << 20)  /* an image, which holds the names of all databases */
 #define WREP_STREAM_ASKED_MAX (16u << 10)  /* a question */
-#define WREP_STREAM_WITH_VERDICTS 1u
+#define WREP_STREAM_WITH_VERDICTS 1u /* the body of the question END */
 #define WREP_STREAM_UNCHECKED 1u /* a flag of PAGES: send damaged pages too, because the receiver checks them */
 #define WREP_STREAM_NO_MODE UINT32_MAX /* in DAMAGED: the file's attributes are lost */
 #define WREP_STREAM_ATTRIBUTES UINT32_MAX /* no file has this page */
-#define WREP_VERIFY_LEVEL 4u
 /* After an image, this line of REFUSED asks the peer to let its log go on from that image. */
 #define WREP_REFUSAL_NOT_READY "this node has not caught up itself"
 /* This line of REFUSED asks an archive to repeat its question. The connection stays. An archive gets DAMAGED only after a
@@ -104,7 +97,7 @@ int wrep_wire_queue(struct wrep_wire *s, enum wrep_wire_type type, const void *b
 int wrep_wire_receive(struct wrep_wire *s);
 
 struct wrep_manifest;
-/* Answers the received END with `redo_until` of `m`, and with its verdicts if they were asked for. As wrep_wire_send(). */
+/* Answers the received END with `redo_until` of `m`, and with its verdicts. As wrep_wire_send(). */
 int wrep_wire_answer_end(struct wrep_wire *s, const struct wrep_manifest *m);
 /* Puts the received answer to END into `m`. 0; -EBADMSG, -ENOMEM: `m` is unchanged. */
 int wrep_wire_take_end(const struct wrep_wire *s, struct wrep_manifest *m);

@@ -628,8 +628,7 @@ bool wrep_current_manifest_takes_notes(const struct wrep *w, uint64_t id, size_t
 	/* A start without a manifest would leave the notes, and a later one would undo them on other files. */
 	return c->exists && !c->closed && !c->in_doubt && !c->notes.has_failed &&
 	       !(d && (d->wal_frames || d->backlog)) &&
-	       (c->drafting || c->notes.count + c->moved_dirs + count <= most) &&
-	       rlog_format_needed(w->log) >= WREP_RENAME_NOTES_LEVEL;
+	       (c->drafting || c->notes.count + c->moved_dirs + count <= most);
 }
 
 bool wrep_current_manifest_note_rename(struct wrep *w, const struct wrep_rename_note *note)

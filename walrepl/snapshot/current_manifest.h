@@ -16,10 +16,9 @@
  *
  * A note spares a rename the writing of all names. The manifest keeps the old name and the Raft log keeps the entry, so a
  * restart takes each noted file back to its old name, and the entry renames it again. The notes are
- * DATA/.dqlitefs/renamed, which no release below WREP_RENAME_NOTES_LEVEL reads.
+ * DATA/.dqlitefs/renamed.
  */
 
-#define WREP_RENAME_NOTES_LEVEL 6u
 #define WREP_MOVE_MARK "renamed-until" /* snapshot/dir_move.c */
 
 /* What this process has noted; all zeros at first. The lock of the manifest guards it. */

@@ -113,7 +113,6 @@ struct point {
 	struct wrep *w;
 	uint64_t index;
 	struct wrep_point_limit *limit;
-	bool may_omit_sumfiles, may_note_copies, may_mark_copies;
 	struct wrep_manifest m;
 	struct wrep_db **all; /* those of m.dbs, in the same order; references */
 	size_t count;
@@ -143,10 +142,10 @@ static void note_versions(const struct point *p, struct wrep_db *db, struct wrep
 	d->plain = db->state.plain;
 	d->tail = db->state.tail;
 	d->mtime_ns = db->state.mtime_ns;
-	d->is_copy = p->may_note_copies && db->state.is_copy;
-	d->copy_mark = p->may_mark_copies ? db->state.copy_mark : 0;
+	d->is_copy = db->state.is_copy;
+	d->copy_mark = db->state.copy_mark;
 	d->is_unqueried = db->state.is_unqueried;
-	d->without_sumfile = p->may_omit_sumfiles && d->page_count == 1;
+	d->without_sumfile = d->page_count == 1;
 	db->sync.noted = WREP_NOTED_CURRENT;
 }
 
@@ -388,13 +387,8 @@ static void touch(struct wrep_db *db)
 static int point_take(struct wrep *w, uint64_t index, struct wrep_point_limit *limit)
 {
 	struct point p = {.w = w, .index = index, .limit = limit};
-	struct rlog_status status;
 	int rc = wrep_current_manifest_names(w, index, &p.m, &p.all);
 
-	rlog_status(w->log, &status);
-	p.may_note_copies = status.format_needed >= RLOG_FORMAT_NAMES;
-	p.may_mark_copies = status.format_needed >= RLOG_FORMAT_SETTINGS;
-	p.may_omit_sumfiles = status.format_needed >= WREP_WITHOUT_SUMFILE_LEVEL;
 	p.count = p.m.count;
 	if (!rc)
 		rc = sync_all(&p);
@@ -817,18 +811,12 @@ static void keep_house(struct wrep *w)
 static void *snapshotter_main(void *arg)
 {
 	struct wrep_snapshotter *k = arg;
-	/* With namesakes, the start has found all such files. */
-	bool has_reported = wrep_has_namesakes(k->w) || !k->w->config.replicates_files;
 	bool has_more;
 
 	prctl(PR_SET_NAME, "snapshotter");
 	pthread_mutex_lock(&k->lock);
 	while (!k->stop) {
 		pthread_mutex_unlock(&k->lock);
-		if (!has_reported && wrep_has_namesakes(k->w)) {
-			wrep_locals_report_suffixes(k->w);
-			has_reported = true;
-		}
 		wrep_streaming_tick(k->w, false);
 		pthread_mutex_lock(&k->lock);
 		if (k->barrier == BARRIER_PASSED)

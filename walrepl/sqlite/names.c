@@ -186,16 +186,6 @@ void wrep_names_file(const char *db, enum wrep_kind kind, char name[WREP_FILE_NA
 		strcpy(stpcpy(name, db), wrep_kind_suffix(kind));
 }
 
-bool wrep_names_is_short(const char *path)
-{
-	const char *slash = strrchr(path, '/');
-	const char *name = slash != NULL ? slash + 1 : path;
-	enum wrep_kind kind;
-	const size_t db_len = strip_suffix(name, strlen(name), &kind);
-
-	return db_len <= WREP_DB_NAME_MAX && (size_t)(name - path) + db_len <= WREP_SHORT_PATH_MAX;
-}
-
 int wrep_names_refusal(const char *path)
 {
 	return wrep_names_has_room(path, WREP_DB) ? -EPERM : -ENAMETOOLONG;

@@ -36,9 +36,6 @@ bool wrep_names_kind(const char *const *match, const char *name, enum wrep_kind 
 
 #define WREP_DB_NAME_MAX 247 /* the longest file name that leaves room for "-journal" */
 
-/* Is a file's path within the limits of the levels below RLOG_FORMAT_NAMES? Any thread. */
-bool wrep_names_is_short(const char *path);
-
 /* Can the database have a file of `kind`, WREP_DB to WREP_JOURNAL, or would that name be too long? Any thread. */
 bool wrep_names_has_room(const char *db, enum wrep_kind kind);
 

@@ -1,7 +1,7 @@
 /* No file in the Raft log has the name of a database's -wal, -shm or -journal, because the two would share a backing file.
  *
  * An entry that would break this rule is refused: a new name beside a database, or a COMMIT that makes a database beside such a
- * name. No file has a side-file suffix below RLOG_FORMAT_NAMES, so earlier entries are never refused. A directory could have
+ * name. No file has a side-file suffix below format level 8, so earlier entries are never refused. A directory could have
  * one, so directories count only for entries of that level.
  *
  * The rule reads both names and versions, which a manifest has from different moments. So the manifest lists the refused entries

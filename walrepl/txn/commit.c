@@ -488,12 +488,6 @@ static void commit_done(struct rlog_request *req, enum rlog_outcome outcome)
 			  "commit outcome unknown: no majority answered in time, or this node is "
 			  "catching up; the application got EIO database=%s base_version=%llu",
 			  db->name, (unsigned long long)c->base_version);
-	else if (req->error == -ENOTSUP)
-		wrep_logf(
-			db->w, 'W',
-			"refused to write a regular file: a member runs a version without regular "
-			"files; upgrade it, or end a hold with 'dqlitefs upgrade finalize' name=%s",
-			db->name);
 	else if (req->error == -ENOSPC)
 		wrep_space_refused(db->w);
 	else if (wrep_commit_error(req, outcome) == -EIO)
@@ -578,8 +572,6 @@ static int start(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
 	db->pending = c;
 	c->request.urgent = wrep_gate_announce(db);
 	atomic_store(&db->w->txns->wrote_ms, wrep_now_ms());
-	if (db->apply.outlasts_pause && db->w->config.host.latecomer)
-		db->w->config.host.latecomer(db->w->config.host_ctx);
 	return 0;
 }
 
@@ -678,8 +670,7 @@ static void keep_all_bytes(const struct wrep_db *db, struct wrep_commit *c) REQU
 	const uint64_t size = wrep_overlay_size(db->overlay);
 
 	c->page_count = (uint32_t)(size / c->page_size);
-	if (rlog_format_needed(db->w->log) >= RLOG_FORMAT_NAMES)
-		c->tail = (uint16_t)(size % c->page_size);
+	c->tail = (uint16_t)(size % c->page_size);
 	c->page_count += c->tail != 0;
 }
 

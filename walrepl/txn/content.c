@@ -10,11 +10,6 @@
 
 #define PAGES_MAX (WREP_PUBLISH_BYTES_MAX / WREP_PLAIN_PAGE_BYTES)
 
-bool wrep_content_is_supported(struct wrep *w)
-{
-	return w->config.replicates_files && rlog_format_needed(w->log) >= RLOG_FORMAT_CONTENT;
-}
-
 static uint64_t checksum_of(const uint8_t *content, size_t size, uint32_t page_count)
 {
 	struct wrep_page_change changes[PAGES_MAX];

@@ -4,9 +4,6 @@
 
 #include "publish.h"
 
-/* May entries carry content? Once true, it stays true. */
-bool wrep_content_is_supported(struct wrep *w);
-
 /* Submits the entry, and returns as wrep_propose(). The Raft log refuses it with WREP_OUTDATED unless `file->path` is in the
  * directory `file->dir_id`, and with -EEXIST or -EISDIR if the name is taken. No lock held. */
 int wrep_content_propose(struct wrep *w, const struct wrep_whole_file *file, int open_flags,

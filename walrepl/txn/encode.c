@@ -156,7 +156,6 @@ int wrep_commit_encode_part(struct wrep_commit *c, struct rlog_request **out)
 
 void wrep_commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
 {
-	const unsigned level = rlog_format_needed(c->db->w->log);
 	struct timespec now;
 
 	memset(e, 0, WREP_ENTRY_NAMELESS_BYTES);
@@ -178,9 +177,8 @@ void wrep_commit_describe(const struct wrep_commit *c, struct wrep_entry *e)
 	e->plain = c->mode == WREP_COMMIT_PLAIN;
 	e->tail = c->tail;
 	e->joins = c->joins;
-	e->checks_directories =
-		!e->plain && !wrep_db_holds_database(c->db) && level >= RLOG_FORMAT_NAMES;
-	e->is_timed = !e->plain && level >= RLOG_FORMAT_TIMES;
+	e->checks_directories = !e->plain && !wrep_db_holds_database(c->db);
+	e->is_timed = !e->plain;
 	clock_gettime(CLOCK_REALTIME, &now);
 	e->mtime_ns = e->is_timed ? now.tv_sec * (int64_t)RLOG_NS_PER_S + now.tv_nsec : c->mtime_ns;
 }

@@ -135,17 +135,16 @@ void wrep_kept_attr_end(struct wrep_db *db)
 
 /* ---- the kind of a file ------------------------------------------------------------------------- */
 
-bool wrep_plain_begins_side_file(struct wrep *w, const struct wrep_write *change)
+bool wrep_plain_begins_side_file(const struct wrep_write *change)
 {
-	return wrep_has_namesakes(w) &&
-	       wrep_first_bytes(change->bytes, change->len, change->off) == WREP_CONTENT_SIDE_FILE;
+	return wrep_first_bytes(change->bytes, change->len, change->off) == WREP_CONTENT_SIDE_FILE;
 }
 
 /* Is the file empty and without a transaction, so that it may become a regular file? `w` may be NULL. */
 static bool is_open_to_all(const struct wrep_db *db, const struct wrep_write *w) REQUIRES(db->lock)
 {
 	return !db->state.sum.page_count && !db->txn.kind && !db->pending &&
-	       (wrep_db_replicates_bytes(db) || (w && wrep_plain_begins_side_file(db->w, w)));
+	       (wrep_db_replicates_bytes(db) || (w && wrep_plain_begins_side_file(w)));
 }
 
 /* Was the file removed, so that only its open handles reach it? */

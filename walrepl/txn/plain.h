@@ -83,6 +83,6 @@ bool wrep_plain_settle(struct wrep_db *db);
 void wrep_plain_tick(struct wrep *w);
 
 /* Does `change` begin the copy of a side file? That is replicated under any name and any --files, as a database is. */
-bool wrep_plain_begins_side_file(struct wrep *w, const struct wrep_write *change);
+bool wrep_plain_begins_side_file(const struct wrep_write *change);
 
 #endif

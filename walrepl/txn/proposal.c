@@ -27,7 +27,7 @@
 
 bool wrep_has_preconditions(struct wrep *w)
 {
-	return rlog_format_needed(w->log) >= RLOG_FORMAT_PRECONDITIONS;
+	return true;
 }
 
 int wrep_find_parent(struct wrep *w, const char *path, uint64_t *id)
@@ -52,9 +52,7 @@ int wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e)
 	struct wrep_precondition *p = &e->precondition;
 	const char *slash = strrchr(path, '/');
 
-	p->is_set = wrep_has_preconditions(w);
-	if (!p->is_set)
-		return 0;
+	p->is_set = true;
 	snprintf(p->source_name, sizeof p->source_name, "%s", slash ? slash + 1 : path);
 	return wrep_find_parent(w, path, &p->source_dir);
 }
@@ -63,13 +61,8 @@ int wrep_assume_target(struct wrep *w, struct wrep_entry *e)
 {
 	struct wrep_precondition *p = &e->precondition;
 
-	/* A RENAME has both halves or none, although the level may rise between them. */
-	if (e->type != WREP_ENTRY_RENAME)
-		p->is_set = wrep_has_preconditions(w);
-	p->has_long_names = p->is_set && wrep_has_long_names(w);
-	if (!p->has_long_names && strlen(e->name) > WREP_SHORT_PATH_MAX)
-		return -ENAMETOOLONG;
-	return p->is_set ? wrep_find_parent(w, e->name, &p->target_dir) : 0;
+	p->is_set = p->has_long_names = true;
+	return wrep_find_parent(w, e->name, &p->target_dir);
 }
 
 /* ---- submitting --------------------------------------------------------------------------------- */
@@ -84,7 +77,6 @@ static void proposal_free(struct wrep_proposal *m)
 	if (!m)
 		return;
 	m->w->txns->proposal_count--;
-	wrep_db_unref(m->renamed);
 	free(m);
 }
 
@@ -93,16 +85,8 @@ bool wrep_proposals_are_pending(const struct wrep *w)
 	return w->txns->proposal_count > 0;
 }
 
-static void set_rename_is_unknown(struct wrep_db *db, bool is_unknown)
-{
-	pthread_mutex_lock(&db->lock);
-	db->names.rename_is_unknown = is_unknown;
-	pthread_mutex_unlock(&db->lock);
-}
-
 void wrep_proposal_renames_decided(struct wrep_db *db)
 {
-	set_rename_is_unknown(db, false);
 }
 
 static void meta_done(struct rlog_request *req, enum rlog_outcome outcome)
@@ -110,8 +94,6 @@ static void meta_done(struct rlog_request *req, enum rlog_outcome outcome)
 	struct wrep_proposal *m = (struct wrep_proposal *)req;
 
 	wrep_watcher_failed(m->w, req, outcome);
-	if (outcome == RLOG_UNKNOWN && m->renamed)
-		set_rename_is_unknown(m->renamed, true);
 	if (outcome == RLOG_UNKNOWN)
 		wrep_logf(m->w, 'W',
 			  "outcome unknown: no majority answered in time, or this node is "
@@ -185,7 +167,7 @@ int wrep_admit_move(struct wrep *w, const char *from, const char *to)
  * no condition for that. */
 static bool pin_target(struct wrep_entry *e, const struct wrep_pinned_name *target)
 {
-	if (!target->is_set || !e->precondition.is_set || e->condition.is_set)
+	if (!target->is_set || e->condition.is_set)
 		return false;
 	e->condition = (struct wrep_rename_condition){true, target->id, target->id ? INT64_MAX : 0};
 	return true;
@@ -196,8 +178,7 @@ static void pin_versions(struct wrep_entry *e, const struct wrep_op *op)
 {
 	struct wrep_precondition *p = &e->precondition;
 	const uint64_t source = op->source.version_below, target = op->target.version_below;
-	const bool has_limit =
-		e->type == WREP_ENTRY_UNLINK || (e->type == WREP_ENTRY_RENAME && p->has_long_names);
+	const bool has_limit = e->type == WREP_ENTRY_UNLINK || e->type == WREP_ENTRY_RENAME;
 
 	if (source && p->is_set && has_limit && (!p->version_below || source < p->version_below))
 		p->version_below = source;
@@ -218,9 +199,6 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 	if (op->target.is_set && e->condition.is_set && op->target.id != e->condition.id)
 		return -ESTALE; /* a lock file's condition names another file */
 	pin_versions(e, op);
-	if ((e->type == WREP_ENTRY_CREATE || (e->type == WREP_ENTRY_RENAME && db)) &&
-	    !e->precondition.has_long_names && !wrep_names_is_short(e->name))
-		return -ENAMETOOLONG;
 	if (op->in_vain && !knows_leader(w))
 		return -EROFS;
 	if ((e->type == WREP_ENTRY_CREATE || e->type == WREP_ENTRY_MKDIR) && admit_name(w, e->name))
@@ -238,12 +216,9 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 		return -ENOMEM;
 	}
 	m->request.format = wrep_entry_level(e);
-	if (e->type == WREP_ENTRY_RENAME && !db && m->request.format < WREP_DIR_RENAME_LEVEL)
-		m->request.format = WREP_DIR_RENAME_LEVEL;
 	m->request.always_forwards = m->request.urgent = wrep_entry_is_setting(e);
 	m->request.done = meta_done;
 	m->w = w;
-	m->renamed = e->type == WREP_ENTRY_RENAME && db ? wrep_db_ref(db) : NULL;
 	m->pins_target = pins_target && db; /* a directory's -ESTALE is for the kernel */
 	m->open_flags = open_flags;
 	m->op = op;

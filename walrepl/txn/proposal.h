@@ -15,8 +15,7 @@
  * request's entry. If one of them has changed what the request assumed, every node refuses the entry, and the request
  * ends with WREP_OUTDATED.
  *
- * Below RLOG_FORMAT_PRECONDITIONS these functions leave the entry as it is. Call them under wrep_paths_hold() where the
- * path came from a request, and with no other lock.
+ * Call these functions under wrep_paths_hold() where the path came from a request, and with no other lock.
  */
 
 /* May entries carry preconditions? Once true, it stays true. */
@@ -29,7 +28,7 @@ int wrep_find_parent(struct wrep *w, const char *path, uint64_t *id);
  * if the directory of that path has just been removed. */
 int wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e);
 /* Adds to the CREATE, MKDIR or RENAME `e` the precondition that `e->name` lies in the directory that has this path now. For
- * a RENAME, call wrep_assume_source() first. Returns as that does, or -ENAMETOOLONG. */
+ * a RENAME, call wrep_assume_source() first. Returns as that does. */
 int wrep_assume_target(struct wrep *w, struct wrep_entry *e);
 
 /* Do all paths together stay within their limit if `from` becomes `to`? 0, -ENOSPC after a log line, or -ENOMEM. */
@@ -53,8 +52,7 @@ void wrep_proposal_renames_decided(struct wrep_db *db);
 struct wrep_proposal {
 	struct rlog_request request; /* first */
 	struct wrep *w;
-	struct wrep_db *renamed; /* by a RENAME of a file: a reference; else NULL */
-	bool pins_target;	 /* the condition of that RENAME stands for `op->target` */
+	bool pins_target; /* the condition of a RENAME of a file stands for `op->target` */
 	int open_flags;
 	struct wrep_op *op;
 };

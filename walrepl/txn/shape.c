@@ -31,8 +31,7 @@ static bool are_zeros(struct wrep_db *db, uint64_t off, size_t len) REQUIRES(db-
  * no entry carries the lock page. */
 static bool may_have_trailer(struct wrep_db *db, uint32_t page_size) REQUIRES(db->lock)
 {
-	return rlog_format_needed(db->w->log) >= RLOG_FORMAT_NAMES &&
-	       wrep_overlay_size(db->overlay) / page_size + 1 != wrep_lock_page(page_size) &&
+	return wrep_overlay_size(db->overlay) / page_size + 1 != wrep_lock_page(page_size) &&
 	       (db->state.is_copy || !wrep_db_holds_database(db) || wrep_overlay_holds(db->overlay, 0));
 }
 

@@ -10,6 +10,7 @@ import pytest
 
 from harness import TOP, Cluster, run, until
 from posix_checker import CHECK, check_cluster
+from preloads import preloaded
 
 
 @pytest.mark.soak
@@ -22,19 +23,11 @@ def test_local_directory_needs_no_difference(parent):
     assert "rounds used" not in result.out
 
 
-@pytest.mark.soak
-@pytest.mark.limit(300)
-def test_two_winners_of_a_name_are_found_at_a_level_without_preconditions(workspace):
-    cluster = Cluster(workspace)
-    cluster.start(hold=6)
+def test_two_winners_of_a_name_are_found(tmp_path, tmp_path_factory):
+    lenient = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'lenient_names')}"]
     without = "copy,store,flock,stat,list,cat,chmod,link,linkat"
-    command = [CHECK, "--dqlitefs", "--rounds", "10", "--without", without]
-
-    def has_found():
-        result = run([*command, *(node.mnt for node in cluster.nodes)], 200)
-        return result.code == 1 and re.search(r"^!.* (rename|unlink|rmdir) .* = ok$", result.out, re.M)
-
-    until("a call succeeds that one machine would refuse", has_found, 280)
+    result = run([*lenient, CHECK, "--seed", "1", "--rounds", "10", "--without", without, tmp_path], 200)
+    assert result.code == 1 and re.search(r"^!.* unlink .* = ok$", result.out, re.M), result
 
 
 @pytest.mark.soak

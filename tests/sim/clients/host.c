@@ -335,9 +335,7 @@ static void wait_lock_calls(void *ctx, int timeout_ms)
  * again, or when the leader has invited it after its start. */
 static bool ask_for_leadership(void *mount)
 {
-	struct wrep *w = ((struct mount *)mount)->wrep;
-
-	return wrep_delegating(w) || rlog_format_needed(wrep_log(w)) >= RLOG_FORMAT_DELEGATIONS;
+	return true;
 }
 
 const struct wrep_host mount_host = {

@@ -46,7 +46,6 @@ world_wraps += [
   'fsd_refill_read',
   'rlog_submit',
   'rlog_sync',
-  'wrep_assume_source',
   'wrep_claims_release',
   'wrep_claims_step',
   'wrep_claims_verdict',

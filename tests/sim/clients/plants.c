@@ -69,12 +69,6 @@ void __wrap_wrep_users_lose(struct wrep_db *db)
 	__real_wrep_users_lose(db);
 }
 
-WRAP(wrep_assume_source);
-int __wrap_wrep_assume_source(struct wrep *w, const char *path, struct wrep_entry *e)
-{
-	return sim_planted("source-not-checked") ? 0 : __real_wrep_assume_source(w, path, e);
-}
-
 WRAP(wrep_watcher_submit);
 void __wrap_wrep_watcher_submit(struct wrep *w, struct rlog_request *req)
 {
@@ -118,9 +112,15 @@ WRAP(wrep_propose);
 int __wrap_wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e,
 			int open_flags, struct wrep_op *op)
 {
+	struct wrep_entry unchecked;
 	struct wrep_op *unheard;
 	int rv;
 
+	if (sim_planted("source-not-checked") && e->precondition.source_name[0]) {
+		unchecked = *e;
+		unchecked.precondition = (struct wrep_precondition){0};
+		e = &unchecked;
+	}
 	if (sim_planted("excl-not-arbitrated"))
 		open_flags &= ~O_EXCL;
 	if (!sim_planted("name-before-commit") ||

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include "clients/workloads.h"
-#include "format.h"
 #include "posix/checker.h"
 #include "posix/differences.h"
 #include "posix/round.h"
@@ -293,14 +292,6 @@ static void run_round(void)
 			     : "rounds of POSIX calls explained");
 }
 
-/* Below this format level there are no hard links and no exchanges. */
-static bool has_all_calls(void)
-{
-	const struct sim_node *leader = sim_leader();
-
-	return leader && rlog_format_needed(wrep_log(leader->wrep)) >= RLOG_FORMAT_NAMES;
-}
-
 /* Below the everyday seeds, only `--set single-rounds=1` asks for them. */
 static bool has_single_rounds(void)
 {
@@ -310,7 +301,7 @@ static bool has_single_rounds(void)
 static void rounds_main(void *arg)
 {
 	while (!workloads_are_ending() && trial_count < ROUNDS) {
-		if ((sim_all_may_write() || has_single_rounds()) && has_all_calls())
+		if ((sim_all_may_write() || has_single_rounds()) && sim_leader())
 			run_round();
 		sim_sleep(sim_below(PAUSE_NS));
 	}

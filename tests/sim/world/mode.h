@@ -8,10 +8,6 @@
 bool sim_mode_may_be_gentle(void);
 /* Chooses the mode, once sim_node_count is set. */
 void sim_mode_begin(void);
-/* In the main fiber of a node that has no Raft log yet: stores the hold, if the run has one. Returns 0 or -errno. */
-int sim_mode_prepare(void);
 void sim_mode_configure(const struct sim_node *node, struct wrep_config *config);
-/* A fiber that ends the hold at some time, if the run has one that ends. It returns when the cluster has changed over. */
-void sim_mode_main(void *unused);
 
 #endif

@@ -147,13 +147,10 @@ static int make_log(struct life *l)
 						 .all = l->all,
 						 .timeout_ms = JOIN_MS};
 	const char *peer = NULL;
-	int rv;
+	int rv = 0;
 
 	if (!access(SIM_RAFT_DIR, F_OK))
 		return 0;
-	rv = sim_mode_prepare();
-	if (rv)
-		return rv;
 	if (cluster.gathers && !cluster.is_founded)
 		rv = rlog_gather(&gathering, &peer, l->errmsg);
 	else if (cluster.is_founded || l->node->index)

@@ -140,7 +140,7 @@ static void stop_all(void)
 void sim_run_main(void *unused)
 {
 	struct sim_inventory common = {0};
-	struct sim_fiber *operator_fiber, *archiver, *mode;
+	struct sim_fiber *operator_fiber, *archiver;
 
 	sim_memory_configure_sqlite();
 	sim_net_begin();
@@ -151,14 +151,11 @@ void sim_run_main(void *unused)
 	sim_spawn(NULL, "watchdog", watchdog_main, NULL);
 	operator_fiber = sim_spawn(NULL, "operator", sim_operator_main, NULL);
 	archiver = sim_spawn(NULL, "archiver", sim_archiver_main, NULL);
-	mode = sim_spawn(NULL, "mode", sim_mode_main, NULL);
 	sim_nemesis_run();
 
 	expect("the operator's last operation is complete", RECOVERY_NS);
 	sim_join(operator_fiber);
 	sim_join(archiver);
-	expect("the cluster has raised its format level", RECOVERY_NS);
-	sim_join(mode);
 	await_recovery();
 	expect("every member has changed a setting", RECOVERY_NS);
 	sim_settings_finish();

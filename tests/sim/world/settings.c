@@ -251,7 +251,6 @@ static void check_answer(const struct sim_node *node, const struct change *c)
 static void submit(struct sim_node *node, void *arg)
 {
 	struct change *c = arg;
-	const bool had_level = wrep_has_settings(node->wrep);
 	const bool had_caught_up = hosts[node->index].life == node->life;
 	size_t own = revision_count;
 	int rv;
@@ -266,8 +265,6 @@ static void submit(struct sim_node *node, void *arg)
 	rv = wrep_setting_set(node->wrep, names[c->name], c->value, &c->op);
 	if (rv != WREP_PENDING)
 		c->result = rv;
-	if (rv == -EOPNOTSUPP && !had_level)
-		return;
 	while (c->result == WREP_PENDING)
 		sim_block(c, SIM_NEVER);
 	check_answer(node, c);
@@ -315,8 +312,6 @@ void sim_settings_begin(void)
 
 void sim_settings_finish(void)
 {
-	int rv;
-
 	if (!revisions)
 		return;
 	for (unsigned i = 0; i < SETTERS; i++)
@@ -324,9 +319,7 @@ void sim_settings_finish(void)
 	/* First, because another change would tell each host what it has missed. */
 	for (unsigned i = 0; i < sim_node_count; i++)
 		sim_settings_check(&sim_nodes[i]);
-	/* A cluster that has never had a setting may be held below their format level. */
 	for (unsigned i = 0; i < sim_node_count; i++)
-		while ((rv = change_any(&sim_nodes[i])) &&
-		       (rv != -EOPNOTSUPP || revision_count > 1))
+		while (change_any(&sim_nodes[i]))
 			sim_sleep(LOOK_NS);
 }
