@@ -38,7 +38,6 @@
 #include "pages/pagesum.h"
 #include "record/entry.h"
 #include "scope.h"
-#include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
 #include "state/parts.h"
 #include "state/version.h"
@@ -342,8 +341,6 @@ static void run_create(struct wrep *w, struct wrep_work *work)
 	const int rc = wrep_entry_decode(work->buf, &e);
 
 	assert(!rc); /* as when it was delivered */
-	if (!is_retired(work->db) && wrep_current_manifest_delays_name(w, work, name))
-		return;
 	wrep_namesake_arrives(w, name, work->index);
 	if (e.link_to || e.content.commit)
 		create_complete(w, work, &e);

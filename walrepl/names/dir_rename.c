@@ -22,8 +22,8 @@
  * A small directory does without steps 2 and 3, whose cost grows with all files. Its new path is durably freed, and each of its
  * files gets a note, as a renamed file does. A restart takes those back to the manifest's names, and the entry comes again. The
  * log brings back neither local nor foreign files, so the directory must have none. Local files at its paths are then those of
- * a later time: a mark tells the restart to leave them alone. Release 0.7.0 ignores the mark, so a node that is configured to
- * keep data in local files always writes the manifest.
+ * a later time: a mark tells the restart to leave them alone. Only the mark protects them then, so a node that is configured
+ * to keep data in local files always writes the manifest.
  *
  * If step 4 finds no space, it is undone, and the job starts again later. A snapshot in between has the former names, as before
  * step 3.
@@ -410,9 +410,9 @@ static bool note_files(struct dir_rename *r, const struct wrep_move *m)
 		   (index <= w->restart.moved_until || !wrep_locals_may_be_below(w, m->from));
 
 	for (const struct wrep_dir *d = wrep_dirs_moving(w, m); may && d; d = d->next) {
-		wrep_path_moved(to, d->path, m);
-		may = wrep_current_manifest_takes_notes(w, d->id, r->count + 1) &&
-		      wrep_current_manifest_note_dir(w, d, to);
+		may = wrep_current_manifest_takes_notes(w, d->id, r->count + 1);
+		if (may)
+			wrep_current_manifest_note_dir(w);
 	}
 	may = may && !wrep_dir_move_mark(w, m, index);
 	if (may)

@@ -18,7 +18,6 @@
 #include "names/names.h"
 #include "names/namesake.h"
 #include "record/entry.h"
-#include "snapshot/current_manifest.h"
 #include "snapshot/restore.h"
 #include "state/state.h"
 #include "state/version.h"
@@ -126,8 +125,6 @@ static void run_mkdir(struct wrep *w, struct wrep_work *work)
 		wrep_work_end(&change->work, -EIO);
 		return;
 	}
-	if (wrep_current_manifest_delays_name(w, work, d->path))
-		return;
 	if (!rc)
 		rc = !work->op && wrep_room_delays_name(w) ? -ENOSPC : place(d, &e, work->index);
 	if (wrep_is_shortage(rc)) {

@@ -651,8 +651,6 @@ static void run(struct wrep *w, struct wrep_work *work)
 	struct wrep_entry e;
 	int rc = wrep_entry_decode(r->work.buf, &e);
 
-	if (!rc && !r->given_up && wrep_current_manifest_delays_name(w, work, e.name))
-		return;
 	if (!rc) {
 		wrep_namesake_arrives(w, e.name, work->index);
 		rc = attempt(w, r, e.name);

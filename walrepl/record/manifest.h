@@ -56,7 +56,6 @@ struct wrep_manifest_dir {
 	const char *path; /* see wrep_manifest_keep() */
 	uint64_t id;
 	uint32_t mode, uid, gid;
-	bool has_moved; /* since the manifest was written; not encoded */
 	int64_t mtime_ns;
 };
 

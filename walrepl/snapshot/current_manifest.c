@@ -179,7 +179,6 @@ int wrep_rename_notes_undo(int data_fd, int state_fd, uint64_t names_index)
 /* ---- the manifest ------------------------------------------------------------------------------- */
 
 #define YIELD_MS 20 /* how long a snapshot waits for a rename to try again */
-#define AGAIN_MS 2  /* between looks at whether a snapshot has ended */
 /* So many renames are noted between two manifests, which bounds what a restart undoes and repeats. */
 #define NOTES_LEAST 16
 #define FILES_PER_NOTE 64
@@ -197,8 +196,7 @@ struct wrep_current_manifest {
 	pthread_cond_t changed;	      /* one of these three has become false */
 	_Atomic uint64_t draft_until; /* the draft has no file with a higher ID */
 	size_t moved_dirs;	      /* renames of directories that `last` does not show */
-	_Atomic bool has_vacancy; /* one of its own directories has moved; read without the lock */
-	bool needs_mark;	  /* it relies on the mark of snapshot/dir_move.h */
+	bool needs_mark;	      /* it relies on the mark of snapshot/dir_move.h */
 	unsigned generation;
 	struct wrep_rename_notes notes;
 	const char *_Atomic lost_note; /* the last verdict; read without the lock */
@@ -396,7 +394,7 @@ static void replace(struct wrep_current_manifest *c, struct wrep_manifest *m, ui
 	c->index = index;
 	c->exists = true;
 	c->moved_dirs = 0;
-	c->has_vacancy = c->needs_mark = false;
+	c->needs_mark = false;
 	for (size_t i = 0; i < c->last.count; i++)
 		has |= c->last.dbs[i].backlog > 0;
 	atomic_store(&c->has_backlog, has);
@@ -637,23 +635,9 @@ bool wrep_current_manifest_note_rename(struct wrep *w, const struct wrep_rename_
 	       !wrep_rename_notes_add(&w->manifest->notes, w->config.state_fd, note);
 }
 
-/* Has a directory of the manifest, other than `id`, been renamed away from `path`? */
-static bool is_vacated(const struct wrep_current_manifest *c, const char *path, uint64_t id)
+void wrep_current_manifest_note_dir(struct wrep *w)
 {
-	const struct wrep_manifest_dir *d = wrep_manifest_find_dir(&c->last, path);
-
-	return d && d->has_moved && d->id != id;
-}
-
-bool wrep_current_manifest_note_dir(struct wrep *w, const struct wrep_dir *dir, const char *to)
-{
-	struct wrep_current_manifest *c = w->manifest;
-	const struct wrep_manifest_dir *d = wrep_manifest_find_dir(&c->last, dir->path);
-
-	if (d && d->id == dir->id)
-		c->has_vacancy = c->last.dirs[d - c->last.dirs].has_moved = true;
-	c->moved_dirs++;
-	return !is_vacated(c, to, dir->id);
+	w->manifest->moved_dirs++;
 }
 
 void wrep_current_manifest_note_mark(struct wrep *w)
@@ -687,23 +671,6 @@ const char *wrep_current_manifest_lost_note(struct wrep *w) UNCHECKED
 	c->lost_note = lost;
 	pthread_mutex_unlock(&c->lock);
 	return lost;
-}
-
-bool wrep_current_manifest_delays_name(struct wrep *w, struct wrep_work *work, const char *path)
-{
-	struct wrep_current_manifest *c = w->manifest;
-
-	if (!c->has_vacancy || wrep_fetching(w))
-		return false;
-	LOCK_SCOPE(c->lock);
-	if (!is_vacated(c, path, 0))
-		return false;
-	if (c->drafting)
-		wrep_work_put_off(work, AGAIN_MS);
-	else if (!wrep_dirs_sync(w)) /* this release restarts correctly after a failure too */
-		wrep_current_manifest_rename(w, &(struct wrep_move){"", "", false}, 0,
-					     work->index - 1);
-	return c->drafting;
 }
 
 int wrep_current_manifest_rename(struct wrep *w, const struct wrep_move *move, uint64_t replaced,

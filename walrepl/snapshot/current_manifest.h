@@ -78,10 +78,6 @@ void wrep_current_manifest_unlock(struct wrep *w);
 bool wrep_current_manifest_try(struct wrep *w, struct wrep_db *db);
 /* Would that succeed? A rename asks before it takes a database's files away, which would fail the snapshot. */
 bool wrep_current_manifest_is_free(struct wrep *w, struct wrep_db *db);
-/* Call it before `work` gives `path` to anything new. If a directory of the manifest was renamed away from there, it writes a
- * manifest: release 0.7.0 would give that directory the newcomer's mode and owner after a crash. True: it has put the job off,
- * for a snapshot. No lock held. [applier] */
-bool wrep_current_manifest_delays_name(struct wrep *w, struct wrep_work *work, const char *path);
 
 /* ---- a snapshot; no lock held ---- */
 
@@ -106,9 +102,9 @@ int wrep_current_manifest_publish(struct wrep *w, struct wrep_manifest *m, uint6
 void wrep_current_manifest_void_locked(struct wrep *w);
 /* Can notes stand for the rename of `count` names, among which is this ID? */
 bool wrep_current_manifest_takes_notes(const struct wrep *w, uint64_t id, size_t count);
-/* Add a note, or remember in memory that a directory moves. False: call wrep_current_manifest_rename() instead. [applier] */
+/* Adds a note. False: call wrep_current_manifest_rename() instead. [applier] */
 bool wrep_current_manifest_note_rename(struct wrep *w, const struct wrep_rename_note *note);
-bool wrep_current_manifest_note_dir(struct wrep *w, const struct wrep_dir *dir, const char *to);
+void wrep_current_manifest_note_dir(struct wrep *w);  /* counts a directory that moves by notes */
 void wrep_current_manifest_note_mark(struct wrep *w); /* it relies on WREP_MOVE_MARK from now on */
 /* The next two store a changed copy of the manifest, if there is one. 0, -EBUSY (none is written
  * any more), -errno. */

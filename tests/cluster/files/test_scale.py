@@ -116,6 +116,26 @@ def test_renames_of_small_directories_write_no_manifest_and_survive(workspace: W
         assert manifest.read_bytes() == before
 
 
+@pytest.mark.parametrize(
+    "newcomer",
+    ["mkdir -m 701 old; echo 1 >old/f", "echo 1 >old", "mv g old", "mv other old", "mv new/f other/f; mv other old"],
+)
+def test_name_that_a_directory_of_the_manifest_has_left_is_reused(workspace: Workspace, newcomer: str) -> None:
+    node = lead(Node(workspace, "n1"))
+    ok("sh", "-ec", "mkdir -m 750 old; mkdir -m 711 other; echo 0 >old/f; echo g >g; echo h >other/h", node=node)
+    put_all_into_the_manifest(node)
+    manifest = node.data / ".dqlitefs" / "raft" / "snapshot"
+    before = manifest.read_bytes()
+    ok("sh", "-ec", f"mv old new; {newcomer}", node=node)
+    expected = tree(node)
+    for _ in range(2):
+        node.kill9()
+        lead(node)
+        assert tree(node) == expected
+        assert manifest.read_bytes() == before
+    assert not list((node.data / ".dqlitefs").glob("foreign-*"))
+
+
 @pytest.mark.parametrize(("patterns", "writes"), [("*.dpkg-new", False), ("*.dpkg-new,*.log", True)])
 def test_only_local_data_makes_each_rename_write_a_manifest(workspace: Workspace, patterns, writes) -> None:
     node = lead(Node(workspace, "n1", options=("--local", patterns)))
@@ -176,8 +196,9 @@ def test_power_cut_in_every_operation_of_noted_directories(workspace: Workspace,
         "mkdir draft",
         "mv b/f draft/f",
         "mv b/s draft/s",
-        "mkdir a",  # writes a manifest, because the last one has another directory there
-        "mv draft a/d",
+        "mkdir a",  # the manifest has another directory there
+        "mv draft/f a/s",  # and there
+        "mv draft a/d",  # writes a manifest, because the notes would be too many
     ):
         began = node.disk.ops()
         ok("sh", "-c", command, node=node)

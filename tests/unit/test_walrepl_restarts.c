@@ -112,5 +112,5 @@ int main(void)
 		TEST(names_and_settings_stay),
 	};
 
-	return replica_run("walrepl_levels", tests, sizeof tests / sizeof *tests);
+	return replica_run("walrepl_restarts", tests, sizeof tests / sizeof *tests);
 }
