@@ -162,6 +162,7 @@ walrepl_sources = files(
   'local/label.c',
   'local/links.c',
   'local/lock_file.c',
+  'local/migrate.c',
   'local/names.c',
   'local/note.c',
   'local/orphan.c',

@@ -26,4 +26,22 @@ int wrep_top_stat(struct wrep *w, struct stat *st);
  * thread] */
 bool wrep_locals_keep_directory(struct wrep *w);
 
+struct wrep_migration {
+	int data_fd, state_fd; /* DATA and DATA/.dqlitefs; they stay the caller's */
+	bool only_checks;      /* changes and reports nothing, and fails for what it can foresee */
+	bool only_side_files;  /* does not read the tree of local files, which may be large */
+	/* Gets a line for the operator, which names a file and what to do with it. */
+	void (*report)(void *arg, const char *line);
+	void *arg;
+};
+
+/* Takes over the local files that earlier releases have left in a data directory, at any format level. The caller has locked
+ * the directory, and no replica is open on it.
+ *
+ * Moves each side file that was copied into the mount to .dqlitefs/overwritten-K/, with its owner. Reports all files there,
+ * and the local files that would be replicated if they were made now. After a kill or an error nothing is lost, and the call
+ * can be repeated. 0, or -errno with `errmsg`. [any thread] */
+[[nodiscard]] int wrep_locals_migrate(const struct wrep_migration *m,
+				      char errmsg[RLOG_ERRMSG_SIZE]);
+
 #endif

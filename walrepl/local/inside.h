@@ -13,6 +13,7 @@
 #include "map.h"
 
 #define ORPHAN_PREFIX "stray-"
+#define LOCAL_TREE "local"
 #define SAVED "saved"
 #define NOTE_SUFFIX ".is"
 #define NOTE_NAME_SIZE 48
@@ -110,6 +111,8 @@ void wrep_local_note_name(const struct wrep_local *one, const char *suffix,
  * progress. 0 or -errno. */
 int wrep_local_will_change(struct wrep_locals *l, struct wrep_local *one, uint64_t off)
 	REQUIRES(l->lock);
+/* Reads the note `name` as a string. 0 or -errno. */
+int wrep_local_read_note(int state_fd, const char *name, char text[NOTE_BYTES]);
 /* Makes a note older than the next one for is_superseded(), whatever the clock has done since. 0 or -errno. */
 int wrep_local_backdate_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock);
 /* Stores durably what a restart has to know of an orphaned side file. 0 or -errno. */

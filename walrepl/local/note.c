@@ -22,6 +22,7 @@
 #include "durable.h"
 #include "local/inside.h"
 #include "scope.h"
+#include "whole.h"
 
 void wrep_local_note_name(const struct wrep_local *one, const char *suffix,
 			  char name[NOTE_NAME_SIZE])
@@ -94,6 +95,15 @@ int wrep_local_will_change(struct wrep_locals *l, struct wrep_local *one, uint64
 	if (one->orphan.state == WREP_ORPHAN_BROKEN)
 		return 0;
 	return wrep_local_set_state(l, one, WREP_ORPHAN_WRITING);
+}
+
+int wrep_local_read_note(int state_fd, const char *name, char text[NOTE_BYTES])
+{
+	AUTO_CLOSE const int fd = openat(state_fd, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	const ssize_t len = fd < 0 ? -errno : rlog_read_some(fd, text, NOTE_BYTES - 1, 0);
+
+	text[len < 0 ? 0 : len] = '\0';
+	return len < 0 ? (int)len : 0;
 }
 
 int wrep_local_backdate_note(struct wrep_locals *l, const struct wrep_local *one)
