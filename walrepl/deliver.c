@@ -408,8 +408,8 @@ static int deliver_commit(struct wrep_delivery *d, struct wrep_db *db)
 	wrep_apply_queue_drop(d->w, dead);
 	if (!own)
 		wrep_apply_queue(db, d->at.index, d->buf, spool, c.nothing);
-	if (retired) /* the side files of a copy stay orphaned */
-		deliver_end_own(asked, kept || asked->copy.has_orphans ? -EIO : 0);
+	if (retired) /* the kernel has not learnt of played pages */
+		deliver_end_own(asked, kept || asked->copy.is_played ? -EIO : 0);
 	return 0;
 }
 

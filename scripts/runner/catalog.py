@@ -402,8 +402,7 @@ class Catalog:
     def cluster_suites(self, folder: str, sources: list[Path], env: dict[str, str]) -> Iterator[Suite]:
         for name, files in self.groups(sources):
             needs = self.mounting_needs()
-            runs_former = name in NEED_FORMER or (self.soak and name == "test_missed_moves")
-            if runs_former and not self.options.k:  # with -k, the test builds it if it runs
+            if name in NEED_FORMER and not self.options.k:  # with -k, the test builds it if it runs
                 needs.append(self.former())
             guess = guess_of(files)
             count = 1 if self.options.k or self.soak else math.ceil(guess / SHARE)  # the soak divides a file by time

@@ -50,7 +50,7 @@ static void prepare(void)
 	put(dir_fd, "d/notes", "text", 4);
 }
 
-/* An orphaned side file keeps its name, which is all that follows the numbers and one space. */
+/* An orphaned side file keeps its name, which is all that follows the number and one space. */
 static bool load_stray(const uint8_t *content, size_t len)
 {
 	char *text = fuzz_text(content, len);
@@ -59,8 +59,6 @@ static bool load_stray(const uint8_t *content, size_t len)
 	const struct wrep_local *loaded;
 	bool is_loaded;
 
-	for (int more = strncmp(text, "played ", 7) == 0 ? 6 : 0; name && more; more--)
-		name = strchr(name + 1, ' ');
 	put(state_fd, "stray-1", "", 0);
 	MUST(wrep_locals_open(&restarted) == 0);
 	pthread_mutex_lock(&restarted.locals->lock);
@@ -110,7 +108,7 @@ void fuzz_seeds(void)
 {
 	static const char *const files[] = {"d/notes", "d/notes/x", WREP_STATE_DIR "/node",
 					    "../outside"};
-	static const char *const orphans[] = {"copied 3  a.db-wal", "left 3 d/a.db-journal",
+	static const char *const orphans[] = {"copied 3 a.db-wal", "left 3  d/a.db-journal",
 					      "played 3 4 4152 2 1 77 78 a.db-wal"};
 	struct wrep_rename_notes notes = {0};
 
@@ -122,7 +120,9 @@ void fuzz_seeds(void)
 				&(struct wrep_exchange_plan){"d-"}, NAMES_INDEX) == 0);
 	seed(RENAMING);
 	for (size_t i = 0; i < FUZZ_COUNT(files); i++) {
-		const struct wrep_rename_note note = {NAMES_INDEX + 1 + i, 4 + i, files[i]};
+		const struct wrep_rename_note note = {.index = NAMES_INDEX + 1 + i,
+						      .id = 4 + i,
+						      .name = files[i]};
 
 		MUST(wrep_rename_notes_add(&notes, state_fd, &note) == 0);
 	}

@@ -5,8 +5,6 @@
 #include <unistd.h>
 #include "../rig/foreign.h"
 #include "db/db.h"
-#include "local/local.h"
-#include "local/orphan.h"
 
 #define POLL_US 500
 #define POLLS 20000
@@ -27,31 +25,7 @@ static void expect_failure(const char *words)
 	failure[0] = 0;
 }
 
-/* A hot journal without records. */
-static void copy_journal(const char *name)
-{
-	static const uint8_t header[512] = {0xd9,
-					    0xd5,
-					    0x05,
-					    0xf9,
-					    0x20,
-					    0xa1,
-					    0x63,
-					    0xd7,
-					    [19] = 2,
-					    [22] = 2,
-					    [26] = PAGE >> 8};
-	const struct wrep_new_file as = {.mode = 0644, .flags = O_WRONLY | O_CREAT};
-	struct op o = {.op = {.done = op_done}, .result = 1};
-
-	assert_int_equal(wrep_local_create(w, name, WREP_LOCAL_ORPHAN, &as, &o.op), 0);
-	assert_int_equal(write_file(o.op.file, header, sizeof header, 0, &o.op), 0);
-	assert_int_equal(flush_file(o.op.file, &o.op), 0);
-	wrep_file_release(o.op.file, NULL, false);
-	wrep_file_unref(o.op.file);
-}
-
-static void acknowledged_copy_leaves_no_orphaned_journal(void **state)
+static void committed_copy_is_acknowledged_despite_the_disk(void **state)
 {
 	const struct wrep_new_file as = {.mode = 0644, .flags = O_WRONLY | O_CREAT | O_TRUNC};
 	struct op o = {.op = {.done = op_done}, .result = 1};
@@ -59,7 +33,6 @@ static void acknowledged_copy_leaves_no_orphaned_journal(void **state)
 	uint8_t page[PAGE];
 
 	lead();
-	copy_journal("a.db-journal");
 	assert_int_equal(wrep_create(w, "a.db", &as, false, &o.op), WREP_PENDING);
 	assert_int_equal(deliver(true), WREP_ENTRY_CREATE);
 	assert_int_equal(wait_op(&o), 0);
@@ -71,12 +44,10 @@ static void acknowledged_copy_leaves_no_orphaned_journal(void **state)
 		assert_int_equal(write_file(file, page, PAGE, (pgno - 1ull) * PAGE, &o.op), 0);
 	}
 	assert_int_equal(flush_file(file, &o.op), WREP_PENDING);
-	assert_true(wrep_orphans_wait(w, "a.db"));
 	break_file(file);
 	assert_int_equal(deliver(true), WREP_ENTRY_COMMIT);
 	assert_int_equal(wait_op(&o), 0);
 	expect_failure("cannot write a committed transaction");
-	assert_false(wrep_orphans_wait(w, "a.db"));
 	close_database(file);
 }
 
@@ -224,8 +195,8 @@ static void lock_passes_a_commit_that_a_reader_delays(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test_setup_teardown(acknowledged_copy_leaves_no_orphaned_journal, setup,
-						teardown),
+		cmocka_unit_test_setup_teardown(committed_copy_is_acknowledged_despite_the_disk,
+						setup, teardown),
 		cmocka_unit_test_setup_teardown(
 			failed_write_to_a_file_that_is_being_replaced_stops_the_node, setup,
 			teardown),

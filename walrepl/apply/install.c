@@ -87,13 +87,6 @@ static void install_end(struct wrep_db *db, const struct wrep_commit *c, int rc)
 	wrep_commit_detach(db);
 }
 
-/* The Raft log has what the side files of a copy said, even if the database file has not. db->lock held. */
-static void end_copy(struct wrep_db *db, struct wrep_commit *c) REQUIRES(db->lock)
-{
-	if (c->mode == WREP_COMMIT_REPLACE)
-		c->copy.orphans_stay = wrep_copy_committed(db, c->index, c->copy.has_orphans) < 0;
-}
-
 /* The times of a copy are set again. */
 struct times {
 	struct wrep_op op;	     /* first */
@@ -147,7 +140,6 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 		/* It is committed, and its file is being fetched from a peer. */
 		assert(db->pending == c);
 		install_end(db, c, -ENOSPC);
-		end_copy(db, c);
 		wrep_db_settled(db);
 		pthread_mutex_unlock(&db->lock);
 		return RETIRED;
@@ -176,7 +168,6 @@ static enum installed install_commit(struct wrep *w, struct wrep_db *db, struct 
 	}
 	wrep_reader_review(db);
 	wrep_db_written(db);
-	end_copy(db, c);
 	wrep_db_settled(db);
 	pthread_mutex_unlock(&db->lock);
 	if (rc < 0 && rc != -ENOSPC) /* the next start does it again, from the log */
@@ -250,7 +241,7 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 	}
 	/* The kernel knows what was copied, but not what lay beside it. It learns of truncate(2) only from the answer, which
 	 * may wait for other nodes while programs open the database. */
-	if (there && (i->commit->copy.has_orphans ||
+	if (there && (i->commit->copy.is_played ||
 		      (i->commit->mode == WREP_COMMIT_REPLACE && !i->commit->page_count)))
 		wrep_db_invalidate(i->commit->db, WREP_DB, 0, 0);
 	if (there && i->commit->mode == WREP_COMMIT_PLAIN && i->commit->page_count)
@@ -259,7 +250,7 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 		wrep_db_revoke(i->commit->db);
 
 	/* It is committed, whatever became of this copy. But after a success SQLite would publish a torn frame. */
-	if (installed == TORN || i->commit->copy.orphans_stay)
+	if (installed == TORN)
 		wrep_commit_tell(i->commit, -EIO);
 	else if (!there || !again_times(i->commit))
 		wrep_commit_tell(i->commit, 0);

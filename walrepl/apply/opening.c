@@ -120,7 +120,9 @@ static int admit(struct wrep_file *f, int flags, struct wrep_op *op)
 	rc = wrep_writer_admit_open(f->db, flags, op);
 	if ((flags & O_TRUNC) || rc != WREP_AGAIN)
 		rc = wrep_idle_open_result(f->db, rc, op);
-	return rc ? rc : wrep_orphans_admit(f->db, flags);
+	if (!rc)
+		wrep_orphans_note_open(f->db, flags);
+	return rc;
 }
 
 int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
@@ -152,7 +154,6 @@ int wrep_file_opened(struct wrep_file *f, int flags, bool internal, struct wrep_
 		return rc;
 	if (op->handle)
 		op->handle->opened_version = f->db->local.version;
-	wrep_copy_note_open(f->db, flags);
 	wrep_users_add(f->db, op->handle ? op->handle->flags : O_RDWR);
 	if (op->handle && f->db->files[WREP_DB] == f && !wrep_db_is_plain(f->db) &&
 	    (wrep_db_holds_database(f->db) || wrep_opens_as(op->handle->flags, WREP_SQLITE)))
@@ -333,9 +334,6 @@ static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *
 	f = db->life != WREP_LIVE ? NULL : wrep_db_file(db, WREP_DB);
 	damaged = db->local.damaged;
 	may_be_aside = o->work.amid && db->names.renames_pending;
-	/* Before the fence is closed: its connection would make a -wal that hides the orphaned one from `rm` and `mv`. */
-	if (f && !wrep_db_is_plain(db) && wrep_orphans_wait(w, db->name))
-		rc = wrep_orphans_admit(db, o->flags);
 	pthread_mutex_unlock(&db->lock);
 	if (!f)
 		rc = -ESTALE; /* the kernel looks the name up again */

@@ -110,7 +110,7 @@ struct wrep_txn {
 	bool revokes : 1; /* aborting it revokes all handles */
 	bool several : 1; /* more than one thread has written */
 	bool written : 1; /* COPY: it has done more than open the file with O_TRUNC */
-	bool strays : 1;  /* COPY: its copied side files are in it */
+	bool is_played : 1; /* its copied side files are in it */
 	bool is_taken_over : 1; /* JOURNALED: a second handle has written, to play the journal back */
 	bool is_unnoted : 1;	/* PLAIN: the disk was too full for its note (txn/unsynced.h) */
 	bool has_header : 1;	/* PLAIN: it has written a database header */
@@ -268,7 +268,6 @@ struct wrep_db_sync {
 /* Changes of its name that are under way. */
 struct wrep_db_names {
 	unsigned renames_pending; /* RENAME entries that are delivered and not applied */
-	bool rename_is_unknown;	  /* a RENAME from this node may still commit */
 	bool removal_applied;	  /* the applier has reached the entry that removes it */
 	bool is_replaced : 1;	  /* it is a regular file, and a rename removes it */
 	bool is_completed : 1; /* a removed regular file gets its last commits, while there is space */

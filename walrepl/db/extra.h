@@ -65,13 +65,6 @@ struct wrep_question {
 	uint64_t asked_ms; /* when it last asked */
 };
 
-/* A side file that was played into the copy of its database: local/orphan.c. */
-struct wrep_late_side {
-	uint64_t bytes, hash;		/* of the file; 0 bytes: there is none */
-	uint64_t sum_before, sum_after; /* the database's checksum without and with it */
-	bool is_repeated;		/* it was played into a later copy too */
-};
-
 /* The process that has opened each handle of the database, in no order: users.c. */
 struct wrep_openers {
 	pid_t *processes; /* owned */
@@ -111,10 +104,6 @@ struct wrep_extra {
 	pid_t writers_opener;	      /* the thread that opened the last writer's files: proxy.h */
 	struct wrep_watched *watched; /* exclusive.c: for the end of the session, or NULL */
 	struct {
-		uint64_t index; /* of the COMMIT of the last copy over it on this node */
-		bool strays;	/* that commit included orphaned side files */
-	} copied;
-	struct {
 		uint32_t count;	  /* how often it was played, or had a side file played into it */
 		uint64_t version; /* at the last of these */
 	} joined;
@@ -146,9 +135,6 @@ struct wrep_extra {
 	/* Until then, a lock call on the database [0] or its -shm [1] repeats one that gave up waiting for the cluster. The lock
 	 * table cannot remember that: the file may have no lock between the two. */
 	uint64_t retries_until_ms[2];
-
-	/* ---- changed by local/ ---- */
-	struct wrep_late_side late_side; /* in the commit `copied.index` */
 
 	/* ---- changed by snapshot/ ---- */
 	pthread_cond_t wal_free; /* db->sync.wal_hold is not RESETTING any more */

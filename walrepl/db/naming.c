@@ -41,11 +41,6 @@ static size_t first_builtin(const struct wrep *w)
 	return w->config.cluster_locks && w->config.replicates_files ? LOCK_GLOBS : 0;
 }
 
-bool wrep_has_namesakes(struct wrep *w)
-{
-	return true;
-}
-
 static bool begins_like_database(struct wrep *w, const char *name)
 {
 	uint8_t head[WREP_MAGIC_BYTES];
@@ -238,11 +233,6 @@ const char *wrep_local_glob(const struct wrep *w, size_t i)
 int wrep_name_refusal(const char *name)
 {
 	return wrep_names_refusal(name);
-}
-
-bool wrep_has_long_names(struct wrep *w)
-{
-	return true;
 }
 
 unsigned wrep_name_max(struct wrep *w)

@@ -15,8 +15,6 @@ struct wrep_db;
  * name. `*db`, unless `db` is NULL, gets that database with a reference, or NULL if only a glob says so. An ordinary file has
  * no side files. No database's lock held. */
 enum wrep_kind wrep_name_resolve(struct wrep *w, const char *name, struct wrep_db **db);
-/* May new replicated files have the suffixes of side files (db/namesakes.h)? */
-bool wrep_has_namesakes(struct wrep *w);
 /* Does --files let a new file of this name be a replicated regular file? A copied side file is part of its database, so every
  * policy does (file/pair.h). No database's lock held. */
 bool wrep_name_replicates_bytes(struct wrep *w, const char *name);
@@ -44,8 +42,5 @@ bool wrep_name_may_be_local(struct wrep *w, const char *name);
 bool wrep_name_is_left_over(struct wrep *w, const char *path, bool is_in_data);
 /* May a directory be called so? 0, -EPERM: like the side file of a database; or what is wrong with the name. */
 int wrep_name_admits_directory(struct wrep *w, const char *path);
-
-/* Does the format level allow file names of 255 bytes, and paths of WREP_PATH_MAX? */
-bool wrep_has_long_names(struct wrep *w);
 
 #endif

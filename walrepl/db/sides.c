@@ -5,9 +5,7 @@
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/attr.h"
 #include "base/report.h"
-#include "db/dir_times.h"
 #include "db/files.h"
 #include "db/namesakes.h"
 #include "locals.h"
@@ -50,29 +48,8 @@ bool wrep_side_list(struct wrep_file *f)
 	return f->was_shown;
 }
 
-/* Creates an empty -journal with the database's owner and mode. Without room for it, the name is lost. */
-static void make_empty_journal(struct wrep_db *db)
-{
-	const int dir_fd = wrep_dir_fd(db->w, WREP_JOURNAL);
-	char name[WREP_FILE_NAME_SIZE];
-	struct stat st;
-
-	wrep_names_file(db->name, WREP_JOURNAL, name);
-	if (fstatat(dir_fd, db->name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-		return;
-	wrep_dir_times_freeze(db->w, db->name);
-	AUTO_CLOSE const int fd = openat(dir_fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-
-	if (fd >= 0 && wrep_attr_own(fd, st.st_mode & 0777, st.st_uid, st.st_gid))
-		unlinkat(dir_fd, name, 0);
-	wrep_dir_times_thaw(db->w, db->name);
-}
-
 void wrep_side_keep_name(struct wrep_db *db, enum wrep_kind kind)
 {
-	if (kind == WREP_JOURNAL)
-		make_empty_journal(db);
-	LOCK_SCOPE(db->lock);
 	struct wrep_file *f = wrep_db_file(db, kind);
 
 	if (f)

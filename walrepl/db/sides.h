@@ -27,8 +27,8 @@ bool wrep_sides_wal_is_empty(struct wrep_db *db) REQUIRES(db->lock);
 bool wrep_side_is_known(const struct wrep_file *f);
 /* Does a listing show `f`, which is any file of a database? Then its name stays. */
 bool wrep_side_list(struct wrep_file *f) REQUIRES(f->db->lock);
-/* Keeps the name of a copied side file visible, when the database's own takes its place. Takes the locks. [applier] */
-void wrep_side_keep_name(struct wrep_db *db, enum wrep_kind kind);
+/* Keeps the name of an orphaned side file visible, when the database's own takes its place. [applier] */
+void wrep_side_keep_name(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 
 /* Notes an application's open of the side file with these flags of open(2), after which it may no longer be hidden. */
 void wrep_side_opened(struct wrep_file *f, int flags) REQUIRES(f->db->lock);

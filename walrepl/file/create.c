@@ -9,7 +9,6 @@
 #include "base/phase.h"
 #include "base/report.h"
 #include "db/files.h"
-#include "db/links.h"
 #include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/table.h"
@@ -19,6 +18,7 @@
 #include "file/ops.h"
 #include "file/pair.h"
 #include "local/local.h"
+#include "local/orphan.h"
 #include "local/undecided.h"
 #include "record/entry.h"
 #include "requests.h"
@@ -273,6 +273,8 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 	if (!internal && wrep_opens_as(as->flags, WREP_COPIER) && wrep_leftover_remove(w, name, op))
 		return WREP_AGAIN;
 	rc = internal ? 0 : wrep_pair_before_create(w, name, as->flags, op);
+	if (!rc && wrep_opens_as(as->flags, WREP_COPIER))
+		rc = wrep_orphans_admit_name(w, name);
 	if (rc)
 		return rc;
 	kind = wrep_name_resolve(w, name, &db);
@@ -291,7 +293,7 @@ int wrep_create(struct wrep *w, const char *name, const struct wrep_new_file *as
 	else if (kind == WREP_LOCAL)
 		rc = create_of_none(w, name, as, op);
 	else
-		rc = wrep_local_create(w, name, WREP_LOCAL_ORPHAN, as, op);
+		rc = -ESTALE; /* its database has come meanwhile; the kernel looks again */
 	wrep_file_unref(undecided);
 	wrep_db_unref(db);
 	return rc;

@@ -15,7 +15,6 @@
 #include "file/file.h"
 #include "local/local.h"
 #include "local/lock_file.h"
-#include "local/orphan.h"
 #include "names/names.h"
 #include "sqlite/names.h"
 #include "txn/proposal.h"
@@ -59,7 +58,6 @@ static int admit_name(struct wrep *w, const struct side *s, const char *to)
 {
 	char base[WREP_PATH_MAX + 1];
 	enum wrep_kind kind;
-	int rc;
 
 	if (wrep_path_is_below(to, s->path))
 		return -EINVAL;
@@ -67,18 +65,7 @@ static int admit_name(struct wrep *w, const struct side *s, const char *to)
 		return wrep_name_admits_directory(w, to);
 	if (!wrep_names_split(to, &kind, base))
 		return wrep_name_refusal(to);
-	if (wrep_name_is_reserved(w, to))
-		return -EPERM;
-	rc = wrep_orphans_admit_name(s->db, to);
-	if (rc)
-		return rc;
-	if (!wrep_orphans_wait(w, to) && !wrep_orphans_wait(w, s->path))
-		return 0;
-	wrep_logf(w, 'W',
-		  "refused to exchange name=%s with=%s: a copied side file waits for its database; "
-		  "copy that database, or move the side file aside",
-		  s->path, to);
-	return -EBUSY;
+	return wrep_name_is_reserved(w, to) ? -EPERM : 0;
 }
 
 /* Checks a lock file of the name, as for a rename's target (local/lock_file.h). `seen` stays unset if the caller holds none. */

@@ -140,27 +140,12 @@ int wrep_undecided_admit_open(struct wrep_file *f, int flags);
 
 /* ---- orphan.c: orphaned side files ------------------------------------------------------------- */
 
-/* May the orphaned side file `f` be opened? 0; -ESTALE: its content is in the database already, and a program that may be
+/* May the orphaned side file `f` be opened? 0; -ESTALE: it is removed, because a copy replaces it, or a program that may be
  * SQLite must not see it. */
 int wrep_orphan_admit_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op);
-/* Handles a writer's close of an orphaned side file: syncs it, and plays it into its database if that is there. Returns as
- * wrep_file_flush(). */
-int wrep_orphan_flush(struct wrep_file *f, struct wrep_op *op);
 /* As wrep_rename(), for any side file `f`. Only an orphaned one can be renamed. */
 int wrep_orphan_rename(struct wrep *w, struct wrep_file *f, const char *to, unsigned flags,
 		       struct wrep_op *op);
-/* Finishes wrep_orphan_rename(), if that has returned WREP_AGAIN after the file got its new `name`. */
-int wrep_orphan_renamed(struct wrep *w, const char *name, struct wrep_op *op);
-/* Is `name` a side file of an open database into which a copied side file was played? Its lookup may then be SQLite's first
- * query, and needs wrep_orphan_note_lookup(). No lock held. */
-bool wrep_orphan_watches(struct wrep *w, const char *name);
-/* Notes that thread `tid` (0: unseen) looks up the side file `name`. If that is SQLite's first query, the copied side file
- * that was played into the database is removed. No lock held. */
-void wrep_orphan_note_lookup(struct wrep *w, const char *name, pid_t tid);
-/* Admits a write or truncation of `db`. 0, or -EBUSY with a log line: `handle` could pass for SQLite, but a copied side file
- * was played into the database, and no query has ended it. */
-int wrep_orphan_admit_change(struct wrep_db *db, const struct wrep_handle *handle, bool empties)
-	REQUIRES(db->lock);
 
 /* ---- promotion.c: a local file is renamed to a replicated name --------------------------------- */
 

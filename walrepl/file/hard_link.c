@@ -116,11 +116,9 @@ static int link_replicated(struct wrep_file *f, const char *to, struct wrep_op *
 			       ? refuse(w, to,
 					"an application has the database open; close it first")
 			       : wrep_wait_closed(op, db, 0);
-	rc = wrep_orphans_admit_name(db, to);
+	rc = wrep_orphans_admit_name(w, to);
 	if (rc)
 		return rc;
-	if (wrep_orphans_wait(w, to))
-		return refuse(w, to, "a side file was copied there; copy its database too");
 	if (wrep_file_is_database(f) && !op->notes.found_idle)
 		return ask_other_nodes(db, op);
 	op->notes.found_idle = false; /* a repeated request asks again */

@@ -21,12 +21,6 @@ static int local_write(const struct wrep_write *w)
 	return wrep_local_write(w->file, w->bytes, w->len, w->off, w->op);
 }
 
-static int local_refuse_bytes(const struct wrep_write *w, int error)
-{
-	wrep_local_write_failed(w->file);
-	return error;
-}
-
 static int local_truncate(const struct wrep_write *w)
 {
 	return wrep_local_truncate(w->file, w->off);
@@ -187,7 +181,6 @@ static const struct wrep_file_ops ordinary_ops = {
 	.allocate = deciding_allocate,
 	.setattr = local_setattr,
 	.release = local_release,
-	.refuse_bytes = local_refuse_bytes,
 	.flush = ordinary_flush,
 	.sync = ordinary_sync,
 	.unlink = wrep_local_unlink,
@@ -218,13 +211,12 @@ static const struct wrep_file_ops placeholder_ops = {
 	.allocate = deciding_allocate,
 	.setattr = local_setattr,
 	.release = local_release,
-	.refuse_bytes = local_refuse_bytes,
 	.flush = placeholder_flush,
 	.sync = deciding_sync,
 	.unlink = wrep_local_unlink,
 };
 
-/* ---- an orphaned side file: its close may play it into its database (orphan.c) ----------------- */
+/* ---- an orphaned side file (orphan.c) ---------------------------------------------------------- */
 
 static int orphan_open(struct wrep_file *f, int flags, bool internal, struct wrep_op *op)
 {
@@ -239,12 +231,15 @@ static int orphan_open(struct wrep_file *f, int flags, bool internal, struct wre
 	return rc ? rc : wrep_local_open(f, flags, internal);
 }
 
-/* Writes to an orphaned side file. An append seeks the end, because the kernel does not know the size if it looks empty. */
+/* Refuses the write, because the next database of that name would drop it. */
 static int orphan_write(const struct wrep_write *w)
 {
-	const off_t off = w->op->appends ? lseek(w->file->fd, 0, SEEK_END) : (off_t)w->off;
-
-	return off < 0 ? -errno : wrep_local_write(w->file, w->bytes, w->len, (uint64_t)off, w->op);
+	if (wrep_local_tell_once(w->file))
+		wrep_logf(w->file->w, 'W',
+			  "refused to write into the side file of a removed database: remove that "
+			  "file, and copy it again name=%s",
+			  w->file->name);
+	return -EPERM;
 }
 
 static const struct wrep_file_ops orphan_ops = {
@@ -253,8 +248,6 @@ static const struct wrep_file_ops orphan_ops = {
 	.truncate = local_truncate,
 	.setattr = local_setattr,
 	.release = local_release,
-	.refuse_bytes = local_refuse_bytes,
-	.flush = wrep_orphan_flush,
 	.sync = local_sync,
 	.unlink = wrep_local_unlink,
 };
@@ -272,7 +265,6 @@ static const struct wrep_file_ops super_journal_ops = {
 	.truncate = local_truncate,
 	.setattr = local_setattr,
 	.release = local_release,
-	.refuse_bytes = local_refuse_bytes,
 	.unlink = wrep_super_unlink,
 };
 

@@ -38,7 +38,6 @@
 #include "file/file.h"
 #include "local/local.h"
 #include "local/lock_file.h"
-#include "local/orphan.h"
 #include "local/undecided.h"
 #include "names/names.h"
 #include "record/entry.h"
@@ -264,7 +263,7 @@ static void committed(struct wrep_op *op, int result)
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
 	/* As an open upload, a database keeps its handles. Those of an unnamed file cannot be SQLite's. */
-	if (result || !wrep_path_is_unnamed(p->from) || wrep_orphans_wait(p->w, p->rename.name))
+	if (result || !wrep_path_is_unnamed(p->from))
 		close_staging(p);
 	if (result) {
 		fail(p, staging_error(p, result));
@@ -474,8 +473,7 @@ static bool read_whole(struct wrep_promotion *p)
 	    (size > WREP_PLAIN_PAGE_BYTES && (size_t)p->st.st_blocks * 512 < size))
 		return false;
 	if (wrep_names_is_side(to) || wrep_any_side_is_taken(p->w, to) ||
-	    wrep_orphans_wait(p->w, to) || wrep_space_is_short(p->w, size) ||
-	    wrep_local_open(p->local, 0, true))
+	    wrep_space_is_short(p->w, size) || wrep_local_open(p->local, 0, true))
 		return false;
 	rc = rlog_read_exact(p->local->fd, p->content, size, 0);
 	wrep_file_release(p->local, NULL, true);

@@ -11,7 +11,6 @@
 #include "db/sync.h"
 #include "file/file.h"
 #include "kind/kind.h"
-#include "local/orphan.h"
 #include "record/entry.h"
 #include "scope.h"
 #include "sqlite/names.h"
@@ -33,8 +32,7 @@ static bool is_ordinary(struct wrep *w, const struct wrep_whole_file *file)
 	return (file->st->st_mode & ~(mode_t)0777) == S_IFREG && size <= WREP_PUBLISH_BYTES_MAX &&
 	       size <= w->config.max_transaction_bytes && !wrep_admits_copy(w, path, size, false) &&
 	       !wrep_names_is_side(path) && !wrep_name_is_for_local(w, path) &&
-	       !wrep_orphans_wait(w, path) && !wrep_path_is_staging(path) &&
-	       !wrep_path_is_unnamed(path) &&
+	       !wrep_path_is_staging(path) && !wrep_path_is_unnamed(path) &&
 	       (!size || wrep_first_bytes(file->content, size, 0) != WREP_CONTENT_DATABASE);
 }
 

@@ -184,8 +184,6 @@ int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags
 		return wrep_exchange(w, from, to, op);
 	if (flags & ~RENAME_NOREPLACE)
 		return -EINVAL;
-	if (op->notes.has_renamed)
-		return wrep_orphan_renamed(w, to, op);
 	if (wrep_dir_lookup(w, from, &dir) == 0) {
 		rc = wrep_dir_rename(dir, to, flags, op);
 		wrep_dir_unref(dir);

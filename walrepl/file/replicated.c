@@ -186,8 +186,6 @@ static int try_write(const struct wrep_write *w)
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_joined_admit(db, w);
 	if (!rc)
-		rc = wrep_orphan_admit_change(db, w->op->handle, false);
-	if (!rc)
 		rc = wrep_unseen_change(db, w, ops_with(w)->write);
 	wrep_txn_unlock(db);
 	return rc;
@@ -202,8 +200,6 @@ static int try_truncate(const struct wrep_write *w)
 		wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
 	rc = wrep_joined_admit(db, w);
-	if (!rc)
-		rc = wrep_orphan_admit_change(db, w->op->handle, !w->off);
 	if (!rc)
 		rc = ops_with(w)->truncate(db, w);
 	wrep_txn_unlock(db);

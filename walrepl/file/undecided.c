@@ -373,7 +373,7 @@ bool wrep_side_may_be_asked_for(struct wrep *w, const char *name)
 	struct wrep_file *f = empty_beside(w, name);
 
 	wrep_file_unref(f);
-	return f || wrep_unqueried_watches(w, name) || wrep_orphan_watches(w, name);
+	return f || wrep_unqueried_watches(w, name);
 }
 
 static bool lacks_fence(const struct wrep_db *db) REQUIRES(db->lock)
@@ -419,7 +419,6 @@ int wrep_side_asked_for(struct wrep *w, const char *name, struct wrep_op *op)
 	struct wrep_file *f = empty_beside(w, name);
 	int rc = wrep_unqueried_look_up(w, name, op);
 
-	wrep_orphan_note_lookup(w, name, op->tid);
 	/* A daemon that stops takes no write, and may have no applier to close a fence. */
 	if (!rc && f && awaits_sqlite(f) && wrep_hold_of(w, op->tid, f) != WREP_HOLD_NONE &&
 	    !wrep_closing(w))

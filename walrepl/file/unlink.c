@@ -60,7 +60,7 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 		rc = unlinkat(wrep_dir_fd(w, kind), f->name, 0) < 0 ? -errno : 0;
 		if (!rc)
 			wrep_db_forget_file(db, kind);
-		if (!rc && wrep_orphan_exists(db, kind)) /* a played file lay behind it */
+		if (!rc && wrep_orphan_exists(db, kind)) /* an orphaned file lay behind it */
 			rc = unlink_local(w, name, kind, op);
 	}
 	wrep_txn_unlock(db);

@@ -28,8 +28,6 @@ int wrep_link_any(struct wrep *w, struct wrep_file *f, const char *to, struct wr
 	int rc;
 
 	f = wrep_file_now(f);
-	if (op->notes.has_renamed) /* it has become a side file, and waits to join its database */
-		return wrep_rename(w, to, to, RENAME_NOREPLACE, op);
 	if (f->kind != WREP_LOCAL || !wrep_local_name(f, name) || !wrep_path_is_unnamed(name))
 		return wrep_hard_link(f, to, op);
 	rc = wrep_rename(w, name, to, RENAME_NOREPLACE, op);

@@ -6,7 +6,6 @@
 #include "db/users.h"
 #include "file/file.h"
 #include "local/local.h"
-#include "local/orphan.h"
 #include "scope.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
@@ -31,8 +30,6 @@ bool wrep_close_must_be_unseen(struct wrep_file *f, int flags)
 bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *handle)
 {
 	f = wrep_file_now(f);
-	if (wrep_local_is(f, WREP_LOCAL_ORPHAN))
-		return !wrep_opens_as(handle->flags, WREP_SQLITE) && wrep_orphan_awaits_close(f);
 	if (f->kind != WREP_DB)
 		return false;
 	LOCK_SCOPE(f->db->lock);
@@ -108,8 +105,6 @@ static const char *obstacle(struct wrep_db *db) REQUIRES(db->lock)
 	if (!db->w->config.replicates_files &&
 	    (!wrep_overlay_size(db->overlay) || !wrep_unjournaled_is_whole(db)))
 		return "part of a database needs --files=replicate; copy with cp";
-	if (wrep_orphans_wait(db->w, db->name))
-		return "a side file waits for the whole database; copy with cp";
 	return NULL;
 }
 

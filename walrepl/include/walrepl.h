@@ -237,7 +237,6 @@ struct wrep_op_notes {
 	uint64_t finished_ids[2]; /* a copied -journal and -wal that no other node is writing */
 	uint64_t joins_id; /* the database for which SQLite opens a copied side file, */
 	enum wrep_kind joins_kind; /* and which one */
-	bool has_renamed;      /* a side file has its new name, and waits to join its database */
 	bool has_written;      /* and waits for the commit of that */
 	bool found_idle;       /* the connections to the databases that it changes */
 	bool has_detached;     /* the daemon's connection to a closed database */
@@ -385,7 +384,7 @@ struct wrep_new_file {
 
 /* Make `name` and open it. A database is created on every node (EROFS where this node may not
  * write); side files are local. -EEXIST with O_EXCL, else an existing file is opened. A side file that is copied
- * here is no database's until that is copied, too (local/orphan.h): EROFS where this node may not write, -EBUSY while an
+ * here is a replicated file (file/pair.h): EROFS where this node may not write, -EBUSY while an
  * application has the database open.
  * `internal`: the caller is the applier itself (its thread id: wrep_applier_tid()). 0, WREP_PENDING, -errno; the file
  * comes in op->file. */

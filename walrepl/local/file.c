@@ -28,19 +28,11 @@ static void close_unused(struct wrep_local *one)
 }
 
 /* Truncates a local file that is open. 0 or -errno. */
-static int cut(struct wrep_locals *l, struct wrep_local *one, uint64_t size) REQUIRES(l->lock)
+static int cut(struct wrep_local *one, uint64_t size)
 {
-	const int rc = wrep_local_will_change(l, one, size);
-
-	if (rc)
-		return rc;
 	LOCK_SCOPE(one->size_lock);
-	if (ftruncate(one->file->fd, (off_t)size) < 0)
-		return -errno;
-	/* What a failed write has left out no longer matters. */
-	if (one->tag == WREP_LOCAL_ORPHAN && !size)
-		return wrep_local_set_state(l, one, WREP_ORPHAN_WRITING);
-	return 0;
+
+	return ftruncate(one->file->fd, (off_t)size) < 0 ? -errno : 0;
 }
 
 static int open_backing(struct wrep_locals *l, struct wrep_local *one, bool internal)
@@ -83,7 +75,7 @@ int wrep_local_open_locked(struct wrep_locals *l, struct wrep_local *one, int fl
 	if (rc)
 		return rc;
 	internal ? one->pins++ : one->opens++;
-	rc = flags & O_TRUNC ? cut(l, one, 0) : 0;
+	rc = flags & O_TRUNC ? cut(one, 0) : 0;
 	if (rc) {
 		internal ? one->pins-- : one->opens--;
 		close_unused(one);
@@ -228,12 +220,6 @@ int wrep_local_stat(struct wrep_file *f, struct stat *st)
 	st->st_nlink = one->tag == WREP_LOCAL_PLACEHOLDER ? 1 : wrep_local_count_names(l, st);
 	if (wrep_path_is_unnamed(one->path))
 		st->st_nlink = 0;
-	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_PLAYED &&
-	    one->orphan.played_bytes) {
-		st->st_mtim = (struct timespec){0}; /* orphan.h says why */
-		if (one->orphan.looks_empty)
-			st->st_size = 0;
-	}
 	return 0;
 }
 
@@ -289,22 +275,16 @@ int wrep_local_truncate(struct wrep_file *f, uint64_t size)
 
 	if (rc)
 		return rc;
-	rc = cut(l, one, size);
+	rc = cut(one, size);
 	wrep_local_unpin(l, one);
-	/* No close follows truncate(2). */
-	if (one->tag == WREP_LOCAL_ORPHAN && one->orphan.state == WREP_ORPHAN_WRITING &&
-	    !one->opens)
-		wrep_local_set_state(l, one, WREP_ORPHAN_COPIED);
 	return rc;
 }
 
-/* Admits a write from `off` on, which then runs without the lock. 0, after which end_write() must follow; or -errno. */
-static int begin_write(struct wrep_file *f, uint64_t off)
+/* Admits a write, which then runs without the lock. 0, after which end_write() must follow; or -errno. */
+static int begin_write(struct wrep_file *f)
 {
-	struct wrep_locals *l = f->w->locals;
 	struct wrep_local *one = f->local;
-	int rc;
-	LOCK_SCOPE(l->lock);
+	LOCK_SCOPE(f->w->locals->lock);
 
 	if (atomic_load(&f->became))
 		return -EAGAIN;
@@ -312,9 +292,8 @@ static int begin_write(struct wrep_file *f, uint64_t off)
 		return -ESTALE;
 	if (one->is_frozen)
 		return -EBUSY;
-	rc = wrep_local_will_change(l, one, off);
-	one->writes += !rc;
-	return rc;
+	one->writes++;
+	return 0;
 }
 
 static int end_write(struct wrep_file *f, int result)
@@ -324,19 +303,6 @@ static int end_write(struct wrep_file *f, int result)
 	assert(f->local->writes > 0 && !f->local->is_frozen);
 	f->local->writes--;
 	return result;
-}
-
-void wrep_local_write_failed(struct wrep_file *f)
-{
-	struct wrep_locals *l = f->w->locals;
-	struct wrep_local *one = f->local;
-	LOCK_SCOPE(l->lock);
-
-	/* A file that nothing was written to since its database left it is no broken copy. */
-	if (one->tag != WREP_LOCAL_ORPHAN || one->orphan.state == WREP_ORPHAN_LEFT)
-		return;
-	wrep_local_will_change(l, one, UINT64_MAX);
-	wrep_local_set_state(l, one, WREP_ORPHAN_BROKEN);
 }
 
 int wrep_local_write_backing(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
@@ -361,15 +327,11 @@ int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t 
 {
 	int rc = wrep_room_admit_unreplicated(f->w, f->name, f->fd, len, off);
 
-	if (rc) {
-		wrep_local_write_failed(f);
+	if (rc)
 		return rc;
-	}
-	rc = begin_write(f, off);
+	rc = begin_write(f);
 	if (!rc)
 		rc = end_write(f, wrep_local_write_backing(f, buf, len, off, op));
-	if (rc && rc != WREP_APPEND_UNKNOWN)
-		wrep_local_write_failed(f);
 	return wrep_space_asked(f->w, rc);
 }
 
@@ -380,6 +342,6 @@ int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size)
 
 	if (rc || keeps_size)
 		return rc;
-	rc = begin_write(f, end);
+	rc = begin_write(f);
 	return rc ? rc : end_write(f, -posix_fallocate(f->fd, 0, (off_t)end));
 }

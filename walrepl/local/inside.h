@@ -6,7 +6,6 @@
 #include <stdbool.h>
 #include <sys/queue.h>
 #include "allowance.h"
-#include "db/extra.h"
 #include "guarded.h"
 #include "hash.h"
 #include "local/local.h"
@@ -15,33 +14,16 @@
 #define ORPHAN_PREFIX "stray-"
 #define LOCAL_TREE "local"
 #define SAVED "saved"
+#define NOTE_WORD "left "
 #define NOTE_SUFFIX ".is"
 #define NOTE_NAME_SIZE 48
 #define NOTE_BYTES (WREP_PATH_MAX + 192)
 
-/* note.c has the table of allowed changes. */
-enum wrep_orphan_state {
-	WREP_ORPHAN_LEFT,    /* by a database that was removed */
-	WREP_ORPHAN_WRITING, /* a program copies it, and has not closed it */
-	WREP_ORPHAN_BROKEN,  /* a write has failed since it was last empty: every close fails */
-	WREP_ORPHAN_COPIED,  /* it is whole, and waits for the copy of its database */
-	WREP_ORPHAN_PLAYED,  /* its database contains it; it goes when that is used */
-};
-
 struct wrep_orphan {
-	enum wrep_orphan_state state;
 	char backing[32]; /* its name in the state directory */
 	/* The last entry that was delivered when it came. Only a later entry can end it, so a replay of the Raft log does not. */
 	uint64_t index;
-	/* The COMMIT that contains its first `played_bytes`; 0: there is none, or those bytes have changed since. */
-	uint64_t played_index, played_bytes;
-	uint64_t played_ms;
-	uint64_t played_id, played_version; /* of the database, after that COMMIT */
-	struct wrep_late_side late;	    /* if `is_late` */
-	bool is_in_overlay;		    /* the database's next COMMIT contains it */
-	bool is_late;			    /* a further copy of its database must respect it */
-	bool is_doubted;		    /* it waits again, unchanged since it was played */
-	bool looks_empty;		    /* while it is PLAYED */
+	bool is_moved; /* it was renamed since the start, so it holds no transaction (orphan.h) */
 };
 
 /* `file` and `tag` are constant. The table's lock guards the other fields, and `file->fd`. */
@@ -107,19 +89,14 @@ struct wrep_local_place {
 /* The name of its note in the state directory, followed by `suffix`. */
 void wrep_local_note_name(const struct wrep_local *one, const char *suffix,
 			  char name[NOTE_NAME_SIZE]);
-/* Notes that a local file's content is about to change from `off` on. An orphaned side file then counts as a copy in
- * progress. 0 or -errno. */
-int wrep_local_will_change(struct wrep_locals *l, struct wrep_local *one, uint64_t off)
-	REQUIRES(l->lock);
+/* Reads the decimal number after `prefix`, and returns what follows it. NULL: `text` does not begin like that. */
+const char *wrep_local_parse_number(const char *text, const char *prefix, uint64_t *number);
 /* Reads the note `name` as a string. 0 or -errno. */
 int wrep_local_read_note(int state_fd, const char *name, char text[NOTE_BYTES]);
 /* Makes a note older than the next one for is_superseded(), whatever the clock has done since. 0 or -errno. */
 int wrep_local_backdate_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock);
 /* Stores durably what a restart has to know of an orphaned side file. 0 or -errno. */
 int wrep_local_save_note(struct wrep_locals *l, const struct wrep_local *one) REQUIRES(l->lock);
-/* Sets an orphaned side file's state, and its note if that differs. 0, or -errno from the note; the state changes anyway. */
-int wrep_local_set_state(struct wrep_locals *l, struct wrep_local *one,
-			 enum wrep_orphan_state state) REQUIRES(l->lock);
 
 /* ---- table.c --------------------------------------------------------------------------------- */
 
@@ -138,8 +115,7 @@ int wrep_local_remove(struct wrep_locals *l, struct wrep_local *one) REQUIRES(l-
 
 /* A new orphaned side file, which takes the name from any other file. The caller makes its backing file and its note, or takes
  * it out again. NULL: out of memory. */
-struct wrep_local *wrep_local_add_orphan(struct wrep_locals *l, const char *path,
-					 enum wrep_orphan_state state) REQUIRES(l->lock);
+struct wrep_local *wrep_local_add_orphan(struct wrep_locals *l, const char *path) REQUIRES(l->lock);
 /* Makes an empty backing file for an entry that is not an ordinary file. 0 or -errno. */
 int wrep_local_make_backing(struct wrep_locals *l, struct wrep_local *one,
 			    const struct wrep_new_file *as) REQUIRES(l->lock);
@@ -165,8 +141,8 @@ void wrep_local_swap_paths(struct wrep_locals *l, struct wrep_local *a, struct w
 struct wrep_local *wrep_local_add(struct wrep_locals *l, const char *path, enum wrep_local_tag tag)
 	REQUIRES(l->lock);
 /* As wrep_local_add_orphan(), with the backing file stray-`number`. */
-struct wrep_local *wrep_local_add_numbered(struct wrep_locals *l, const char *path, uint64_t number,
-					   enum wrep_orphan_state state) REQUIRES(l->lock);
+struct wrep_local *wrep_local_add_numbered(struct wrep_locals *l, const char *path, uint64_t number)
+	REQUIRES(l->lock);
 /* Can an ordinary local file have this type? */
 bool wrep_local_has_file_type(const struct stat *st);
 /* Does wrep_local_lookup() find an ordinary file of this type under `path`? Takes w->lock. */
@@ -187,10 +163,11 @@ void wrep_local_forget_links(struct wrep_locals *l, struct wrep_local *one) REQU
 /* How many names the backing file has in the mount. Those in .dqlitefs/saved do not count (tree.h). */
 nlink_t wrep_local_count_names(const struct wrep_locals *l, const struct stat *st);
 
-/* ---- start.c --------------------------------------------------------------------------------- */
+/* ---- migrate.c ------------------------------------------------------------------------------- */
 
-/* Reads the decimal number after `prefix`, and returns what follows it. NULL: `text` does not begin like that. */
-const char *wrep_local_parse_number(const char *text, const char *prefix, uint64_t *number);
+/* Makes and opens the directory in which the side file `name` is to be saved, under its last part. `top` gets the
+ * overwritten-K in which that name is free. Returns the descriptor, or -errno. */
+int wrep_local_open_saved(int state_fd, const char *name, char top[NOTE_NAME_SIZE]);
 
 /* ---- file.c ---------------------------------------------------------------------------------- */
 
@@ -222,8 +199,5 @@ int wrep_local_move_tree(struct wrep_locals *l, const struct wrep_move *m) REQUI
 
 /* Sets the times of the directory that `path` is in. */
 void wrep_local_touch_parent(struct wrep *w, const char *path);
-/* As wrep_local_rename(), but an orphaned side file keeps its state. */
-int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *to, unsigned flags)
-	REQUIRES(l->lock);
 
 #endif

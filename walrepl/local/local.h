@@ -7,7 +7,7 @@
  *   ORDINARY       a lock file, a socket, a name of --local-names,  .dqlitefs/local/PATH   is there
  *                  or an empty new file (undecided.h)
  *   PLACEHOLDER    a database that this node may not create         has no name            is gone
- *   ORPHAN         a side file without its database (orphan.h)      .dqlitefs/stray-N      is there, unless it is played
+ *   ORPHAN         a side file without its database (orphan.h)      .dqlitefs/stray-N      is there
  *   SUPER_JOURNAL  SQLite's (txn/super_journal.h)                   PATH                   is gone
  *
  * A database that gets the name of an ordinary local file hides that file, and nothing is lost.
@@ -31,11 +31,10 @@ enum wrep_local_tag {
 	WREP_LOCAL_SUPER_JOURNAL,
 };
 
-/* Makes the table, with the orphaned side files that are on disk. 0 or -errno. */
+/* Makes the table, with the orphaned side files that are on disk. Converts those of earlier releases first
+ * (wrep_locals_migrate()). 0 or -errno. */
 int wrep_locals_open(struct wrep *w);
 void wrep_locals_close(struct wrep *w);
-/* Logs each file that an earlier format level or version has kept local for its suffix. Reads the whole tree. No lock held. */
-void wrep_locals_report_suffixes(struct wrep *w);
 
 /* Is `f` a local file with this tag? A file keeps its tag. */
 bool wrep_local_is(const struct wrep_file *f, enum wrep_local_tag tag);
@@ -54,8 +53,7 @@ int wrep_locals_list(struct wrep *w, const char *path, wrep_list_fn *each, void 
 /* Copies the current name of `f`. False: it has none. */
 bool wrep_local_name(struct wrep_file *f, char name[WREP_PATH_MAX + 1]);
 
-/* As wrep_create(), but never WREP_PENDING. A file that exists keeps its tag. -EROFS: an orphaned side file is new, and this
- * node may not write. */
+/* As wrep_create(), but never WREP_PENDING. A file that exists keeps its tag. Makes no orphaned side file. */
 int wrep_local_create(struct wrep *w, const char *name, enum wrep_local_tag tag,
 		      const struct wrep_new_file *as, struct wrep_op *op);
 /* These make ordinary local files: a socket or a named pipe, which the kernel serves, and a symbolic link. 0 or -errno. */
@@ -90,9 +88,6 @@ int wrep_local_truncate(struct wrep_file *f, uint64_t size);
 int wrep_local_allocate(struct wrep_file *f, uint64_t end, bool keeps_size);
 int wrep_local_write(struct wrep_file *f, const void *buf, size_t len, uint64_t off,
 		     struct wrep_op *op);
-/* Marks an orphaned side file as incomplete, after a write has failed before it reached wrep_local_write(). Ignores other
- * files. */
-void wrep_local_write_failed(struct wrep_file *f);
 
 /* Forbids changes to the file's content until wrep_local_thaw(), because an entry that depends on it is about to be
  * submitted. The kernel holds back write(2) and truncation during a rename or removal. What it lets through is refused: the

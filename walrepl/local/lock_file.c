@@ -301,8 +301,7 @@ int wrep_lock_file_admit(struct wrep *w, const char *path, const char *target,
 			target, path);
 		return -ESTALE;
 	}
-	if (rlog_format_needed(w->log) >= WREP_CONDITION_LEVEL)
-		*out = (struct wrep_rename_condition){true, now.name_id, now.version};
+	*out = (struct wrep_rename_condition){true, now.name_id, now.version};
 	return 0;
 }
 

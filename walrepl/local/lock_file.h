@@ -37,8 +37,8 @@ void wrep_lock_files_gone_below(struct wrep *w, const char *dir);
 bool wrep_lock_file_is_held(struct wrep *w, const char *target, pid_t tid,
 			    char path[WREP_PATH_MAX + 1]);
 
-/* May the holder of the lock file `path` replace or remove `target`? 0, and `*out` is the condition for a RENAME entry,
- * which is unset below format level 6; or -ESTALE, with a line in the daemon log. */
+/* May the holder of the lock file `path` replace or remove `target`? 0, and `*out` is the condition for a RENAME entry;
+ * or -ESTALE, with a line in the daemon log. */
 int wrep_lock_file_admit(struct wrep *w, const char *path, const char *target,
 			 struct wrep_rename_condition *out);
 

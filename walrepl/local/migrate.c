@@ -192,27 +192,32 @@ static int save_database(const struct wrep_migration *m, const struct copied *c,
 	return rc == -ENOSPC ? 0 : rc;
 }
 
+int wrep_local_open_saved(int state_fd, const char *name, char top[NOTE_NAME_SIZE])
+{
+	for (unsigned k = 1;; k++) {
+		(void)snprintf(top, NOTE_NAME_SIZE, SAVED_PREFIX "%u", k);
+		AUTO_CLOSE int fd = enter_parent(state_fd, top, name, true);
+
+		if (fd < 0 ? fd != -ENOTDIR : !exists(fd, last_part(name)))
+			return TAKE_FD(fd);
+	}
+}
+
 /* Steps 1 and 2. 0 or -errno. */
 static int save(const struct wrep_migration *m, const struct copied *c, int fd)
 {
-	for (unsigned k = 1;; k++) {
-		char top[NOTE_NAME_SIZE];
+	char top[NOTE_NAME_SIZE];
+	AUTO_CLOSE const int dir_fd = wrep_local_open_saved(m->state_fd, c->name, top);
 
-		(void)snprintf(top, sizeof top, SAVED_PREFIX "%u", k);
-		AUTO_CLOSE const int dir_fd = enter_parent(m->state_fd, top, c->name, true);
+	if (dir_fd < 0)
+		return dir_fd;
+	const int rc = c->waits ? show(m, c, fd) : save_database(m, c, dir_fd);
 
-		if (dir_fd == -ENOTDIR || (dir_fd >= 0 && exists(dir_fd, last_part(c->name))))
-			continue;
-		if (dir_fd < 0)
-			return dir_fd;
-		const int rc = c->waits ? show(m, c, fd) : save_database(m, c, dir_fd);
-
-		if (!rc && (fsync(fd) < 0 ||
-			    renameat(m->state_fd, c->backing, dir_fd, last_part(c->name)) < 0 ||
-			    fsync(dir_fd) < 0))
-			return -errno;
-		return rc;
-	}
+	if (!rc &&
+	    (fsync(fd) < 0 || renameat(m->state_fd, c->backing, dir_fd, last_part(c->name)) < 0 ||
+	     fsync(dir_fd) < 0))
+		return -errno;
+	return rc;
 }
 
 /* Converts the file of `note`, unless a database has left it. A check adds to `*needed_bytes` instead. 0 or -errno. */
@@ -222,7 +227,7 @@ static int convert(const struct wrep_migration *m, const char *note, uint64_t *n
 	struct copied c = {0};
 	int rc = wrep_local_read_note(m->state_fd, note, text);
 
-	if (rc || strncmp(text, "left ", 5) == 0)
+	if (rc || strncmp(text, NOTE_WORD, strlen(NOTE_WORD)) == 0)
 		return rc;
 	(void)snprintf(c.backing, sizeof c.backing, "%.*s",
 		       (int)(strlen(note) - strlen(NOTE_SUFFIX)), note);

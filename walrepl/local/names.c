@@ -42,20 +42,14 @@ static int make_ordinary(struct wrep_locals *l, const char *name, const struct w
 static int make_tagged(struct wrep_locals *l, const char *name, enum wrep_local_tag tag,
 		       const struct wrep_new_file *as, struct wrep_file **out) REQUIRES(l->lock)
 {
-	const bool is_orphan = tag == WREP_LOCAL_ORPHAN;
-	struct wrep_local *one;
+	struct wrep_local *one = wrep_local_add(l, name, tag);
 	int rc;
 
-	if (is_orphan && !wrep_writers_may_go_on(l->w))
-		return -EROFS;
-	one = is_orphan ? wrep_local_add_orphan(l, name, WREP_ORPHAN_WRITING)
-			: wrep_local_add(l, name, tag);
+	assert(tag != WREP_LOCAL_ORPHAN);
 	if (!one)
 		return -ENOMEM;
 	*out = wrep_local_is_held(tag) ? wrep_file_ref(one->file) : one->file;
 	rc = wrep_local_make_backing(l, one, as);
-	if (!rc && is_orphan)
-		rc = wrep_local_save_note(l, one);
 	if (!rc)
 		rc = wrep_local_open_locked(l, one, 0, false);
 	if (rc)
@@ -186,7 +180,8 @@ static int rename_on_disk(struct wrep_locals *l, const struct wrep_local *one, c
 	return rc;
 }
 
-int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *to, unsigned flags)
+static int move(struct wrep_locals *l, struct wrep_local *one, const char *to, unsigned flags)
+	REQUIRES(l->lock)
 {
 	const struct wrep_local *replaced = wrep_local_entry(l, to);
 	AUTO_FREE char *path = strdup(to);
@@ -206,6 +201,7 @@ int wrep_local_move(struct wrep_locals *l, struct wrep_local *one, const char *t
 	wrep_local_touch_parent(l->w, to);
 	wrep_lock_file_gone(l->w, one->path);
 	wrep_local_set_path(l, one, TAKE_POINTER(path));
+	one->orphan.is_moved = one->tag == WREP_LOCAL_ORPHAN;
 	return 0;
 }
 
@@ -213,7 +209,6 @@ int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struc
 {
 	struct wrep_locals *l = f->w->locals;
 	struct wrep_local *one = f->local;
-	enum wrep_orphan_state was;
 	struct wrep_file *replaced = NULL;
 	bool is_same, lingers;
 	int rc;
@@ -222,14 +217,7 @@ int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struc
 	pthread_mutex_lock(&l->lock);
 	is_same = strcmp(one->path, to) == 0;
 	lingers = replaced && wrep_local_linger(l, replaced->local);
-	was = one->orphan.state;
-	/* Under a new name, an orphaned side file is a copy like any other. One note records both changes. */
-	if (one->tag == WREP_LOCAL_ORPHAN && !is_same &&
-	    (was == WREP_ORPHAN_LEFT || was == WREP_ORPHAN_PLAYED))
-		one->orphan.state = WREP_ORPHAN_COPIED;
-	rc = awaits_creation(l, one, op) ? WREP_PENDING : wrep_local_move(l, one, to, flags);
-	if (rc)
-		one->orphan.state = was;
+	rc = awaits_creation(l, one, op) ? WREP_PENDING : move(l, one, to, flags);
 	if (lingers && !replaced->local->is_gone)
 		wrep_local_unpin(l, replaced->local);
 	pthread_mutex_unlock(&l->lock);

@@ -11,7 +11,6 @@
 #include <unistd.h>
 #include "base/io.h"
 #include "base/report.h"
-#include "db/naming.h"
 #include "local/inside.h"
 #include "local/lock_file.h"
 #include "local/tree.h"
@@ -19,9 +18,6 @@
 #include "scope.h"
 #include "sqlite/names.h"
 #include "unnamed.h"
-#include "whole.h"
-
-#define DIRECTORY "local"
 
 /* May an orphaned side file have this name: a side file's, or the one that rsync gives its copy of one? */
 static bool is_orphan_name(const struct wrep *w, const char *name)
@@ -35,19 +31,9 @@ static bool is_orphan_name(const struct wrep *w, const char *name)
 	       wrep_names_kind(w->config.match, name, &kind, NULL);
 }
 
-const char *wrep_local_parse_number(const char *text, const char *prefix, uint64_t *number)
-{
-	const size_t len = strlen(prefix);
-	char *end;
-
-	if (strncmp(text, prefix, len) != 0 || text[len] < '0' || text[len] > '9')
-		return NULL;
-	*number = strtoull(text + len, &end, 10);
-	return end;
-}
-
 /* Does a later note have this name too? A crash during a rename can leave two, and the later is of the replacing file. */
-static bool is_superseded(struct wrep_locals *l, const char *name, int note_fd) REQUIRES(l->lock)
+static bool is_superseded(struct wrep_locals *l, const char *name, const char *own_note)
+	REQUIRES(l->lock)
 {
 	const struct wrep_local *other = wrep_local_entry(l, name);
 	char note[NOTE_NAME_SIZE];
@@ -56,30 +42,12 @@ static bool is_superseded(struct wrep_locals *l, const char *name, int note_fd) 
 	if (!other)
 		return false;
 	wrep_local_note_name(other, "", note);
-	if (fstat(note_fd, &mine) < 0 || fstatat(l->w->config.state_fd, note, &its, 0) < 0)
+	if (fstatat(l->w->config.state_fd, own_note, &mine, 0) < 0 ||
+	    fstatat(l->w->config.state_fd, note, &its, 0) < 0)
 		return false;
 	return its.st_mtim.tv_sec != mine.st_mtim.tv_sec
 		       ? its.st_mtim.tv_sec > mine.st_mtim.tv_sec
 		       : its.st_mtim.tv_nsec > mine.st_mtim.tv_nsec;
-}
-
-/* Fills `o` from a note. Returns the text after its numbers, or NULL. */
-static const char *parse_note(const char *text, struct wrep_orphan *o)
-{
-	uint64_t *const played[] = {&o->played_index,	&o->played_bytes,    &o->played_id,
-				    &o->played_version, &o->late.sum_before, &o->late.sum_after};
-	const char *rest = wrep_local_parse_number(text, "played ", &o->index);
-	const bool is_left = text[0] == 'l';
-
-	if (!rest) {
-		o->state = is_left ? WREP_ORPHAN_LEFT : WREP_ORPHAN_COPIED;
-		return wrep_local_parse_number(text, is_left ? "left " : "copied ", &o->index);
-	}
-	o->state = WREP_ORPHAN_PLAYED;
-	o->is_late = o->looks_empty = true;
-	for (size_t i = 0; rest && i < sizeof played / sizeof played[0]; i++)
-		rest = wrep_local_parse_number(rest, " ", played[i]);
-	return rest;
 }
 
 /* Does the content of orphan `number` exist? 0 or -errno. */
@@ -95,28 +63,25 @@ static int find_content(const struct wrep_locals *l, uint64_t number)
 /* Adds the orphaned side file that `note` describes, unless the note makes no sense or has outlived the file. 0 or -errno. */
 static int load_orphan(struct wrep_locals *l, const char *note, uint64_t number) REQUIRES(l->lock)
 {
-	AUTO_CLOSE const int fd =
-		openat(l->w->config.state_fd, note, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	char text[NOTE_BYTES];
-	const ssize_t len = fd < 0 ? -errno : rlog_read_some(fd, text, sizeof text - 1, 0);
-	const int rc = len < 0 ? (int)len : find_content(l, number);
 	struct wrep_local *one;
 	const char *rest;
-	struct wrep_orphan noted = {0};
+	uint64_t index;
+	int rc = wrep_local_read_note(l->w->config.state_fd, note, text);
 
+	if (!rc)
+		rc = find_content(l, number);
 	if (rc)
 		return rc == -ENOENT ? 0 : rc;
-	text[len] = '\0';
-	rest = parse_note(text, &noted);
+	rest = wrep_local_parse_number(text, NOTE_WORD, &index);
 	/* The name may begin with a space. */
 	if (!rest || *rest != ' ' || !is_orphan_name(l->w, rest + 1) ||
-	    is_superseded(l, rest + 1, fd))
+	    is_superseded(l, rest + 1, note))
 		return 0;
-	one = wrep_local_add_numbered(l, rest + 1, number, noted.state);
+	one = wrep_local_add_numbered(l, rest + 1, number);
 	if (!one)
 		return -ENOMEM;
-	memcpy(noted.backing, one->orphan.backing, sizeof noted.backing);
-	one->orphan = noted;
+	one->orphan.index = index;
 	return 0;
 }
 
@@ -168,65 +133,45 @@ static void remove_unnamed(const struct wrep_locals *l)
 			unlinkat(l->fd, entry->d_name, 0);
 }
 
-/* Warns of files that earlier versions kept local: those with a side file's suffix below RLOG_FORMAT_NAMES,
- * and up to 0.4.0 those such as Cargo.lock. `path` holds a directory and its slash, `len` bytes. */
-static void report_suffixes(struct wrep_locals *l, char path[WREP_PATH_MAX + 1], size_t len)
-{
-	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(l->fd, len ? path : ".");
-	const struct dirent *entry;
-	struct stat st;
-
-	while (dir && (entry = readdir(dir))) {
-		const size_t end = len + strlen(entry->d_name);
-
-		if (end >= WREP_PATH_MAX || !strcmp(entry->d_name, ".") ||
-		    !strcmp(entry->d_name, "..") ||
-		    fstatat(dirfd(dir), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-			continue;
-		memcpy(path + len, entry->d_name, end - len + 1);
-		if (S_ISDIR(st.st_mode)) {
-			memcpy(path + end, "/", 2);
-			report_suffixes(l, path, end + 1);
-		} else if (S_ISREG(st.st_mode) &&
-			   (wrep_names_is_side(path) || wrep_name_is_content_lock(path)) &&
-			   !wrep_name_is_for_local(l->w, path)) {
-			wrep_logf(l->w, 'W',
-				  "a file is on this node only: to replicate it, upgrade all "
-				  "members, then rename it and rename it back name=%s",
-				  path);
-		}
-	}
-}
-
-void wrep_locals_report_suffixes(struct wrep *w)
-{
-	char path[WREP_PATH_MAX + 1];
-
-	report_suffixes(w->locals, path, 0);
-}
-
-static void report_unreplicated(struct wrep_locals *l)
+static void report_orphans(struct wrep_locals *l)
 {
 	const struct wrep_local *one;
-
-	if (l->w->config.replicates_files)
-		wrep_locals_report_suffixes(l->w);
 	LOCK_SCOPE(l->lock);
+
 	LIST_FOREACH(one, &l->held, link)
-		if (one->orphan.state != WREP_ORPHAN_PLAYED)
-			wrep_logf(
-				l->w, 'W',
-				"an orphaned side file is on this node only: copy its database here, or "
-				"move the file aside name=%s",
-				one->path);
+		wrep_logf(l->w, 'W',
+			  "a removed database has left a side file on this node: move the file "
+			  "aside, or remove it name=%s",
+			  one->path);
+}
+
+static void warn(void *w, const char *line)
+{
+	wrep_logf(w, 'W', "%s", line);
+}
+
+/* The previous release can leave copied side files at the current format level too, where no migration runs. */
+static int save_copied(struct wrep *w)
+{
+	const struct wrep_migration m = {.data_fd = w->config.data_fd,
+					 .state_fd = w->config.state_fd,
+					 .only_side_files = true,
+					 .report = warn,
+					 .arg = w};
+	char errmsg[RLOG_ERRMSG_SIZE];
+	const int rc = wrep_locals_migrate(&m, errmsg);
+
+	if (rc)
+		wrep_logf(w, 'E', "%s", errmsg);
+	return rc;
 }
 
 /* Returns a descriptor of the directory, which it creates if necessary, or -1 with errno. */
 static int open_directory(int state_fd)
 {
-	if (mkdirat(state_fd, DIRECTORY, 0700) < 0 && errno != EEXIST)
+	if (mkdirat(state_fd, LOCAL_TREE, 0700) < 0 && errno != EEXIST)
 		return -1;
-	return openat(state_fd, DIRECTORY, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	return openat(state_fd, LOCAL_TREE, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 }
 
 bool wrep_locals_keep_directory(struct wrep *w)
@@ -244,6 +189,10 @@ bool wrep_locals_keep_directory(struct wrep *w)
 
 static int prepare(struct wrep_locals *l)
 {
+	const int rc = save_copied(l->w);
+
+	if (rc)
+		return rc;
 	l->lock_files = wrep_lock_files_new();
 	if (!l->lock_files)
 		return -ENOMEM;
@@ -270,7 +219,7 @@ int wrep_locals_open(struct wrep *w)
 	if (rc)
 		wrep_locals_close(w);
 	else
-		report_unreplicated(l);
+		report_orphans(l);
 	return rc;
 }
 

@@ -235,15 +235,13 @@ struct wrep_local *wrep_local_add(struct wrep_locals *l, const char *path, enum 
 	return one;
 }
 
-struct wrep_local *wrep_local_add_numbered(struct wrep_locals *l, const char *path, uint64_t number,
-					   enum wrep_orphan_state state)
+struct wrep_local *wrep_local_add_numbered(struct wrep_locals *l, const char *path, uint64_t number)
 {
 	struct wrep_local *one = wrep_local_add(l, path, WREP_LOCAL_ORPHAN);
 
 	if (!one)
 		return NULL;
-	one->orphan =
-		(struct wrep_orphan){.state = state, .index = atomic_load(&l->w->delivery.last)};
+	one->orphan.index = atomic_load(&l->w->delivery.last);
 	(void)snprintf(one->orphan.backing, sizeof one->orphan.backing, ORPHAN_PREFIX "%" PRIu64,
 		       number);
 	if (number >= l->next_orphan)
@@ -251,10 +249,9 @@ struct wrep_local *wrep_local_add_numbered(struct wrep_locals *l, const char *pa
 	return one;
 }
 
-struct wrep_local *wrep_local_add_orphan(struct wrep_locals *l, const char *path,
-					 enum wrep_orphan_state state)
+struct wrep_local *wrep_local_add_orphan(struct wrep_locals *l, const char *path)
 {
-	return wrep_local_add_numbered(l, path, l->next_orphan, state);
+	return wrep_local_add_numbered(l, path, l->next_orphan);
 }
 
 struct wrep_file **wrep_local_collect(struct wrep_local_list *list,

@@ -209,15 +209,14 @@ static bool has_orphan_in(struct wrep_locals *l, const char *path)
 /* Has the directory a local file that a rename has moved beyond the limit on paths? No listing shows one, so it is logged. */
 static bool has_unreachable_in(struct wrep *w, const char *path)
 {
-	const size_t limit = wrep_has_long_names(w) ? WREP_PATH_MAX : WREP_SHORT_PATH_MAX;
 	const size_t start = strlen(path) + 1;
 	AUTO_CLOSEDIR DIR *dir =
-		start + NAME_MAX > limit ? wrep_opendir_at(w->locals->fd, path) : NULL;
+		start + NAME_MAX > WREP_PATH_MAX ? wrep_opendir_at(w->locals->fd, path) : NULL;
 	const struct dirent *entry;
 	struct stat st;
 
 	while (dir && (entry = readdir(dir)))
-		if (start + strlen(entry->d_name) > limit &&
+		if (start + strlen(entry->d_name) > WREP_PATH_MAX &&
 		    fstatat(dirfd(dir), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
 		    wrep_local_has_file_type(&st)) {
 			wrep_logf(w, 'W',
@@ -280,7 +279,7 @@ static void move_entries(struct wrep_locals *l, struct wrep_local_list *list,
 		rc = one->tag == WREP_LOCAL_ORPHAN ? wrep_local_save_note(l, one) : 0;
 		if (rc)
 			wrep_logf(l->w, 'W',
-				  "a copied side file will be missing when the node is started "
+				  "an orphaned side file will be missing when the node is started "
 				  "again name=%s error=\"%s\"",
 				  path, strerror(-rc));
 	}

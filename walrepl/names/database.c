@@ -184,7 +184,7 @@ static void create(struct wrep *w, struct wrep_work *work, const struct wrep_ent
 		rc = set_first_attributes(db, fd, e);
 	if (rc == 0)
 		open_rc = wrep_proposal_confirm_exclusive(w, work, db->name);
-	wrep_orphans_meet(w, db->name, c->work.index, copies);
+	wrep_orphans_meet(w, db->name, c->work.index);
 	pthread_mutex_lock(&db->lock);
 	if (rc == 0)
 		rc = wrep_db_place_file(db, WREP_DB, fd, 0);
@@ -321,7 +321,7 @@ static void create_complete(struct wrep *w, struct wrep_work *work, const struct
 		return;
 	}
 	if (!rc) {
-		wrep_orphans_meet(w, db->name, work->index, false);
+		wrep_orphans_meet(w, db->name, work->index);
 		wrep_db_show(db, work->index);
 		wrep_local_yield(w, db->name, false);
 		wrep_dir_touch(w, db->name);

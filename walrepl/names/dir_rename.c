@@ -395,7 +395,7 @@ static int remove_side_files(struct dir_rename *r, struct wrep_db *db, const str
 
 	if (rc || !is_exchanged(db, m))
 		return rc;
-	wrep_orphans_meet(r->w, to, r->work.index, false);
+	wrep_orphans_meet(r->w, to, r->work.index);
 	return wrep_side_files_remove(r->w, to);
 }
 

@@ -101,56 +101,6 @@
 #include "txn/unsynced.h"
 #include "txn/waits.h"
 
-/* ---- names in doubt ---------------------------------------------------------------------------- */
-
-struct probe {
-	struct wrep_op op;  /* first */
-	struct wrep_db *db; /* a reference */
-	struct wrep_request *request;
-};
-
-static void decided(struct wrep_op *op, int result)
-{
-	struct probe *p = (struct probe *)op;
-
-	/* WREP_OUTDATED: the entry was committed, and found no file. */
-	if (!result || result == WREP_OUTDATED)
-		wrep_proposal_renames_decided(p->db);
-	wrep_wait_wake(p->db->w, p->request, result);
-	wrep_db_unref(p->db);
-	free(p);
-}
-
-int wrep_name_confirm(struct wrep_db *db, const char *name, struct wrep_op *op)
-{
-	struct probe *p;
-	bool is_renamed, is_in_doubt;
-	int rc;
-
-	if (wrep_has_preconditions(db->w))
-		return 0;
-	pthread_mutex_lock(&db->lock);
-	is_renamed = strcmp(db->name, name) != 0;
-	is_in_doubt = db->names.rename_is_unknown || db->names.renames_pending;
-	pthread_mutex_unlock(&db->lock);
-	if (is_renamed || !is_in_doubt)
-		return is_renamed ? -ENOENT : 0;
-	if (!wrep_writers_may_go_on(db->w))
-		return -EROFS;
-	p = malloc(sizeof *p);
-	if (!p)
-		return -ENOMEM;
-	*p = (struct probe){{.done = decided, .in_vain = op->in_vain},
-			    wrep_db_ref(db),
-			    wrep_wait_for_step(op)};
-	rc = wrep_propose_attr(db, &(struct wrep_attr){0}, &p->op);
-	if (rc == WREP_PENDING)
-		return WREP_AGAIN; // NOLINT(clang-analyzer-unix.Malloc): decided() frees it
-	wrep_db_unref(db);
-	free(p);
-	return rc;
-}
-
 /* ---- the data before the name ------------------------------------------------------------------ */
 
 /* The commits of a directory's files run side by side. */
@@ -290,7 +240,7 @@ int wrep_rename_entry(struct wrep *w, const char *from, const char *to, unsigned
 	return rc ? rc : wrep_assume_target(w, e);
 }
 
-static int submit_alone(struct wrep_db *db, const struct wrep_entry *asked, struct wrep_op *op)
+static int submit(struct wrep_db *db, const struct wrep_entry *asked, struct wrep_op *op)
 {
 	struct wrep_entry e = *asked;
 	const char *to = e.name;
@@ -307,86 +257,12 @@ static int submit_alone(struct wrep_db *db, const struct wrep_entry *asked, stru
 	return wrep_propose(db->w, db, &e, O_EXCL, op);
 }
 
-/* What waited at the new name is to be in the database before it gets that. */
-struct deferred_rename {
-	struct wrep_op op;  /* first */
-	struct wrep_db *db; /* a reference */
-	struct wrep_entry entry;
-	struct wrep_op *asked;
-};
-
-static void resume_rename(struct wrep_op *op, int result)
-{
-	struct deferred_rename *p = (struct deferred_rename *)op;
-
-	/* They do not stay beside the temporary name. */
-	wrep_orphans_move(p->db->w, p->db->name, p->entry.name);
-	if (!result)
-		result = submit_alone(p->db, &p->entry, p->asked);
-	if (result != WREP_PENDING)
-		p->asked->done(p->asked, result);
-	wrep_db_unref(p->db);
-	free(p);
-}
-
-static bool is_unused_copy(const struct wrep_db *db, uint64_t played_index) REQUIRES(db->lock)
-{
-	return wrep_copy_is_recent(db, played_index) && !db->opens;
-}
-
-static int submit(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
-{
-	const char *to = e->name;
-	struct wrep *w = db->w;
-	struct deferred_rename *p;
-	bool is_copy, is_open;
-	uint64_t played_index;
-	int rc = wrep_orphans_admit_name(db, to);
-
-	if (rc)
-		return rc;
-	if (!wrep_orphans_wait(w, to))
-		return submit_alone(db, e, op);
-	played_index = wrep_orphans_played_index(w, to);
-	pthread_mutex_lock(&db->lock);
-	is_open = db->opens;
-	is_copy = is_unused_copy(db, played_index);
-	rc = is_copy && !wrep_db_may_write(db) ? wrep_delegation_ask(db) : 0;
-	wrep_txn_unlock(db);
-	if (rc)
-		return rc;
-	if (is_open && op->request && !wrep_wait_is_late(op))
-		return wrep_wait_closed(op, db, 0);
-	if (!is_copy) {
-		wrep_logf(w, 'W',
-			  "refused rename name=%s to=%s: a file was copied there that may hold "
-			  "transactions of another database; copy its database, or move it aside",
-			  db->name, to);
-		return -EBUSY;
-	}
-	p = calloc(1, sizeof *p);
-	if (!p)
-		return -ENOMEM;
-	p->op = (struct wrep_op){.done = resume_rename, .tid = op->tid, .in_vain = op->in_vain};
-	p->db = wrep_db_ref(db);
-	p->entry = *e;
-	p->asked = op;
-	rc = wrep_orphans_move(w, to, db->name);
-	if (!rc) {
-		pthread_mutex_lock(&db->lock);
-		is_copy = is_unused_copy(db, played_index) && wrep_db_may_write(db);
-		rc = is_copy ? wrep_copy_take_strays(db, &p->op) : -EBUSY;
-		wrep_txn_unlock(db);
-	}
-	if (rc != WREP_PENDING)
-		resume_rename(&p->op, rc);
-	return WREP_PENDING; // NOLINT(clang-analyzer-unix.Malloc): resume_rename() frees it
-}
-
 int wrep_db_rename(struct wrep_db *db, const struct wrep_entry *e, struct wrep_op *op)
 {
 	int rc = wrep_writers_may_go_on(db->w) ? wrep_commit_data_first(db, NULL, op) : -EROFS;
 
+	if (!rc)
+		rc = wrep_orphans_admit_name(db->w, e->name);
 	if (!rc)
 		rc = wrep_idle_check(db->w, &(struct wrep_move){.from = db->name, .to = e->name},
 				     op);
@@ -589,9 +465,7 @@ static int move(struct wrep *w, struct rename_work *r, const char *to)
 		wrep_side_files_remove(w, db->name); /* or whatever gets that name does */
 		if (r->work.op)
 			wrep_former_leave_sides(old);
-		wrep_orphans_meet(w, to, r->work.index, false);
-		if (r->work.op)
-			wrep_orphans_doubt(w, to, db->id);
+		wrep_orphans_meet(w, to, r->work.index);
 		wrep_dirs_remake(w, to);
 		if (r->kept && !wrep_current_manifest_may_name(w, r->replaced->id))
 			wrep_moved_clear_place(w, db->id, to);

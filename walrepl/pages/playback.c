@@ -116,12 +116,11 @@ static int explains_size(const struct wal *w, uint32_t page_count, const uint8_t
 
 static bool read_database(struct wrep_overlay *o, int fd, void *buf, size_t len, uint64_t off)
 {
-	return o ? wrep_overlay_read(o, fd, buf, len, off) == (ssize_t)len
-		 : !rlog_read_exact(fd, buf, len, off);
+	return wrep_overlay_read(o, fd, buf, len, off) == (ssize_t)len;
 }
 
-/* 1, 0 or -errno. */
-static int is_foreign(const struct wal *w, struct wrep_overlay *o, int db_fd, bool page_size_counts)
+/* Is it certain that the -wal holds transactions of another database? SQLite's formats often cannot tell. 1, 0 or -errno. */
+static int is_foreign(const struct wal *w, struct wrep_overlay *o, int db_fd)
 {
 	uint8_t head[WREP_DB_HEADER_BYTES];
 	uint32_t page_size, page_count;
@@ -131,7 +130,7 @@ static int is_foreign(const struct wal *w, struct wrep_overlay *o, int db_fd, bo
 	    !wrep_db_header_parse(head, &page_size, &page_count))
 		return false;
 	if (page_size != w->header.page_size)
-		return page_size_counts;
+		return true;
 	if (!wrep_page1_is_wal(head))
 		return !w->keeps_journal;
 	AUTO_FREE uint8_t *last = malloc(page_size);
@@ -143,20 +142,6 @@ static int is_foreign(const struct wal *w, struct wrep_overlay *o, int db_fd, bo
 		return false;
 	rc = explains_size(w, page_count, last);
 	return rc < 0 ? rc : !rc;
-}
-
-bool wrep_playback_wal_is_foreign(int wal_fd, int db_fd)
-{
-	struct wal w = {.input.fd = wal_fd};
-
-	return open_wal(&w) > 0 && is_foreign(&w, NULL, db_fd, false) > 0;
-}
-
-bool wrep_playback_wal_is_unfit(int wal_fd, struct wrep_overlay *o, int base_fd)
-{
-	struct wal w = {.input.fd = wal_fd};
-
-	return open_wal(&w) > 0 && is_foreign(&w, o, base_fd, true) > 0;
 }
 
 static int play_wal(struct wal *w, struct wrep_overlay *o, int base_fd)
@@ -360,7 +345,7 @@ int wrep_playback_sides(const struct wrep_input *journal, const struct wrep_inpu
 	rc = open_wal(&w);
 	if (rc <= 0)
 		return rc;
-	rc = journal->fd < 0 ? is_foreign(&w, o, base_fd, true) : 0;
+	rc = journal->fd < 0 ? is_foreign(&w, o, base_fd) : 0;
 	if (rc)
 		return rc < 0 ? rc : -EBADMSG;
 	return play_wal(&w, o, base_fd);

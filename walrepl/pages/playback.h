@@ -11,12 +11,6 @@
 int wrep_playback_wal_holds(int wal_fd);
 int wrep_playback_journal_holds(int journal_fd);
 
-/* Is it certain that the -wal holds transactions of another database than `db_fd`? SQLite's formats often cannot tell. False for
- * another page size, which playing it reports. */
-bool wrep_playback_wal_is_foreign(int wal_fd, int db_fd);
-/* The same for the database that `o` shows, or `base_fd` if that is NULL. Another page size counts too. */
-bool wrep_playback_wal_is_unfit(int wal_fd, struct wrep_overlay *o, int base_fd);
-
 /* Play it, if it holds something. `base_fd`: the database file beneath the overlay. 0; -EBADMSG (its pages are of
  * another size than the database's); -EXDEV: the journal is part of a transaction over several databases, and
  * names a file that tells what became of it; -errno. */

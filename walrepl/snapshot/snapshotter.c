@@ -65,7 +65,6 @@
 #include "db/sync.h"
 #include "db/table.h"
 #include "local/local.h"
-#include "local/orphan.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
 #include "record/manifest.h"
@@ -805,7 +804,6 @@ static void keep_house(struct wrep *w)
 	wrep_discards_again(w);
 	wrep_plain_tick(w);
 	wrep_txns_abort_unmounted(w);
-	wrep_orphans_tidy(w);
 }
 
 static void *snapshotter_main(void *arg)

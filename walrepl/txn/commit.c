@@ -718,7 +718,7 @@ int wrep_commit_overlay(struct wrep_db *db, struct wrep_commit *c)
 		rc = refuse_headerless(db);
 		goto fail;
 	}
-	if (c->mode == WREP_COMMIT_REPLACE && c->page_size && !c->copy.has_orphans)
+	if (c->mode == WREP_COMMIT_REPLACE && c->page_size && !c->copy.is_played)
 		keep_all_bytes(db, c);
 	if (c->may_be_undone)
 		c->page_count = wrep_overlay_uncut_pages(db, c->page_size, c->page_count);

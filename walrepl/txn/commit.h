@@ -32,8 +32,7 @@ struct wrep_held_journal {
 
 /* What the commit of a copy does beside writing pages. */
 struct wrep_commit_copy {
-	bool has_orphans;	/* it includes the orphaned side files that lay beside it */
-	bool orphans_stay;	/* they may still bar its opens, so the copy fails */
+	bool is_played;		/* its pages come from side files (txn/recast.h) */
 	struct wrep_attr times; /* to be set afterwards; valid 0: none */
 };
 

@@ -514,7 +514,7 @@ int wrep_plain_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 
 	if (rc)
 		return rc;
-	if (db->txn.is_promoted && (db->txn.strays || wrep_opens_as(flags, NEEDS_DATABASE)))
+	if (db->txn.is_promoted && (db->txn.is_played || wrep_opens_as(flags, NEEDS_DATABASE)))
 		return wrep_wait_decided(op, db);
 	if ((flags & O_ACCMODE) == O_RDONLY && !(flags & O_TRUNC))
 		return 0;

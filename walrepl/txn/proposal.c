@@ -25,11 +25,6 @@
 
 /* ---- preconditions ------------------------------------------------------------------------------ */
 
-bool wrep_has_preconditions(struct wrep *w)
-{
-	return true;
-}
-
 int wrep_find_parent(struct wrep *w, const char *path, uint64_t *id)
 {
 	const char *slash = strrchr(path, '/');
@@ -83,10 +78,6 @@ static void proposal_free(struct wrep_proposal *m)
 bool wrep_proposals_are_pending(const struct wrep *w)
 {
 	return w->txns->proposal_count > 0;
-}
-
-void wrep_proposal_renames_decided(struct wrep_db *db)
-{
 }
 
 static void meta_done(struct rlog_request *req, enum rlog_outcome outcome)

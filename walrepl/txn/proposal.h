@@ -18,9 +18,6 @@
  * Call these functions under wrep_paths_hold() where the path came from a request, and with no other lock.
  */
 
-/* May entries carry preconditions? Once true, it stays true. */
-bool wrep_has_preconditions(struct wrep *w);
-
 /* `*id` gets the directory that `path` is in; 0 is the top. Returns 0, or WREP_OUTDATED if there is no such directory. */
 int wrep_find_parent(struct wrep *w, const char *path, uint64_t *id);
 
@@ -45,8 +42,6 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *e,
 		 struct wrep_op *op);
 /* Does a proposed entry wait for the Raft log? The kernel may keep a directory locked meanwhile. [any thread, any lock] */
 bool wrep_proposals_are_pending(const struct wrep *w);
-/* Notes that no earlier RENAME of `db` can commit any more, because a later entry of this node is applied. Takes the lock. */
-void wrep_proposal_renames_decided(struct wrep_db *db);
 /* The request for an entry about a name or an attribute. deliver.c gets `request` back, and knows by the entry's type that it
  * heads this struct. */
 struct wrep_proposal {

@@ -124,7 +124,7 @@ int wrep_recast_play(struct wrep_db *db, const struct wrep_input *journal,
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 		return rc;
 	}
-	db->txn.strays = true;
+	db->txn.is_played = true;
 	/* The join of an emptied file ends here, and leaves the side files to SQLite. */
 	db->txn.joins = wrep_overlay_size(db->overlay) || db->state.is_unqueried;
 	clock_gettime(CLOCK_REALTIME, &db->writing->mtime);
@@ -159,7 +159,7 @@ int wrep_recast_update(struct wrep_db *db, const struct wrep_input *wal, struct 
 					  .refused = wrep_txn_abort_refused,
 					  .mode = WREP_COMMIT_ROLLBACK,
 					  .trigger = WREP_TRIGGER_SYNC,
-					  .copy.has_orphans = true};
+					  .copy.is_played = true};
 		rc = wrep_commit_overlay(db, c);
 	} else if (!rc) {
 		rc = -ENOMEM;
@@ -176,7 +176,7 @@ bool wrep_recast_refused_copy(struct wrep_commit *c)
 
 	pthread_mutex_lock(&db->lock);
 	is_copy = c->mode == WREP_COMMIT_REPLACE && db->txn.state == WREP_TXN_COMMITTING &&
-		  db->txn.write_count && !db->txn.strays;
+		  db->txn.write_count && !db->txn.is_played;
 	if (is_copy) {
 		wrep_txn_enter(db, WREP_TXN_WRITING);
 		wrep_commit_detach(db);

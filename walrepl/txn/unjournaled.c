@@ -28,7 +28,6 @@
 #include <errno.h>
 #include <semaphore.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 #include "base/io.h"
@@ -41,7 +40,6 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "kind/kind.h"
-#include "local/orphan.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
 #include "sqlite/formats.h"
@@ -118,7 +116,7 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 		[WREP_TXN_PLAIN] = WREP_COMMIT_PLAIN,
 	};
 	struct wrep_txn *t = &db->txn;
-	const bool copies = t->kind == WREP_TXN_COPY, strays = t->strays;
+	const bool copies = t->kind == WREP_TXN_COPY;
 	struct wrep_commit *c;
 	int rc;
 
@@ -134,10 +132,10 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	c->may_be_undone = t->kind == WREP_TXN_UNJOURNALED && trigger == WREP_TRIGGER_SYNC;
 	c->refused = wrep_txn_abort_refused;
 	c->op = op;
-	c->copy.has_orphans = strays;
+	c->copy.is_played = t->is_played;
 	if (t->kind == WREP_TXN_PLAIN)
 		c->mtime_ns = last_written(db->writing);
-	else if (db->writing && !strays) /* with them it is not the file that got the times */
+	else if (db->writing)
 		c->copy.times = db->writing->times;
 	db->sender.syncs = trigger == WREP_TRIGGER_SYNC;
 	db->sender.lacked_journal |= t->kind == WREP_TXN_UNJOURNALED;
@@ -146,8 +144,6 @@ static int submit(struct wrep_db *db, enum wrep_trigger trigger, struct wrep_op 
 	/* Should it be refused: only an SQLite in its fsync still holds the lock, and has been alone with the pages. */
 	t->revokes = copies || trigger != WREP_TRIGGER_SYNC;
 	rc = wrep_commit_overlay(db, c);
-	if (rc == 0 && copies) /* the same as before */
-		return wrep_copy_committed(db, db->local.index, strays);
 	if (rc >= 0 || wrep_retry_after_refusal(db, op, rc))
 		return rc;
 	return wrep_txn_abort(db, WREP_ABORT_QUIETLY, op, rc);
@@ -174,14 +170,13 @@ bool wrep_copy_is_unfinished(struct wrep_db *db, uint64_t end)
 	       (end < wrep_overlay_size(db->overlay) || !wrep_unjournaled_is_whole(db));
 }
 
-/* Does the copy go into an empty file, or bring all pages of a database to one that SQLite has not written? A waiting side file
- * may still complete it. */
+/* Does the copy go into an empty file, or bring all pages of a database to one that SQLite has not written? */
 static bool is_upload(struct wrep_db *db) REQUIRES(db->lock)
 {
 	const uint64_t size = wrep_overlay_size(db->overlay);
 	struct wrep_base_header h;
 
-	if (!size || wrep_orphans_wait(db->w, db->name))
+	if (!size)
 		return false;
 	return !db->state.sum.page_count ||
 	       (db->state.is_copy && wrep_base_header(db, true, &h) > 0 && h.page_count &&
@@ -210,8 +205,7 @@ static void judge_content(struct wrep_db *db) REQUIRES(db->lock)
 
 	if (!copies && t->kind != WREP_TXN_PLAIN)
 		return;
-	facts.is_image = wrep_overlay_is_image(db) &&
-			 !(wrep_any_side_is_taken(db->w, db->name) && wrep_has_namesakes(db->w));
+	facts.is_image = wrep_overlay_is_image(db) && !wrep_any_side_is_taken(db->w, db->name);
 	facts.keeps_lock_page = facts.is_image && wrep_overlay_keeps_lock_page(db);
 	if (copies) {
 		facts.content = content_of(db);
@@ -262,12 +256,6 @@ int wrep_unjournaled_commit(struct wrep_db *db, enum wrep_trigger trigger, struc
 	judge_content(db);
 	if (t->kind == WREP_TXN_PLAIN) /* it has sent the pages of a database */
 		wrep_streaming_forget(db);
-	if (t->kind == WREP_TXN_COPY && !t->failed) {
-		bool strays = t->strays;
-
-		t->failed |= wrep_orphans_play(db, &strays) != 0;
-		t->strays = strays;
-	}
 	if (t->kind != WREP_TXN_COPY || wrep_unjournaled_is_whole(db))
 		return submit(db, trigger, op);
 	wrep_logf(db->w, 'W',
@@ -576,43 +564,4 @@ int wrep_copy_begin(struct wrep_db *db)
 			"its -wal may hold transactions; let SQLite checkpoint them first: sqlite3 "
 			"DB 'PRAGMA wal_checkpoint(TRUNCATE)'";
 	return reason ? wrep_copy_refuse(db, reason) : wrep_txn_begin(db, WREP_TXN_COPY);
-}
-
-int wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays)
-{
-	wrep_db_extra(db)->copied.index = index;
-	wrep_db_extra(db)->copied.strays = strays;
-	return wrep_orphans_played(db, index);
-}
-
-void wrep_copy_note_open(struct wrep_db *db, int flags)
-{
-	if (db->extra->copied.index && wrep_opens_as(flags, WREP_SQLITE_WRITER))
-		wrep_db_extra(db)->copied.index = 0;
-}
-
-bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index)
-{
-	return db->extra->copied.index &&
-	       (!db->extra->copied.strays || db->extra->copied.index == played_index) &&
-	       db->extra->copied.index == db->local.index && wrep_db_is_current(db) &&
-	       db->life == WREP_LIVE && db->files[WREP_DB] && !db->txn.kind && !db->pending;
-}
-
-int wrep_copy_take_strays(struct wrep_db *db, struct wrep_op *op)
-{
-	struct stat st;
-	int rc = wrep_db_pin(db, false);
-
-	if (rc)
-		return rc;
-	rc = fstat(db->files[WREP_DB]->fd, &st) < 0 ? -errno : wrep_copy_begin(db);
-	if (!rc) { /* where they are empty the file keeps the times of the copy */
-		db->writing->times = (struct wrep_attr){.valid = WREP_ATTR_TIMES,
-							.atime = st.st_atim,
-							.mtime = st.st_mtim};
-		rc = wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
-	}
-	wrep_db_unpin(db);
-	return rc;
 }

@@ -37,15 +37,6 @@ void wrep_unjournaled_set_times(struct wrep_db *db, const struct wrep_attr *attr
 int wrep_copy_begin(struct wrep_db *db) REQUIRES(db->lock);
 /* Logs the reason, and returns -EBUSY. */
 int wrep_copy_refuse(struct wrep_db *db, const char *reason);
-/* A side file was copied beside a copy that nobody has open: commits its content. Returns as wrep_file_flush(). */
-int wrep_copy_take_strays(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock);
-/* Is the database a copy from this node, not used since? It includes no side file, or the one played at `played_index`.
- * db->lock held. */
-bool wrep_copy_is_recent(const struct wrep_db *db, uint64_t played_index) REQUIRES(db->lock);
-/* An application has opened it with `flags`. Once SQLite has used a copy, no side file is part of it. */
-void wrep_copy_note_open(struct wrep_db *db, int flags) REQUIRES(db->lock);
-/* A copy is committed at `index`; `strays`: with its side files. As wrep_orphans_played(). db->lock held. */
-int wrep_copy_committed(struct wrep_db *db, uint64_t index, bool strays) REQUIRES(db->lock);
 /* Is a database being copied, of which more must follow a write that ended at byte `end`? */
 bool wrep_copy_is_unfinished(struct wrep_db *db, uint64_t end) REQUIRES(db->lock);
 

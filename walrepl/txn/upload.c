@@ -7,7 +7,6 @@
 #include "db/attach.h"
 #include "db/namesakes.h"
 #include "db/users.h"
-#include "local/orphan.h"
 #include "sqlite/formats.h"
 #include "txn/shape.h"
 #include "txn/side_files.h"
@@ -18,13 +17,11 @@
 bool wrep_upload_begins(struct wrep_db *db, const struct wrep_write *w)
 {
 	/* Any program can have SQLite's open flags, and a connection knows nothing of an empty file before its first query.
-	 * But its open has not joined the side files that were copied ahead. A waiting side file is played at the commit, so
-	 * no commit may come before the end of the copy. */
+	 * But its open has not joined the side files that were copied ahead. */
 	if (wrep_users_have_other_sqlite(db, w->op->handle) &&
 	    (db->users.by_sqlite || wrep_any_side_is_taken(db->w, db->name)))
 		return false;
-	return !wrep_writer_is_sqlite(db, w, WREP_FOR_UPLOAD) &&
-	       !wrep_orphans_wait(db->w, db->name);
+	return !wrep_writer_is_sqlite(db, w, WREP_FOR_UPLOAD);
 }
 
 bool wrep_upload_may_continue(struct wrep_db *db, const struct wrep_write *w)

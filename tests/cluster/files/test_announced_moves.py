@@ -6,10 +6,9 @@ import pytest
 
 from children import finish, start
 from harness import Cluster, Network, Workspace, until
-from late_moves import INSERT, check, late_log, needs_leader
+from late_moves import FILES, INSERT, check, late_log, needs_leader
 from name_changes import on_both_transports
 from preloads import preloaded
-from releases import at_level_7
 from sight import UNSEEN
 
 EXCHANGE = "assert not ctypes.CDLL(None).renameat2(-100, b'{}', -100, b'{}', 2)".format
@@ -22,6 +21,24 @@ CASES = {
     "exchange": (EXCHANGE("n.db", "d.db"), INSERT, "ok", {"d.db": "new1", "n.db": "old"}),
     "replace": ("os.rename('n.db', 'd.db')", INSERT, "ok", {"d.db": "new1", "n.db": None}),
     "unlink": ("os.unlink('d.db')", "open('d.db', 'w').close()", "ok", {"d.db": ""}),
+}
+MOVE_X, X_MOVED = "os.rename('x', 'y')", {"x/s/f": None, "y/s/f": "old", "x/d.db": None, "y/d.db": "old"}
+MOVE_DB, DB_MOVED = "os.rename('d.db', 'e.db')", {"d.db": None, "e.db": "old"}
+CALLS = {
+    "overwrite_file": (MOVE_X, "open('x/s/f', 'w')", "ENOENT", X_MOVED),
+    "truncate_file": (MOVE_X, "os.truncate('x/s/f', 1)", "ENOENT", X_MOVED),
+    "chmod_directory": (MOVE_X, "os.chmod('x', 0o700)", "ENOENT", X_MOVED),
+    "rename_directory": (MOVE_X, "os.rename('x', 'w')", "ENOENT", X_MOVED),
+    "rename_subdirectory": (MOVE_X, "os.rename('x/s', 's')", "ENOENT", X_MOVED),
+    "unlink_database_below": (MOVE_X, "os.unlink('x/d.db')", "ENOENT", X_MOVED),
+    "overwrite_database_below": (MOVE_X, "open('x/d.db', 'w').close()", "ENOENT", X_MOVED),
+    "replace_database_below": (MOVE_X, "os.rename('n.db', 'x/d.db')", "ENOENT", X_MOVED),
+    "overwrite_database": (MOVE_DB, "open('d.db', 'w').close()", "ok", DB_MOVED | {"d.db": ""}),
+    "unlink_database": (MOVE_DB, "os.unlink('d.db')", "ENOENT", DB_MOVED),
+    "replace_database": (MOVE_DB, "os.rename('n.db', 'd.db')", "ok", DB_MOVED | {"d.db": "new", "n.db": None}),
+    "open_database": (MOVE_DB, "os.open('d.db', os.O_RDWR)", "ENOENT", DB_MOVED),
+    "open_directory": (MOVE_X, "os.unlink('f', dir_fd=os.open('x/s', 0))", "ENOENT", X_MOVED),
+    "enter_directory": (MOVE_X, "os.chdir('x/s'); os.unlink('f')", "ENOENT", X_MOVED),
 }
 
 
@@ -37,7 +54,7 @@ def three(request, tmp_path_factory):
         prefixes = network.prefixes()
         prefixes[2] += ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={holds}"]
         prefixes[2] += [] if caches else UNSEEN
-        cluster = at_level_7(Cluster(workspace, 3, options, hosts=network.hosts, prefixes=prefixes).start())
+        cluster = Cluster(workspace, 3, options, hosts=network.hosts, prefixes=prefixes).start()
         cluster.network, cluster.hold, cluster.caches = network, holds / "applier", caches
         yield cluster
 
@@ -70,6 +87,25 @@ def late_applier(cluster, free_name):
 @pytest.mark.parametrize("case", CASES)
 def test_call_on_a_third_node_follows_the_move(three, case):
     check(three, case, CASES[case], three.nodes[1], late_log(three))
+
+
+@pytest.mark.soak(
+    unless=[
+        "cached-truncate_file",
+        "cached-rename_directory",
+        "cached-replace_database_below",
+        "cached-overwrite_database",
+        "cached-open_directory",
+        "unseen-overwrite_file",
+        "unseen-chmod_directory",
+        "unseen-replace_database",
+        "unseen-open_database",
+        "unseen-enter_directory",
+    ]
+)
+@pytest.mark.parametrize("case", CALLS)
+def test_each_kind_of_call_follows_the_move(three, case):
+    check(three, case, CALLS[case], three.nodes[1], late_log(three), FILES | {"x/d.db": "old"})
 
 
 def test_open_on_the_same_node_follows_the_removal_of_a_database(three):

@@ -8,12 +8,11 @@ import pytest
 
 from children import finish, start
 from freshness import fresh_nodes, reads
-from harness import PROGRAM, Cluster, Connection, Network, Workspace, run, sql, until
+from harness import PROGRAM, Cluster, Connection, Network, Workspace, run, until
 from late_moves import begin, late_log, muted, needs_leader, write
 from name_cache import wait_cached
 from name_changes import wait_blocked_or_ended
 from preloads import preloaded
-from releases import at_level_7
 
 
 @pytest.fixture
@@ -23,7 +22,7 @@ def patient(request):
     options = ["--fuse-uring=off", "--election-timeout=10000", f"--commit-timeout={timeout}", "--name-cache=off"]
     with Workspace() as workspace:
         network = Network(workspace, 3)
-        cluster = at_level_7(Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes()).start())
+        cluster = Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes()).start()
         cluster.network = network
         cluster.have_lead(cluster.nodes[0])
         write(cluster.nodes[0].path("x/f"), "old")
@@ -118,7 +117,7 @@ def test_unknown_outcome_ends_on_a_former_leader_that_may_not_write(workspace):
     options = ["--follow-writer=off", "--commit-timeout=120", "--log-size=4M"]
     options += ["--name-cache=0", "--election-timeout=3000"]
     network = Network(workspace, 3)
-    cluster = at_level_7(Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes()).start())
+    cluster = Cluster(workspace, 3, options, hosts=network.hosts, prefixes=network.prefixes()).start()
     deposed = cluster.nodes[2]
     cluster.have_lead(deposed)
     fresh_nodes(cluster)
@@ -149,20 +148,23 @@ def test_unknown_outcome_ends_on_a_former_leader_that_may_not_write(workspace):
 
 
 def test_open_that_cannot_rule_out_a_move_makes_the_node_stale(workspace, tmp_path_factory, tmp_path):
-    """Only then does its first write check the name. At level 7, any database may be moving."""
+    """Only then does its first write check the name."""
     hold = tmp_path / "hold"
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_log')}", f"HOLD={hold}"]
     options = ["--io-uring=off", "--election-timeout=2000"]
-    cluster = at_level_7(Cluster(workspace, 3, options, prefixes=[(), (), prefix]).start(hold=7))
+    cluster = Cluster(workspace, 3, options, prefixes=[(), (), prefix]).start()
     leader, _, here = cluster.nodes
     cluster.have_lead(leader)
-    write(leader.path("other.db"), "old")
+    write(leader.path("d.db"), "old")
     fresh_nodes(cluster)
     with Connection(here, "d.db", 30000) as kept, ExitStack() as stack:
-        kept.execute("CREATE TABLE t(a)")  # a further open then waits for nothing else
-        here.path("d.db").stat()
+        kept.execute("SELECT * FROM t")  # a further open then waits for nothing else
+        found = os.open(here.path("d.db"), os.O_PATH)  # a lookup would catch up before the open
+        stack.callback(os.close, found)
         hold.touch()
+        stack.callback(finish, start(leader, "import os; os.rename('d.db', 'e.db')"))
         stack.callback(hold.unlink)
-        sql(leader, "other.db", "INSERT INTO t VALUES (1)", busy_ms=30000)
-        stack.callback(os.close, os.open(here.path("d.db"), os.O_RDWR))
+        until("the leader shows the move", (leader.data / "e.db").exists)
+        assert reads(here)["fresh"]
+        stack.callback(os.close, os.open(f"/proc/self/fd/{found}", os.O_RDWR))
         assert not reads(here)["fresh"]

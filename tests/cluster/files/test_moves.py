@@ -422,21 +422,6 @@ def test_side_file_of_an_open_database_is_not_overwritten(shared_cluster, worksp
     assert shared_cluster.wait_same(db, "SELECT group_concat(x) FROM t") == "7,9"
 
 
-def test_killed_copy_of_a_side_file_is_not_taken_for_all_of_it_below_level_8(workspace):
-    node = Cluster(workspace, 1).start(hold=7).nodes[0]
-    source = source_of(workspace.base / "source", "wal")
-    ok("cp", source / "x.db", node.mnt)
-    script = (
-        "import os, sys; f = open(sys.argv[2], 'wb', 0); f.write(open(sys.argv[1], 'rb').read()[:30000]);"
-        "os.kill(os.getpid(), 9)"
-    )
-    assert run([PYTHON, "-c", script, str(source / "x.db-wal"), str(node.path("x.db-wal"))]).code == -9
-    result = run(["sqlite3", str(node.path("x.db")), "SELECT x FROM t"])
-    assert result.code != 0, result
-    ok("cp", source / "x.db-wal", node.mnt)
-    assert sql(node, "x.db", "SELECT group_concat(x) FROM t") == "1,2"
-
-
 def test_side_file_that_does_not_belong_to_its_database_fails_its_open(node, workspace):
     source = source_of(workspace.base / "source", "wal")
     sql_file(workspace.base / "other.db", "PRAGMA page_size=8192; CREATE TABLE t(x); INSERT INTO t VALUES(5);")

@@ -303,13 +303,3 @@ def test_suffixes_and_a_refusal_outlast_restart_import_export_and_backup(node, w
     node.path("e").rmdir()
     ok(PROGRAM, "restore", workspace.base / "b.tar", node.mnt)
     assert contents(node.mnt) == wanted
-
-
-def test_file_that_an_earlier_level_left_local_is_reported(workspace):
-    node = Cluster(workspace, 1).start(hold=7).nodes[0]
-    node.path("refs").mkdir()
-    node.path("refs/posix-shm").write_text("a commit")
-    assert not (node.data / "refs/posix-shm").exists()
-    node.stop()
-    node.start()
-    assert "rename it back name=refs/posix-shm" in node.log_text()

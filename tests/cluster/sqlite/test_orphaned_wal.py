@@ -1,7 +1,7 @@
 """A connection to a removed WAL database gets no -wal, whatever has the database's name by now."""
 
 import pytest
-from harness import LEADER_ONLY, PYTHON, Cluster, run, sql
+from harness import PYTHON, run, sql
 
 # The connection has not read yet, so it has not opened the -wal.
 SCRIPT = """
@@ -31,20 +31,12 @@ except sqlite3.Error as error:
     [
         ("none", "SQLITE_IOERR_FSTAT"),
         ("foreign", "SQLITE_CANTOPEN"),
+        ("touched", "SQLITE_CANTOPEN"),
         ("own", "SQLITE_IOERR_FSTAT"),
     ],
 )
 def test_commit_to_a_removed_database_fails(shared_node, successor, error):
-    check_commit_fails(shared_node, successor, error)
-
-
-@pytest.mark.parametrize("successor", ["foreign", "touched"])
-def test_commit_to_a_removed_database_fails_beside_an_undecided_file(workspace, successor):
-    """At this format level the node keeps a new file local, and lets `touch` make a -wal beside it."""
-    check_commit_fails(Cluster(workspace, 1, [LEADER_ONLY]).start(hold=6).nodes[0], successor, "SQLITE_CANTOPEN")
-
-
-def check_commit_fails(node, successor, error):
+    node = shared_node
     name = f"store-{successor}"  # no pattern makes it a database
     sql(node, name, "PRAGMA journal_mode=WAL; CREATE TABLE t(x)")
     result = run([PYTHON, "-c", SCRIPT, node.path(name), successor])
