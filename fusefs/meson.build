@@ -114,8 +114,6 @@ fusefs_sources = files(
   'daemon/hidden.c',
   'daemon/host.c',
   'daemon/last_mount.c',
-  'daemon/leadership/requests.c',
-  'daemon/leadership/tenure.c',
   'daemon/leaving.c',
   'daemon/load.c',
   'daemon/lock_mode.c',

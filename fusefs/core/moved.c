@@ -6,7 +6,7 @@
  * the applier, so the applier only queues the names. Each directory with queued names has a thread, for which nobody waits.
  *
  * A regular file keeps its inode when it is renamed. An open may therefore arrive by the previous name: before the name has
- * expired, or after it has waited for leadership. If it would write, it is answered with ESTALE, and the kernel resolves the
+ * expired, or after it has waited for a delegation. If it would write, it is answered with ESTALE, and the kernel resolves the
  * path again. That happens once for each thread that has not looked the file up since the rename. With fresh reads the
  * rename can only have come after the call began, and the open goes on with the file that it found, as on a local disk.
  */

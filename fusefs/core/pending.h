@@ -128,7 +128,7 @@ struct fsd_pend *fsd_pend_spare(fuse_req_t req, const struct fsd_pend *args);
 struct fsd_pend *fsd_pend_ref(struct fsd_pend *pend);
 void fsd_pend_unref(struct fsd_pend *pend);
 
-/* Sets whether the watchdog counts the request. A wait for leadership, a delegation or a lock is
+/* Sets whether the watchdog counts the request. A wait for a leader, a delegation or a lock is
  * not stuck (monitor/vitals.c). */
 void fsd_pend_count(struct fsd_pend *pend, bool counts);
 

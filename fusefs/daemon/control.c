@@ -22,7 +22,7 @@
  *   {"command": "pid"}                     {"pid": 4711, "descriptor_limit": 1024}
  *   {"command": "transfer", "to": "...",   {"leader": {...}}; "to" may be absent, and so may "keep_ms": for so long
  *    "keep_ms": 10000}                     leadership stays there, even if other nodes write
- *   {"command": "drain", "on": true}       {"leader": {...}}: this node hands leadership over, and asks for it no more
+ *   {"command": "drain", "on": true}       {"leader": {...}}: this node hands leadership over, and writes no more
  *                                          Both are planned moves (move.h). With "repeats": true, the answer may be
  *                                          {"stopping": TERM, "claiming": BOOL}, which the next request includes. With
  *                                          "force": true, no claim is tried; "to" then counts as having the clients,

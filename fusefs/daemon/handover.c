@@ -24,24 +24,17 @@ static bool leads_others(struct fsd *fs)
 	return status.view.role == RLOG_LEADER && voters > 1;
 }
 
-int fsd_transfer_now(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
-{
-	int rv;
-
-	fsd_monitor_gives(&fs->daemon->monitor, why);
-	rv = rlog_transfer(wrep_log(fs->wrep), to, timeout_ms);
-	if (rv)
-		fsd_monitor_gives(&fs->daemon->monitor, NULL);
-	return rv;
-}
-
 int fsd_transfer(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why)
 {
 	if (!wrep_delegating(fs->wrep))
 		wrep_commit_idle_writers(fs->wrep);
 	bool pause = !wrep_delegating(fs->wrep) && !wrep_pause_writers(fs->wrep, PATIENCE_MS);
-	const int rv = fsd_transfer_now(fs, to, timeout_ms, why);
 
+	fsd_monitor_gives(&fs->daemon->monitor, why);
+	const int rv = rlog_transfer(wrep_log(fs->wrep), to, timeout_ms);
+
+	if (rv)
+		fsd_monitor_gives(&fs->daemon->monitor, NULL);
 	if (pause)
 		wrep_resume_writers(fs->wrep);
 	return rv;

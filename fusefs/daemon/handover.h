@@ -20,9 +20,7 @@ void fsd_handover_stop(void);
 /* The mount is not visible, and this node's role may have changed: hand leadership over if it leads. [any thread] */
 void fsd_handover_look(void);
 
-/* As rlog_transfer(). `why` as in fsd_monitor_gives(). */
-int fsd_transfer_now(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
-/* The same, but open transactions get a moment to end. */
+/* As rlog_transfer(), but open transactions get a moment to end. `why` as in fsd_monitor_gives(). */
 int fsd_transfer(struct fsd *fs, uint64_t to, unsigned timeout_ms, const char *why);
 
 #endif

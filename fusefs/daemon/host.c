@@ -507,11 +507,10 @@ static void view(void *ctx, const struct rlog_view *view)
 	struct fsd *fs = ctx;
 	struct rlog_view *last = &fs->daemon->host->last_view;
 
-	const uint64_t expects_ms = fsd_wish_viewed(fs->daemon->wish, view);
-
+	fsd_wish_viewed(fs->daemon->wish, view);
 	log_view(fs->daemon->host, view);
-	fsd_monitor_viewed(&fs->daemon->monitor, view, expects_ms);
-	fsd_follow_viewed(fs->daemon->follow, view, expects_ms);
+	fsd_monitor_viewed(&fs->daemon->monitor, view);
+	fsd_follow_viewed(fs->daemon->follow, view);
 	if (view->role != last->role)
 		fsd_stop_wake(fs->stop); /* leadership may have to go: handover.c */
 	fsd_application_viewed(view);
@@ -531,8 +530,8 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 
 	if (!fsd_note_read(bytes, &note))
 		return;
-	if (note.kind == FSD_NOTE_ANSWER)
-		fsd_wish_answered(fs->daemon->wish, (enum fsd_answer)note.a);
+	if (note.kind == FSD_NOTE_WISH || note.kind == FSD_NOTE_ANSWER)
+		fsd_wish_told(fs->daemon->wish, from, &note);
 	else if (note.kind == FSD_NOTE_QUESTION || note.kind == FSD_NOTE_REPLY)
 		fsd_questions_told(fs->daemon->questions, from, &note);
 	else if (note.kind == FSD_NOTE_APPLICATION)
@@ -547,8 +546,8 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 		fsd_disks_told(from, &note);
 	else if (note.kind == FSD_NOTE_CALL || note.kind == FSD_NOTE_RETURN)
 		fsd_peer_calls_told(from, &note, bytes);
-	else
-		fsd_follow_told(fs->daemon->follow, from, &note);
+	else if (note.kind == FSD_NOTE_PIN)
+		fsd_follow_pin_here(fs->daemon->follow, note.a);
 }
 
 static void settings_changed(void *ctx, struct wrep *w)
@@ -560,11 +559,6 @@ static void settings_changed(void *ctx, struct wrep *w)
 static bool suits_as_leader(void *ctx, uint64_t id)
 {
 	return fsd_application_may_move_to(id);
-}
-
-static void latecomer(void *ctx)
-{
-	fsd_follow_try(((struct fsd *)ctx)->daemon->follow);
 }
 
 static bool ask_for_leadership(void *ctx)
@@ -622,7 +616,6 @@ const struct wrep_host fsd_host_calls = {
 	.settings_changed = settings_changed,
 	.admits_writers = fsd_deposed_has_ended,
 	.suits_as_leader = suits_as_leader,
-	.latecomer = latecomer,
 	.ask_for_leadership = ask_for_leadership,
 	.contested = contested,
 };

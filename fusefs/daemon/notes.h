@@ -1,4 +1,4 @@
-/* What the daemons of a cluster tell each other, mostly about who is to lead, as notes of raftlog's:
+/* What the daemons of a cluster tell each other, as notes of raftlog's:
  *
  *	+--------+-----------+-----------+-----------+
  *	| kind   | a         | b         | c         |	16 bytes, little-endian
@@ -17,10 +17,8 @@
 
 /* On the wire: only append. */
 enum fsd_note_kind {
-	FSD_NOTE_WISH =
-		1, /* a: a program waits to write since so many ms; b: it tries again within so many; c:
-		      attempts, or FSD_WAITS */
-	FSD_NOTE_ANSWER,   /* a: enum fsd_answer */
+	FSD_NOTE_WISH = 1, /* wish.c: a program waits to write; b: it tries again within so many ms */
+	FSD_NOTE_ANSWER,   /* to that, from a leader that lets no other node write; a: see wish.c */
 	FSD_NOTE_PIN,	   /* a: whoever leads keeps the lead for so many ms */
 	FSD_NOTE_QUESTION, /* questions.c; a: its number; b: what; c: about whom */
 	FSD_NOTE_REPLY,	   /* a: the question's number; b, c: what it says */

@@ -1,8 +1,7 @@
 /* In the good case this node leads, or nobody has a file open here, and the task is idle. Listening is left on for a while
  * then, unread: to switch it on and off takes the kernel some ms, and a lead that was here may come again soon.
  *
- * All attempts of a node are one wish, which lasts until it leads or nobody tries any more. The first two are told to the
- * leader at once, what follows every now and then: each says that somebody still waits, and for how long yet.
+ * All attempts of a node are one wish, which lasts until the node leads or no program tries any more.
  */
 #include "daemon/wish.h"
 
@@ -27,6 +26,7 @@
 #define DEAF_MS 60000	  /* until it is tried again whether the kernel tells */
 #define FORGET_MS 2000	  /* who tries again later begins anew */
 #define PAUSE_MIN_MS 100u /* the longest of SQLite's busy handler */
+#define LATER_MS 250u	  /* the most by which a program's next sleep exceeds its last */
 #define WAITS_MS 1250u	  /* for who waits in the lock */
 #define LATE_MS 50u
 #define RESEND_MS 10u
@@ -35,9 +35,34 @@
 #define SETTLE_NS 200000
 #define SETTLE_LONG_NS 2000000
 
+#define ANSWER_LEADER_ONLY 6 /* on the wire: `a` of FSD_NOTE_ANSWER */
+
+/* Why no program may write on this node. */
+enum obstacle {
+	NONE,
+	CANNOT_SERVE,
+	NO_LEADER,
+	/* These last, so a request does not wait for their end. */
+	DRAINED,
+	UNMOUNTED,
+	NO_VOTE,
+	LEADER_ONLY,
+};
+
+static const char *const obstacle_texts[] = {
+	[NONE] = "no answer yet",
+	[CANNOT_SERVE] = "this node's files are behind, or its disk is full",
+	[NO_LEADER] = "there is no leader: 'dqlitefs status' shows why",
+	[DRAINED] = "this node is drained",
+	[UNMOUNTED] = "this node is unmounted",
+	[NO_VOTE] = "this node is a standby, and cannot become the leader (--role=standby)",
+	[LEADER_ONLY] = "the leader was mounted without --follow-writer=on, or with off",
+};
+
 struct fsd_wish {
 	struct fsd *fs;
 	struct fsd_task task;
+	bool leads; /* raftlog's thread only */
 
 	/* the task's own */
 	struct fsd_locktrace *trace;
@@ -49,15 +74,13 @@ struct fsd_wish {
 
 	pthread_mutex_t lock; /* nothing is called while it is held */
 	bool stop GUARDED_BY(lock);
-	/* The wish: since when, 0: there is none; the last attempt, how many so far, and the next comes within ... */
+	/* The wish: since when, 0: there is none; the last attempt; and the time within which the next comes. */
 	uint64_t since_ms GUARDED_BY(lock), last_ms GUARDED_BY(lock);
-	unsigned tried GUARDED_BY(lock), pause_ms GUARDED_BY(lock);
-	bool waits GUARDED_BY(lock); /* for the lock: he does not try again */
-	/* As it was sent last. */
-	uint64_t sent_ms GUARDED_BY(lock), sent_to GUARDED_BY(lock);
-	unsigned sent_tried GUARDED_BY(lock);
-	struct fsd_wish_state state GUARDED_BY(lock); /* without waits_ms and waits_for */
-	enum fsd_answer answer GUARDED_BY(lock);
+	unsigned pause_ms GUARDED_BY(lock);
+	enum obstacle obstacle GUARDED_BY(lock);
+	uint64_t sent_ms GUARDED_BY(lock);     /* of the last FSD_NOTE_WISH */
+	uint64_t sole_writer GUARDED_BY(lock); /* the leader that has answered that; or 0 */
+	bool is_deaf GUARDED_BY(lock);
 };
 
 struct fsd_wish *fsd_wish_new(struct fsd *fs)
@@ -94,42 +117,34 @@ void fsd_wish_wake(struct fsd_wish *w)
 }
 
 /* `waits`: somebody does not try again, but waits for the lock. */
-static void add(struct fsd_wish *w, unsigned count, bool waits) REQUIRES(w->lock)
+static void add(struct fsd_wish *w, bool waits) REQUIRES(w->lock)
 {
 	const uint64_t now = rlog_clock_ms(), gap = now - w->last_ms;
 
 	if (!w->since_ms || gap > FORGET_MS) {
 		w->since_ms = now;
-		w->tried = 0;
 		w->pause_ms = PAUSE_MIN_MS;
-		w->sent_to = 0;
-		w->state.asked++;
-		w->answer = FSD_ANSWER_NONE;
+		w->obstacle = NONE;
+		w->sole_writer = 0;
 	} else {
-		w->pause_ms = (unsigned)(gap + (gap < 4 * FSD_LATER_MS ? gap / 4 : FSD_LATER_MS));
-		if (w->pause_ms < PAUSE_MIN_MS)
-			w->pause_ms = PAUSE_MIN_MS;
+		w->pause_ms = (unsigned)MAX(gap + MIN(gap / 4, LATER_MS), PAUSE_MIN_MS);
 	}
-	w->waits = waits;
 	if (waits)
 		w->pause_ms = WAITS_MS;
 	w->last_ms = now;
-	w->tried += count + waits;
 }
 
 bool fsd_wish_add(struct fsd *fs)
 {
 	struct fsd_wish *w = fs->daemon->wish;
-	enum fsd_answer answer;
+	bool may_end;
 
 	pthread_mutex_lock(&w->lock);
-	add(w, 1, false);
-	answer = w->answer;
+	add(w, false);
+	may_end = w->obstacle < DRAINED;
 	wake(w);
 	pthread_mutex_unlock(&w->lock);
-	/* (One that cannot serve may soon: it has just joined, or its files lag. And a lead is not pinned for long.) */
-	return answer != FSD_ANSWER_OFF && answer != FSD_ANSWER_DRAINED &&
-	       answer != FSD_ANSWER_UNMOUNTED && answer != FSD_ANSWER_NO_VOTE;
+	return may_end;
 }
 
 static bool lasts(const struct fsd_wish *w, uint64_t now) REQUIRES(w->lock)
@@ -137,60 +152,34 @@ static bool lasts(const struct fsd_wish *w, uint64_t now) REQUIRES(w->lock)
 	return w->since_ms && now < w->last_ms + w->pause_ms + LATE_MS;
 }
 
-uint64_t fsd_wish_viewed(struct fsd_wish *w, const struct rlog_view *view)
+void fsd_wish_viewed(struct fsd_wish *w, const struct rlog_view *view)
 {
-	const uint64_t now = rlog_clock_ms();
-	uint64_t expects = 0;
-
+	w->leads = view->role == RLOG_LEADER && view->ready;
 	pthread_mutex_lock(&w->lock);
-	if (view->role == RLOG_LEADER && view->ready && w->since_ms) {
-		if (lasts(w, now))
-			expects = w->last_ms + w->pause_ms + LATE_MS;
-		w->state.got++;
-		w->state.last_ms = (unsigned)(now - w->since_ms);
+	if (w->leads)
 		w->since_ms = 0;
-	}
 	wake(w);
 	pthread_mutex_unlock(&w->lock);
-	return expects;
 }
 
-void fsd_wish_answered(struct fsd_wish *w, enum fsd_answer answer)
+void fsd_wish_told(struct fsd_wish *w, uint64_t from, const struct fsd_note *note)
 {
+	const struct fsd_note answer = {.kind = FSD_NOTE_ANSWER, .a = ANSWER_LEADER_ONLY};
+
+	if (note->kind == FSD_NOTE_WISH && !w->fs->follow_writer && w->leads)
+		fsd_note_post(wrep_log(w->fs->wrep), from, &answer, "");
+	if (note->kind != answer.kind || note->a != answer.a)
+		return;
 	pthread_mutex_lock(&w->lock);
-	w->answer = answer;
+	w->sole_writer = from;
+	wake(w);
 	pthread_mutex_unlock(&w->lock);
 }
 
-/* ---- asking ------------------------------------------------------------------------------------- */
+/* ---- why a writer waits ------------------------------------------------------------------------- */
 
-/* Is the leader to be told (again)? Then it is as good as done. */
-static bool begin_to_send(struct fsd_wish *w, uint64_t leader, struct fsd_note *note)
-	REQUIRES(w->lock)
-{
-	const uint64_t now = rlog_clock_ms();
-
-	if (!lasts(w, now) ||
-	    (leader == w->sent_to &&
-	     (w->tried == w->sent_tried || (w->sent_tried >= 2 && now - w->sent_ms < RESEND_MS))))
-		return false;
-	if (leader != w->sent_to || w->answer == FSD_ANSWER_NO_LEADER)
-		w->answer = FSD_ANSWER_NONE; /* it was another one's, or nobody's */
-	w->sent_to = leader;
-	w->sent_ms = now;
-	w->sent_tried = w->tried;
-	*note = (struct fsd_note){
-		.kind = FSD_NOTE_WISH,
-		.a = (uint32_t)(now - w->since_ms),
-		.b = (uint32_t)(w->last_ms + w->pause_ms > now ? w->last_ms + w->pause_ms - now
-							       : 0),
-		.c = w->waits ? FSD_WAITS : w->tried,
-	};
-	return true;
-}
-
-/* Why this node could not lead, so that there is no use in asking; FSD_ANSWER_NONE: it could. */
-static enum fsd_answer judge_self(const struct fsd *fs, const struct rlog_status *status)
+/* The obstacle of a follower, as far as it knows by itself. */
+static enum obstacle judge_self(const struct fsd *fs, const struct rlog_status *status)
 {
 	unsigned voters = 0;
 	bool votes = false;
@@ -204,38 +193,37 @@ static enum fsd_answer judge_self(const struct fsd *fs, const struct rlog_status
 	/* Or it will soon. */
 	votes |= !fs->daemon->stands_by &&
 		 (!status->voters_wanted || voters < status->voters_wanted);
-	return !status->view.leader_id ? FSD_ANSWER_NO_LEADER
-	       : fs->daemon->unmounted ? FSD_ANSWER_UNMOUNTED
-	       : fs->daemon->drained   ? FSD_ANSWER_DRAINED
-	       : !votes		       ? FSD_ANSWER_NO_VOTE
-	       : status->behind /* nobody could write here yet */
-		       ? FSD_ANSWER_CANNOT_SERVE
-		       : FSD_ANSWER_NONE;
+	return !status->view.leader_id ? NO_LEADER
+	       : fs->daemon->unmounted ? UNMOUNTED
+	       : fs->daemon->drained   ? DRAINED
+	       : !votes		       ? NO_VOTE
+	       : status->behind	       ? CANNOT_SERVE
+				       : NONE;
 }
 
-static void ask(struct fsd_wish *w)
+/* Updates the obstacle. A follower without delegations asks its leader whether that lets any other node write. */
+static void find_obstacle(struct fsd_wish *w)
 {
+	const struct fsd_note note = {.kind = FSD_NOTE_WISH, .b = PAUSE_MIN_MS};
 	struct rlog *log = wrep_log(w->fs->wrep);
+	const uint64_t now = rlog_clock_ms();
 	struct rlog_status status;
-	enum fsd_answer why_not;
-	struct fsd_note note;
-	bool sends;
+	enum obstacle own = NONE;
+	bool asks = false;
 
 	rlog_status(log, &status);
-	if (status.view.leader_id == w->fs->daemon->identity.node)
-		return;
-	why_not = judge_self(w->fs, &status);
-	if (why_not) {
-		fsd_wish_answered(w, why_not);
-		return;
+	if (status.view.leader_id != w->fs->daemon->identity.node) {
+		own = judge_self(w->fs, &status);
+		asks = !own && !wrep_delegating(w->fs->wrep);
 	}
-	if (wrep_delegating(w->fs->wrep))
-		return;
 	pthread_mutex_lock(&w->lock);
-	sends = begin_to_send(w, status.view.leader_id, &note);
+	w->obstacle = asks && w->sole_writer == status.view.leader_id ? LEADER_ONLY : own;
+	asks &= !w->obstacle && lasts(w, now) && now >= w->sent_ms + RESEND_MS;
+	if (asks)
+		w->sent_ms = now;
 	pthread_mutex_unlock(&w->lock);
-	if (sends) /* what gets lost comes with the next attempt */
-		fsd_note_send(log, status.view.leader_id, &note);
+	if (asks) /* the next attempt repeats a lost note */
+		fsd_note_post(log, status.view.leader_id, &note, "");
 }
 
 /* ---- listening ---------------------------------------------------------------------------------- */
@@ -282,7 +270,7 @@ static bool switch_on(struct fsd_wish *w)
 	w->logged |= rv != 0;
 	wrep_is_blind(w->fs->wrep, rv);
 	pthread_mutex_lock(&w->lock);
-	w->state.is_deaf = rv;
+	w->is_deaf = rv;
 	pthread_mutex_unlock(&w->lock);
 	return !rv;
 }
@@ -313,7 +301,7 @@ static void ask_for_delegations(struct fsd_wish *w, unsigned count, bool waits)
 static void listen_once(struct fsd_wish *w, int timeout_ms)
 {
 	unsigned count;
-	bool is_flooded, waits;
+	bool waits;
 
 	fsd_locktrace_wait(w->trace, w->attempts.refused_count ? 0 : timeout_ms);
 	if (!may_be_refused(w->fs->wrep)) {
@@ -324,11 +312,7 @@ static void listen_once(struct fsd_wish *w, int timeout_ms)
 		w->is_flooded = false;
 		return;
 	}
-	pthread_mutex_lock(&w->lock);
-	is_flooded =
-		wrep_delegating(w->fs->wrep) ? w->is_flooded : w->since_ms && w->sent_tried >= 2;
-	pthread_mutex_unlock(&w->lock);
-	sleep_ns(is_flooded ? SETTLE_LONG_NS : SETTLE_NS);
+	sleep_ns(w->is_flooded ? SETTLE_LONG_NS : SETTLE_NS);
 	fsd_locktrace_read(w->trace);
 	count = fsd_attempts_take(&w->attempts, &waits);
 	w->is_flooded = count >= FLOOD_ATTEMPTS;
@@ -338,7 +322,7 @@ static void listen_once(struct fsd_wish *w, int timeout_ms)
 	ask_for_delegations(w, count, waits);
 	pthread_mutex_lock(&w->lock);
 	if (count && !wrep_may_write(w->fs->wrep))
-		add(w, count, waits);
+		add(w, waits);
 	pthread_mutex_unlock(&w->lock);
 }
 
@@ -378,7 +362,7 @@ static int run(void *arg)
 	traces = !w->stop && !fs->cluster_locks;
 	pthread_mutex_unlock(&w->lock);
 	if (fs->follow_writer)
-		ask(w);
+		find_obstacle(w);
 	if (!traces)
 		return FSD_TASK_IDLE;
 
@@ -431,8 +415,7 @@ void fsd_wish_state(struct fsd_wish *w, struct fsd_wish_state *out)
 	const uint64_t now = rlog_clock_ms();
 
 	pthread_mutex_lock(&w->lock);
-	*out = w->state;
-	out->waits_for = fsd_answer_words(w->answer);
+	*out = (struct fsd_wish_state){.is_deaf = w->is_deaf, .waits_for = obstacle_texts[w->obstacle]};
 	if (lasts(w, now))
 		out->waits_ms = (unsigned)(now - w->since_ms) + 1;
 	pthread_mutex_unlock(&w->lock);

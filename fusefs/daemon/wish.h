@@ -1,4 +1,4 @@
-/* Programs here want to write while another node leads: this node hears of it, and asks for the lead.
+/* Programs here want to write, and may not. This node asks for their delegations, or finds out why it gets none.
  *
  * The locks by which SQLite keeps them out are the kernel's, and no request tells of them. So as long as applications have
  * files open on a node that may not write, refused attempts are listened to (mount/locktrace.h). That is the daemon's only
@@ -7,7 +7,6 @@
 #ifndef FUSEFS_WISH_H
 #define FUSEFS_WISH_H
 
-#include "daemon/leadership/leadership.h"
 #include "daemon/notes.h"
 #include "monitor/monitor.h"
 
@@ -23,15 +22,14 @@ void fsd_wish_stop(struct fsd_wish *w);
 /* Whether writers can be refused here, or files are open, may have changed. [any thread, under any lock of walrepl] */
 void fsd_wish_wake(struct fsd_wish *w);
 
-/* Somebody here wants to change what only the leader can, of whom no lock tells (requests.h). To be called again as long as
- * he waits. False: the leader will not hand over soon, or this node could not serve. [any thread] */
+/* A request waits for this node to be allowed to write (requests.h). Call it again while the request waits. False: that will
+ * not happen soon. [any thread] */
 bool fsd_wish_add(struct fsd *fs);
 
-/* This node's place has changed. If it leads, and asked for that: until when the program that it asked for is expected to
- * try again; else 0. [raftlog's thread] */
-uint64_t fsd_wish_viewed(struct fsd_wish *w, const struct rlog_view *view);
-/* The leader has answered. [raftlog's thread] */
-void fsd_wish_answered(struct fsd_wish *w, enum fsd_answer answer);
+/* Notes a change of Raft's view. [raftlog's thread] */
+void fsd_wish_viewed(struct fsd_wish *w, const struct rlog_view *view);
+/* Takes an FSD_NOTE_WISH or FSD_NOTE_ANSWER of node `from`. [raftlog's thread] */
+void fsd_wish_told(struct fsd_wish *w, uint64_t from, const struct fsd_note *note);
 
 void fsd_wish_state(struct fsd_wish *w, struct fsd_wish_state *out); /* [any thread] */
 

@@ -156,13 +156,11 @@ static void write_delays(FILE *out, const char *name, const struct rlog_delays *
 /* Writes the metrics of leadership that follows the writer. */
 static void write_follow(FILE *out, const struct fsd_readings *r)
 {
-	count(out, "lead_asked_total", r->wish.asked,
-	      "Leadership requests by this node for an application that wants to write.");
-	count(out, "lead_got_total", r->wish.got, "Successful leadership requests.");
+	count(out, "lead_asked_total", 0, "Always 0: no node requests leadership.");
+	count(out, "lead_got_total", 0, "Always 0: no node requests leadership.");
 	count(out, "lead_given_total", r->follow.given,
-	      "Handovers of leadership to a requesting node.");
-	duration(out, "lead_got_after", r->wish.last_ms,
-		 "How long the last successful leadership request took.");
+	      "Handovers of leadership to the node that commits most.");
+	duration(out, "lead_got_after", 0, "Always 0: no node requests leadership.");
 	duration(out, "lead_waits",
 		 r->wish.waits_ms > r->delegations.waits_ms ? r->wish.waits_ms
 							    : r->delegations.waits_ms,

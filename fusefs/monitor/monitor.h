@@ -39,8 +39,8 @@ bool fsd_monitor_init(struct fsd_monitor *m);
 void fsd_monitor_start(struct fsd_monitor *m, struct rlog_tls *tls, int state_fd);
 void fsd_monitor_stop(struct fsd_monitor *m);
 
-/* Notes a change of the node's view of the cluster. `asked`: it has become the leader at its own request. [raftlog's thread] */
-void fsd_monitor_viewed(struct fsd_monitor *m, const struct rlog_view *view, bool asked);
+/* Notes a change of the node's view of the cluster. [raftlog's thread] */
+void fsd_monitor_viewed(struct fsd_monitor *m, const struct rlog_view *view);
 /* Notes that the node is about to hand leadership over. `why` is a constant for the event, or NULL if that has failed. */
 void fsd_monitor_gives(struct fsd_monitor *m, const char *why);
 /* Fills `out`, and returns whether there is any trouble. Waits for no lock that a request can hold. */

@@ -30,25 +30,18 @@ struct fsd_space {
 	bool is_low;
 };
 
-/* This node's requests for leadership, as daemon/wish.c counts them. */
+/* The writers that this node keeps waiting: daemon/wish.h. */
 struct fsd_wish_state {
-	bool is_deaf; /* the kernel does not report file locks */
-	uint64_t asked, got;
-	unsigned last_ms;      /* from the first refused attempt until the node could write */
+	bool is_deaf;	       /* the kernel does not report file locks */
 	unsigned waits_ms;     /* how long a writer has waited; 0: none waits */
 	const char *waits_for; /* why, if one waits */
 };
 
-/* This node's handovers to a node that asks or commits most, as daemon/follow.c counts them. */
+/* This node's handovers to the node that commits most, as daemon/follow.c counts them. */
 struct fsd_follow_state {
 	uint64_t given, last_node;
 	unsigned last_ms;   /* how long writes paused */
 	unsigned pinned_ms; /* the remaining time */
-	unsigned asker_count;
-	struct {
-		uint64_t node, waits_ms;
-		const char *answer;
-	} askers[RLOG_MEMBERS_MAX];
 };
 
 /* What the cluster expects to run, and what does. expected.c judges it. */

@@ -209,32 +209,18 @@ static json_t *processes_json(const pid_t *pids, size_t count)
 	return list;
 }
 
-static json_t *askers_json(const struct fsd_follow_state *s)
-{
-	json_t *list = json_array();
-
-	for (unsigned i = 0; i < s->asker_count; i++)
-		json_array_append_new(list,
-				      json_pack("{s:o, s:o, s:s}", "node",
-						fsd_hex_json(8, s->askers[i].node), "waits_ms",
-						fsd_number_json(s->askers[i].waits_ms), "answer",
-						s->askers[i].answer));
-	return list;
-}
-
+/* No node requests leadership, but scripts may read the keys of such requests. */
 static json_t *follow_json(const struct fsd *fs, const struct fsd_readings *r)
 {
-	return json_pack("{s:b, s:b, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "on",
+	return json_pack("{s:b, s:b, s:b, s:i, s:i, s:i, s:o, s:o, s:o, s:o, s:o, s:o, s:[]}", "on",
 			 (int)fs->follow_writer, "drained", (int)r->is_drained, "deaf",
-			 (int)r->wish.is_deaf, "asked", fsd_number_json(r->wish.asked), "got",
-			 fsd_number_json(r->wish.got), "got_after_ms",
-			 fsd_number_json(r->wish.last_ms), "waits_ms",
+			 (int)r->wish.is_deaf, "asked", 0, "got", 0, "got_after_ms", 0, "waits_ms",
 			 fsd_number_json(r->wish.waits_ms), "waits_for",
 			 r->wish.waits_ms ? json_string(r->wish.waits_for) : json_null(), "given",
 			 fsd_number_json(r->follow.given), "given_to",
 			 r->follow.last_node ? fsd_hex_json(8, r->follow.last_node) : json_null(),
 			 "given_within_ms", fsd_number_json(r->follow.last_ms), "pinned_ms",
-			 fsd_number_json(r->follow.pinned_ms), "askers", askers_json(&r->follow));
+			 fsd_number_json(r->follow.pinned_ms), "askers");
 }
 
 static json_t *tls_json(const struct fsd_readings *r)

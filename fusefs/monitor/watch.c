@@ -1,7 +1,7 @@
 /* Looks at the node every second, and tells what has changed (events.h): who leads, the members, the databases, the disk,
  * damage, the certificate. It also stops a node from serving once that was removed from the cluster.
  *
- * A change of leader is told at once. Where leadership follows writers many times a minute, one event stands for several.
+ * A change of leader is told at once. Where leadership moves many times a minute, one event stands for several.
  */
 #include <inttypes.h>
 #include <pthread.h>
@@ -181,10 +181,10 @@ static void listing_look(struct listing *l)
 struct lead {
 	uint64_t leader, term; /* this node counts as the leader once it may write */
 	uint64_t since_ms;
-	uint64_t last;	     /* the latest leader, also while there is none */
-	unsigned moves;	     /* changes of leader since the last event */
-	const char *given;   /* why this node hands over; NULL: it does not */
-	bool asked, forsook; /* this node asked to lead; it stepped down without a majority */
+	uint64_t last;	   /* the latest leader, also while there is none */
+	unsigned moves;	   /* changes of leader since the last event */
+	const char *given; /* why this node hands over; NULL: it does not */
+	bool forsook;	   /* this node stepped down without a majority */
 };
 
 struct member {
@@ -248,7 +248,7 @@ uint64_t fsd_monitor_longest_wait_ms(const struct fsd_monitor *m)
 
 /* ---- who leads ----------------------------------------------------------------------------------- */
 
-void fsd_monitor_viewed(struct fsd_monitor *m, const struct rlog_view *view, bool asked)
+void fsd_monitor_viewed(struct fsd_monitor *m, const struct rlog_view *view)
 {
 	struct fsd_watch *w = m->watch;
 	const uint64_t self = m->identity->node;
@@ -261,7 +261,6 @@ void fsd_monitor_viewed(struct fsd_monitor *m, const struct rlog_view *view, boo
 			w->lead.forsook = !leader && view->term == w->lead.term;
 		if (leads)
 			w->lead.given = NULL;
-		w->lead.asked = asked;
 		w->lead.leader = leader;
 		w->lead.since_ms = rlog_clock_ms();
 		w->lead.moves += leader && leader != w->lead.last;
@@ -303,12 +302,7 @@ static void tell_won(struct fsd_watch *w, const struct lead *lead, const char *o
 	const struct fsd_event event = {.kind = "lead-won", .node = w->m->identity->node};
 	const struct rlog_member *former = find(&w->status, w->leader);
 
-	if (lead->asked)
-		fsd_events_add(w->m->events, &event,
-			       "this node is the leader in term %" PRIu64
-			       ": an application on this node wants to write%s",
-			       lead->term, others);
-	else if (!w->leader && lead->term == w->term)
+	if (!w->leader && lead->term == w->term)
 		fsd_events_add(w->m->events, &event,
 			       "this node is the leader again: a majority answers%s", others);
 	else if (former && former->id != w->m->identity->node)

@@ -66,7 +66,7 @@ void fsd_locktrace_wake(struct fsd_locktrace *t);
 #define FSD_ATTEMPTS_MAX 64 /* of others nothing is known: they try again */
 
 /* A thread's last checkpoint. Calls of different CPUs are told in any order, so only their times say whether
- * it has ended: one that seemed to go on for ever would keep leadership from that program. */
+ * it has ended: one that seemed to go on for ever would keep the delegation from that program. */
 struct fsd_checkpoint {
 	pid_t tid;
 	uint64_t begun_ns, ended_ns;

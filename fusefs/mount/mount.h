@@ -40,7 +40,7 @@ struct fsd {
 	unsigned name_cache_ms;
 	unsigned commit_timeout_ms;
 	unsigned names_timeout_ms; /* without progress, names are told as of before */
-	bool follow_writer;	   /* the lead goes where somebody wants to write */
+	bool follow_writer;	   /* programs may write while another node leads */
 	int status_fd;		   /* listening: status_socket.h; or -1 */
 	struct wrep *wrep;
 

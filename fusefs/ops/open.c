@@ -185,7 +185,7 @@ void fsd_op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 	fsd_fresh_open(req, fi->flags & O_TRUNC ? &cuts : &opens, &args);
 }
 
-/* A database's open waits no longer than that for the lead: what it gets then has SQLite's busy timeout wait. */
+/* A database's open waits no longer than that for the right to write: what it gets then has SQLite's busy timeout wait. */
 #define CREATE_WAITS_MS 1000
 
 /* `kept` is the path from here on. */

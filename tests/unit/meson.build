@@ -44,7 +44,6 @@ unit_tests = {
   'test_fusefs_task': [fusefs_inside, threads],
   'test_commands_start_period': [commands],
   'test_commands_unit_state': [commands],
-  'test_fusefs_tenure': [fusefs_inside],
   'test_fusefs_text': [fusefs_inside],
   'test_fusefs_timestamp': [fusefs_inside],
   'test_commands_yaml': [commands],

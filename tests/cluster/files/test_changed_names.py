@@ -2,25 +2,25 @@
 
 import pytest
 
-from children import finish, python, shell, start
+from children import finish, shell, start
 from fetching import Fetches, flood, outgrow
 from freshness import fresh_nodes, reads
-from harness import PROGRAM, Cluster, Network, Workspace, read_proc, run, sql, until
+from harness import Cluster, Network, Workspace, read_proc, sql, until
 from same_files import wait_everywhere, wait_prints
 
 
 @pytest.fixture(scope="module")
-def following():
-    """Three nodes whose leadership follows the writer. No request gives up within a test's time limit."""
+def cluster():
+    """Three nodes. No request gives up within a test's time limit."""
     with Workspace() as workspace:
         options = ["--commit-timeout", "100", "--log-size", "4M"]
-        yield Cluster(workspace, options=options).start(hold=5)
+        yield Cluster(workspace, options=options).start()
 
 
 @pytest.fixture
-def pair(following):
+def pair(cluster):
     """The leader, and a follower."""
-    return following.wait_follows(), following.followers()[0]
+    return cluster.wait_follows(), cluster.followers()[0]
 
 
 def cache_database(leader, follower, name):
@@ -30,14 +30,14 @@ def cache_database(leader, follower, name):
 
 
 @pytest.mark.parametrize("name, content", [("became-a-file", "first"), ("emptied.db", "")])
-def test_previous_name_of_what_was_a_database_is_free_after_a_rename(following, pair, name, content):
+def test_previous_name_of_what_was_a_database_is_free_after_a_rename(cluster, pair, name, content):
     leader, follower = pair
     cache_database(leader, follower, name)
     shell(leader, f"printf '{content}' >{name}; mv {name} saved-{name}")
     wait_prints(follower, f"test ! -e {name}", "")
     shell(follower, f"printf second >{name}")
-    wait_everywhere(following, name, "second")
-    wait_everywhere(following, f"saved-{name}", content)
+    wait_everywhere(cluster, name, "second")
+    wait_everywhere(cluster, f"saved-{name}", content)
 
 
 def test_database_replaced_by_a_directory_is_entered(pair):
@@ -47,14 +47,14 @@ def test_database_replaced_by_a_directory_is_entered(pair):
     wait_prints(follower, "cat grown/file", "inside")
 
 
-def test_directory_replaced_by_a_file_is_written(following, pair):
+def test_directory_replaced_by_a_file_is_written(cluster, pair):
     leader, follower = pair
     shell(leader, "mkdir shrunk")
     wait_prints(follower, "test -d shrunk", "")
     shell(leader, "mv shrunk gone; rmdir gone; printf first >shrunk; printf x >shrunk-done")
     wait_prints(follower, "cat shrunk-done", "x")
     wait_prints(follower, "printf second >shrunk", "")
-    wait_everywhere(following, "shrunk", "second")
+    wait_everywhere(cluster, "shrunk", "second")
 
 
 def test_directories_that_swap_their_names_are_told_apart(pair):
@@ -67,7 +67,7 @@ def test_directories_that_swap_their_names_are_told_apart(pair):
     wait_prints(follower, "cat site/live/v site/next/v", "21")
 
 
-def test_names_changed_before_a_snapshot_transfer_are_told_apart(following, pair):
+def test_names_changed_before_a_snapshot_transfer_are_told_apart(cluster, pair):
     leader, follower = pair
     shell(leader, "mkdir blue green; printf 1 >blue/v; printf 2 >green/v")
     cache_database(leader, follower, "store")
@@ -80,46 +80,7 @@ def test_names_changed_before_a_snapshot_transfer_are_told_apart(following, pair
     follower.resume()
     fetches.wait()
     wait_prints(follower, "cat blue/v green/v store/v", "213")
-    following.wait_caught_up()
-
-
-def start_waiting(leader, node, script):
-    """A child on `node` whose request waits for leadership, which stays with `leader` until it is transferred."""
-    assert run([PROGRAM, "transfer", leader.mnt, "--to", node.address]).code == 0
-    until(f"{node} leads", lambda: node.status()["role"] == "leader")
-    assert run([PROGRAM, "transfer", node.mnt, "--to", leader.address, "--keep", "100"]).code == 0
-    until(f"{leader} leads", lambda: leader.status()["role"] == "leader")
-    child = start(node, script)
-    until("the request waits", lambda: node.status()["follow_writer"]["waits_ms"])
-    return child
-
-
-def hand_over(leader, node):
-    assert run([PROGRAM, "transfer", leader.mnt, "--to", node.address, "--keep", "0"]).code == 0
-
-
-@pytest.mark.parametrize(
-    "name, write, move, moved",
-    [
-        ("open/log", "open('open/log', 'w').write('new')", "mv open/log open/log.1", "open/log.1"),
-        ("cut/log", "import os; os.truncate('cut/log', 0)", "mv cut/log cut/log.1", "cut/log.1"),
-        ("dir/log", "open('dir/log', 'w').write('new')", "mv dir dir.1", "dir.1/log"),
-    ],
-    ids=["open", "truncate", "directory"],
-)
-def test_write_that_waited_for_leadership_spares_the_renamed_file(following, pair, name, write, move, moved):
-    leader, follower = pair
-    shell(leader, f"mkdir $(dirname {name}); printf old >{name}")
-    wait_everywhere(following, name, "old")
-    child = start_waiting(leader, follower, f"try:\n  {write}\nexcept FileNotFoundError:\n  print('gone')")
-    shell(leader, move)
-    hand_over(leader, follower)
-    if name == "open/log":
-        assert finish(child) == ""
-        wait_everywhere(following, name, "new")
-    else:
-        assert finish(child) == "gone"
-    wait_everywhere(following, moved, "old")
+    cluster.wait_caught_up()
 
 
 def test_write_that_waited_on_a_stale_node_spares_the_renamed_file(workspace):
@@ -127,32 +88,20 @@ def test_write_that_waited_on_a_stale_node_spares_the_renamed_file(workspace):
     options = ["--commit-timeout", "100", "--election-timeout", "1000"]
     cluster = Cluster(workspace, hosts=network.hosts, prefixes=network.prefixes(), options=options).start()
     here, there, _ = fresh_nodes(cluster)
-    shell(here, "mkdir dir; for name in open cut dir/log; do printf old >$name; done")
-    for name in ("open", "cut", "dir/log"):
+    shell(here, "mkdir dir a b; for name in open cut dir/log a/job b/job; do printf old >$name; done")
+    for name in ("open", "cut", "dir/log", "a/job", "b/job"):
         wait_everywhere(cluster, name, "old")
     network.cut(cluster.nodes.index(there))
     until(f"{there} is stale", lambda: not reads(there)["fresh"])
-    shell(here, "mv open open.1; mv cut cut.1; mv dir dir.1")
+    shell(here, "mv open open.1; mv cut cut.1; mv dir dir.1; mv a/job a/taken; mv b/job b/taken")
 
     calls = ["open('open', 'w').write('new')", "os.truncate('cut', 0)", "open('dir/log', 'w').write('new')"]
+    calls += ["os.rename('a/job', 'a/mine')", "os.unlink('b/job')"]
     children = [start(there, f"import os\ntry:\n  {c}\nexcept FileNotFoundError:\n  print('gone')") for c in calls]
     until("a call waits for the right to write", lambda: there.status()["follow_writer"]["waits_ms"])
     for child in children:
         until("the call waits", lambda: read_proc(child.pid, "wchan") == b"request_wait_answer")
     network.heal(cluster.nodes.index(there))
-    assert [finish(child) for child in children] == ["", "gone", "gone"]
+    assert [finish(child) for child in children] == ["", "gone", "gone", "gone", "gone"]
     for name, content in {"open": "new", "open.1": "old", "cut.1": "old", "dir.1/log": "old"}.items():
         wait_everywhere(cluster, name, content)
-
-
-@pytest.mark.parametrize("call", ["rename('{0}/job', '{0}/mine')", "unlink('{0}/job')"], ids=["rename", "unlink"])
-def test_loser_of_a_race_for_a_name_hears_at_once(following, pair, call):
-    leader, follower = pair
-    queue = f"queue-{call[:6]}"
-    shell(leader, f"mkdir {queue}; printf job >{queue}/job")
-    wait_everywhere(following, f"{queue}/job", "job")
-    script = f"import os\ntry:\n  os.{call.format(queue)}\nexcept FileNotFoundError:\n  print('lost')"
-    child = start_waiting(leader, follower, script)
-    python(leader, f"import os; os.rename('{queue}/job', '{queue}/taken')")
-    hand_over(leader, follower)
-    assert finish(child) == "lost"  # long before the commit timeout

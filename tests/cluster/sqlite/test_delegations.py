@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from conditions import check_notice, provokes
 from counters import (
     INCREMENT,
     MODES,
@@ -38,6 +39,7 @@ from harness import (
     sql,
     until,
 )
+from members import wipe
 
 LOCKED = "SQLITE_BUSY"
 
@@ -273,12 +275,26 @@ def test_writers_on_all_nodes_lose_no_update_under_faults(cluster):
     check_counters(cluster, [(db, node, acknowledged(process)) for db, node, process in counters])
 
 
+def test_emptied_node_joins_while_two_others_write_in_turns(cluster, db):
+    make(cluster, db)
+    node = cluster.followers()[0]
+    node.stop()
+    wipe(node)
+    writers = {one: counting(one, db) for one in cluster.nodes if one is not node}
+    node.start(join=cluster.wait_leader().address)
+    assert all(writer.poll() is None for writer in writers.values()), "they wrote until then"
+    until("each has written", lambda: stop_counting(list(writers.values())))
+    cluster.wait_voters()
+    check_counters(cluster, [(db, one, acknowledged(writer)) for one, writer in writers.items()])
+
+
 def restart(cluster, node):
     node.stop()
     node.start()
     cluster.wait_voters()
 
 
+@provokes("no-lock-tracing")
 def test_node_without_lock_tracing_writes_when_it_is_alone_or_leads(cluster, db):
     make(cluster, db)
     blind, other = cluster.followers()
@@ -291,6 +307,9 @@ def test_node_without_lock_tracing_writes_when_it_is_alone_or_leads(cluster, db)
     with alone(other, db) as first, Connection(blind, db) as second:
         first.execute(INCREMENT)
         assert is_refused(second)
+        until("a line says what to allow", lambda: "allow perf_event_open()" in blind.log_text())
+        assert blind.status()["follow_writer"]["deaf"]
+        check_notice(blind, "no-lock-tracing")
         cluster.have_lead(blind)
         until("the leader takes the database", lambda: not is_refused(second))
     blind.prefix = usual
@@ -312,6 +331,8 @@ def test_leader_that_does_not_follow_writers_is_the_only_writer(cluster, db):
         until("the other node stops delegating", lambda: not other.status()["delegations"]["on"])
         until("the leader writes", lambda: not is_refused(second))
         assert is_refused(first)
+        until("it says why", lambda: is_refused(first) and "the leader was mounted without" in other.text_status())
+        assert "Read-only" in run(["mkdir", other.path(f"{db}.d")]).err
         cluster.have_lead(other)
         until("the new leader writes", lambda: not is_refused(first))
     jealous.options = usual
