@@ -4,7 +4,6 @@
 #include "base/space.h"
 #include "base/version.h"
 #include "conditions/predicates.h"
-#include "format.h"
 
 #define WRITER_WAITS_MS 10000
 
@@ -113,9 +112,7 @@ void fsd_find_disk_low(struct fsd_inquiry *q)
 void fsd_find_reads_stale(struct fsd_inquiry *q)
 {
 	const json_t *s = q->status;
-	const bool is_chosen = fsd_says_at(s, "reads.mode", "eventual") ||
-			       (fsd_number_at(s, "format.needed") < RLOG_FORMAT_DELEGATIONS &&
-				!fsd_says_at(s, "reads.mode", "strict"));
+	const bool is_chosen = fsd_says_at(s, "reads.mode", "eventual");
 
 	if (json_is_false(fsd_at(s, "reads.fresh")) && !is_chosen && !fsd_entry_about(q->found, s))
 		fsd_found(q, NULL, "stale: %s", fsd_text_at(s, "reads.stale_because"));

@@ -45,16 +45,6 @@ void fsd_top_follow(const struct fsd *fs, struct wrep *w)
 			strerror(errno));
 }
 
-static int change_here(struct fsd *fs, const struct wrep_attr *attr, uid_t uid, gid_t gid)
-{
-	if (((attr->valid & WREP_ATTR_MODE) && fchmod(fs->top_fd, attr->mode)) ||
-	    ((attr->valid & (WREP_ATTR_UID | WREP_ATTR_GID)) && fchown(fs->top_fd, uid, gid)))
-		return -errno;
-	if ((attr->valid & WREP_ATTR_MODE) && (attr->mode & S_ISVTX))
-		wrep_watches_recall(fs->wrep);
-	return 0;
-}
-
 static bool knows_leader(struct fsd *fs)
 {
 	struct rlog_status status;
@@ -64,7 +54,7 @@ static bool knows_leader(struct fsd *fs)
 }
 
 /* Must this node refuse a new owner? A package's script on a standby would take the directory from the leader's
- * application. Other clusters keep the behavior of release 0.5.0, whose setup writes no "options". */
+ * application. Only `setup` writes the setting "options". */
 static bool is_standby_of_setup(struct fsd *fs)
 {
 	char value[WREP_SETTING_SIZE];
@@ -87,8 +77,6 @@ int fsd_top_change(struct fsd *fs, struct wrep_attr *attr, struct wrep_op *op)
 		return -errno;
 	uid = attr->valid & WREP_ATTR_UID ? attr->uid : st.st_uid;
 	gid = attr->valid & WREP_ATTR_GID ? attr->gid : st.st_gid;
-	if (!wrep_has_settings(fs->wrep))
-		return change_here(fs, attr, uid, gid);
 	/* A boot script that repeats its chown must not fail on the first node that is back. */
 	is_same = uid == st.st_uid && gid == st.st_gid &&
 		  (!(attr->valid & WREP_ATTR_MODE) || attr->mode == (st.st_mode & 07777));

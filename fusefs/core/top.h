@@ -12,8 +12,8 @@
 #define FSD_TOP_MODE "top.mode"	  /* four octal digits */
 
 /* Begins to change the owner or the mode, and removes that part from `attr->valid`. Call it until it returns 0, which means that
- * neither is left. Returns WREP_PENDING, and `op` ends as with wrep_setting_set(); or -errno. Below the format level of settings
- * it changes only this node. [after fsd_enter()] */
+ * neither is left. Returns WREP_PENDING, and `op` ends as with wrep_setting_set(); or -errno.
+ * [after fsd_enter()] */
 int fsd_top_change(struct fsd *fs, struct wrep_attr *attr, struct wrep_op *op);
 
 /* Gives the top directory `top_fd` the owner and mode that the cluster's settings name. [as wrep_host's settings_changed] */

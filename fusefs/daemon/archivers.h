@@ -4,7 +4,7 @@
  * directory identifies the archiver, which may therefore move between nodes. Its state is never committed: its daemon passes
  * each report on to the members as a note, and notes expire. monitor/archives.c keeps the details on the archiver's own node.
  *
- * Below format level 9 the cluster expects nothing. Any thread may call, unless a comment names one.
+ * Any thread may call, unless a comment names one.
  */
 #ifndef FUSEFS_DAEMON_ARCHIVERS_H
 #define FUSEFS_DAEMON_ARCHIVERS_H

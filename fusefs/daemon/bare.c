@@ -102,7 +102,7 @@ static void tell_of_files(const struct fsd *fs, const struct fsd_options *option
 			names, FSD_SHELL_WORD(fs->mountpoint), FSD_SHELL_WORD(fs->mountpoint));
 }
 
-/* Gives the mount the owner and mode of `like` on all nodes; below the format level of settings, only here. 0 or -errno. */
+/* Gives the mount the owner and mode of `like` on all nodes. 0 or -errno. */
 static int set_top(struct fsd *fs, const struct stat *like)
 {
 	char owner[sizeof("4294967295:4294967295")], mode[sizeof("7777")];
@@ -114,9 +114,7 @@ static int set_top(struct fsd *fs, const struct stat *like)
 	snprintf(owner, sizeof(owner), "%u:%u", like->st_uid, like->st_gid);
 	snprintf(mode, sizeof(mode), "%04o", like->st_mode & ALLPERMS);
 	rv = fsd_setting_set(fs, FSD_TOP_MODE, mode);
-	if (!rv)
-		rv = fsd_setting_set(fs, FSD_TOP_OWNER, owner);
-	return rv == -EOPNOTSUPP ? 0 : rv;
+	return rv ? rv : fsd_setting_set(fs, FSD_TOP_OWNER, owner);
 }
 
 static bool has_owner(const struct fsd *fs, const struct stat *like)

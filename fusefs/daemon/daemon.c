@@ -79,7 +79,6 @@ static void read_expected(struct fsd *fs, const struct rlog_status *status, stru
 	e->maintenance = fsd_maintenance_json(fs);
 	e->archivers = fsd_archivers_json(fs, status, e->is_informed);
 	e->is_application_expected = fsd_application_is_expected(fs);
-	e->can_remember = wrep_has_settings(fs->wrep);
 }
 
 struct fsd *fsd_new(void)

@@ -10,7 +10,6 @@
 #include "base/task.h"
 #include "base/values.h"
 #include "daemon/notes.h"
-#include "format.h"
 #include "guarded.h"
 #include "mount/mount.h"
 #include "scope.h"
@@ -251,7 +250,7 @@ static void ask_if_unknown(struct rlog *log, const struct rlog_member *m)
 	free(text);
 }
 
-/* Expires the member's facts: it may return with a release that never replaces them. They stay for fsd_facts_last_heard(). */
+/* Expires the member's facts, which may be wrong when it returns. They stay for fsd_facts_last_heard(). */
 static void expire(uint64_t node)
 {
 	LOCK_SCOPE(lock);
@@ -284,8 +283,7 @@ static int exchange(void *arg)
 	     m++) {
 		if (!m->connected)
 			expire(m->id);
-		if (m->is_self || !m->connected ||
-		    m->profile.format_reads < RLOG_FORMAT_DELEGATIONS)
+		if (m->is_self || !m->connected)
 			continue;
 		if (is_due)
 			send_text(log, m->id);

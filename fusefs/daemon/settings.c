@@ -42,9 +42,6 @@ int fsd_setting_set(struct fsd *fs, const char *name, const char *value)
 const char *fsd_setting_strerror(int rv)
 {
 	switch (rv) {
-	case -EOPNOTSUPP:
-		return "the cluster's format level is too low: upgrade all nodes, and end a hold "
-		       "with 'dqlitefs upgrade finalize'";
 	case -EROFS:
 		return "this node reaches no leader, so nothing has changed: see 'dqlitefs status'";
 	case -ENOSPC:

@@ -50,7 +50,7 @@ static size_t count_servers(const struct rlog_status *status)
 }
 
 /* The application's state, or NULL if there is none. A report "stopped" stands for a `run` that has ended, or
- * for a node that has not reported. It implies an application only where the cluster cannot remember one. */
+ * for a node that has not reported. It implies no application. */
 static const char *state_of(const struct fsd_expected *e, const struct rlog_status *status)
 {
 	const size_t listed = json_array_size(e->application);
@@ -61,7 +61,7 @@ static const char *state_of(const struct fsd_expected *e, const struct rlog_stat
 		return "running";
 	if (json_is_object(e->maintenance))
 		return "maintenance";
-	if (!e->is_application_expected && !(e->can_remember ? reports : listed))
+	if (!e->is_application_expected && !reports)
 		return NULL;
 	return e->is_informed || has_heard_all ? "down" : "unknown";
 }

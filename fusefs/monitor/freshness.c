@@ -8,15 +8,12 @@ const char *fsd_freshness_reason(enum wrep_staleness staleness)
 		[WREP_STALE_BY_OPTION] = "it is mounted with --reads=eventual",
 		[WREP_STALE_NO_LEADER] = "it knows no leader",
 		[WREP_STALE_CATCHING_UP] = "it is catching up",
-		[WREP_STALE_OLD_FORMAT] = "the cluster is below format level 6",
 		[WREP_STALE_NO_SPACE] = "its disk is full",
 		[WREP_STALE_LATE] = "it has not confirmed a commit in time",
 		[WREP_STALE_NO_LEASE] = "the leader has not renewed its read lease",
 		[WREP_STALE_GAVE_UP] = "a request has given up waiting for the cluster",
 		[WREP_STALE_LOCKED] = "an application's lock keeps a change out",
 		[WREP_STALE_STOPPING] = "it is stopping",
-		[WREP_STALE_NO_LEASES] =
-			"--reads=strict needs format level 7; see dqlitefs upgrade",
 	};
 
 	return reasons[staleness];

@@ -100,8 +100,7 @@ static struct answer answer_ready(const struct fsd_monitor *m)
 		return plain(MHD_HTTP_SERVICE_UNAVAILABLE,
 			     "revoked: a process uses revoked file handles or a previous mount\n");
 	wrep_reads_status(m->fs->wrep, &reads);
-	if (reads.staleness == WREP_NOT_STALE || reads.staleness == WREP_STALE_BY_OPTION ||
-	    reads.staleness == WREP_STALE_OLD_FORMAT)
+	if (reads.staleness == WREP_NOT_STALE || reads.staleness == WREP_STALE_BY_OPTION)
 		return plain(MHD_HTTP_OK, "ready\n");
 	snprintf(line, sizeof(line), "stale: %s\n", fsd_freshness_reason(reads.staleness));
 	return plain(MHD_HTTP_SERVICE_UNAVAILABLE, line);

@@ -50,7 +50,6 @@ struct fsd_expected {
 	/* From the daemon, as the status has them. */
 	json_t *application, *maintenance, *archivers;
 	bool is_application_expected;
-	bool can_remember; /* the cluster has the format level for settings */
 	/* The verdict. */
 	const char *application_state; /* NULL: there is no application */
 	bool is_down;

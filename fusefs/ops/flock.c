@@ -35,8 +35,6 @@ static int start_flock(struct fsd_pend *pend)
 static void report_scope(const struct fsd_pend *pend, struct wrep_file *file, int result)
 {
 	static struct fsd_log_limit limit;
-	static atomic_flag told = ATOMIC_FLAG_INIT;
-	struct rlog_status status;
 
 	if (result == -EROFS) {
 		fsd_log_limited(
@@ -44,14 +42,6 @@ static void report_scope(const struct fsd_pend *pend, struct wrep_file *file, in
 			"flock refused: the file is new, and this node cannot create it on the "
 			"other nodes now; create it on a node that may write name=%s",
 			wrep_file_name(file));
-	} else if (!result && pend->handle->has_flock && wrep_file_kind(file) == WREP_DB &&
-		   !wrep_flocks_span_nodes(pend->fs->wrep)) {
-		rlog_status(wrep_log(pend->fs->wrep), &status);
-		if (status.member_count > 1 && !atomic_flag_test_and_set(&told))
-			fsd_log('W',
-				"flock holds within this node only, because the cluster is below "
-				"format level 6; see dqlitefs upgrade (logged once) name=%s",
-				wrep_file_name(file));
 	} else if (!result && !(pend->flags & LOCK_UN)) {
 		if (fsd_hint_is_open(pend->fs, FSD_HINT_FLOCK) && wrep_file_is_database(file))
 			fsd_hint_give(pend->fs, FSD_HINT_FLOCK, pend->tid, wrep_file_name(file));
@@ -102,7 +92,6 @@ static bool guards_mappings(fuse_req_t req, const struct fsd_handle *handle)
 	if (!handle->has_flock || !fsd_enter_as(fs, req, false))
 		return false;
 	guards = wrep_file_kind(handle->inode->file) == WREP_DB &&
-		 wrep_flocks_span_nodes(fs->wrep) &&
 		 !wrep_flock_forfeit_if_lost(fs->wrep, &handle->wrep);
 	fsd_leave(fs);
 	return guards;

@@ -56,7 +56,6 @@ static struct source peers[SOURCES_MAX] GUARDED_BY(lock);
 static struct fsd_placement placement GUARDED_BY(lock);
 static struct fsd_placement_view last_view GUARDED_BY(lock); /* of the last decision */
 static uint64_t last_leader GUARDED_BY(lock), previous_leader GUARDED_BY(lock);
-static bool was_supervised GUARDED_BY(lock);
 
 /* ---- reports ------------------------------------------------------------------------------------ */
 
@@ -89,9 +88,6 @@ static struct source *find_or_add(struct source *all, uint64_t id) REQUIRES(lock
 /* Merges the reports of this node's supervisors. Returns whether it has one, or should have one. */
 static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 {
-	const bool remembers = wrep_has_settings(fs->wrep);
-	bool is_known = fsd_application_is_expected(fs);
-
 	*own = (struct fsd_application_report){.is_drained = fs->daemon->drained,
 					       .yielded_ago_s = UINT32_MAX};
 	pthread_mutex_lock(&lock);
@@ -118,12 +114,12 @@ static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 			own->yielded_ago_s = r->yielded_ago_s;
 		own->failures += r->failures;
 	}
-	is_known |= remembers ? own->state != FSD_APP_STOPPED : was_supervised;
 	pthread_mutex_unlock(&lock);
 	/* A leader of release 0.7.0 or older reads the drain only from this. */
 	if (own->failover == FSD_FAILOVER_ACCEPTS && own->is_drained)
 		own->failover = FSD_FAILOVER_DECLINES;
-	return is_known && !fs->daemon->identity.is_tiebreaker;
+	return (own->state != FSD_APP_STOPPED || fsd_application_is_expected(fs)) &&
+	       !fs->daemon->identity.is_tiebreaker;
 }
 
 bool fsd_application_runs_here(void)
@@ -361,8 +357,6 @@ bool fsd_application_needs_run_on(const struct fsd *fs, const struct rlog_status
 {
 	const struct fsd_application_report leader = report_of(fs, status->view.leader_id);
 
-	if (m->profile.format_reads && m->profile.format_reads < RLOG_FORMAT_NAMES)
-		return false; /* releases before 0.4.0 do not report their `run` */
 	return leader.failover && leader.state == FSD_APP_RUNNING && m->role == RLOG_VOTER &&
 	       (m->is_self || m->connected) && report_of(fs, m->id).state == FSD_APP_STOPPED;
 }
@@ -564,7 +558,6 @@ static bool store(struct fsd *fs, const struct source *new)
 		old = *slot;
 		*slot = *new;
 	}
-	was_supervised = true;
 	pthread_mutex_unlock(&lock);
 	if (old.until_ms && new->report.failures > old.report.failures)
 		fsd_events_add(fs->daemon->events, &(struct fsd_event){.kind = "application-fail"},

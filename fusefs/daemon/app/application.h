@@ -46,7 +46,7 @@ json_t *fsd_application_denial(const struct fsd *fs, uid_t uid);
  * by which the next report may be late, and perhaps a "proof". Returns {"hands_over": B, "ticket": N}, or {"error": "...", "denied": B}. */
 json_t *fsd_application_answer(struct fsd *fs, const json_t *request);
 
-/* Has any node had a `run` that reports, since the last fsd_application_forget()? Always false below format level 9. */
+/* Has any node had a `run` that reports, since the last fsd_application_forget()? */
 bool fsd_application_is_expected(const struct fsd *fs);
 
 /* Answers the request "forget_application" with {} or {"error": "..."}. It refuses while a `run` reports, and waits for the

@@ -1,6 +1,5 @@
 #include "daemon/app/maintenance_request.h"
 
-#include <errno.h>
 #include "base/json.h"
 #include "base/values.h"
 #include "daemon/app/fitness.h"
@@ -38,10 +37,10 @@ static json_t *ask_members(struct fsd *fs)
 			 "silent", silent, "absent", absent, "unawaited", unawaited);
 }
 
-static json_t *error_answer(int rv)
+/* Consumes `why`. The commands of release 0.10.0 take an error without "unsupported" for a format level that is too low. */
+static json_t *error_answer(json_t *why)
 {
-	return json_pack("{s:s, s:b}", "error", fsd_setting_strerror(rv), "unsupported",
-			 rv == -EOPNOTSUPP);
+	return json_pack("{s:o, s:b}", "error", why, "unsupported", 0);
 }
 
 /* Why the application must not start now, as a new string; or NULL. */
@@ -73,7 +72,7 @@ json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request)
 	int rv = 0;
 
 	if (refusal)
-		return json_pack("{s:o, s:b}", "error", refusal, "unsupported", 0);
+		return error_answer(refusal);
 	if (ticket)
 		fsd_fitness_order((uint32_t)fsd_number_of(ticket));
 	if (replaced)
@@ -89,7 +88,7 @@ json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request)
 			rv = fsd_maintenance_set(fs, r, json_is_true(wish));
 	}
 	if (rv)
-		return error_answer(rv);
+		return error_answer(json_string(fsd_setting_strerror(rv)));
 	answer = ask_members(fs);
 	json_object_set_new(answer, "last_change",
 			    fsd_number_json(wrep_last_change_of_files(fs->wrep)));

@@ -9,7 +9,7 @@
  * "outdated" or "current" counts that version as such, and "current": true counts all. "replaced" stores that half of
  * the list (outdated.h). "ticket" orders a proof from this node's `run` (fitness.h).
  * The operator's reason stays set while `app exec` runs, or, without "keeps_bans": true, while all versions are outdated.
- * Returns {"error": "...", "unsupported": B}, or
+ * Returns {"error": "...", "unsupported": false}, or
  *
  *   {"operator": B, "restore": B, "has_run": B, "running": [ADDRESS, ...], "silent": [ADDRESS, ...], "absent": [ADDRESS, ...],
  *    "unawaited": [ADDRESS, ...], "outdated": LIST}

@@ -92,10 +92,9 @@ static void forget_notes(void)
 	json_object_clear(noted);
 }
 
-/* Follows the runs that the members report. Below the format level of settings, one may run although the cluster expects none. */
+/* Follows the runs that the members report. */
 static void observe(const struct fsd *fs, const struct rlog_status *status)
 {
-	static _Atomic bool has_run_unexpected;
 	json_auto_t *reports = fsd_application_json(fs, status);
 
 	follow_runs(reports);
@@ -103,10 +102,7 @@ static void observe(const struct fsd *fs, const struct rlog_status *status)
 		return;
 	if (!json_array_size(reports))
 		forget_notes();
-	FSD_EACH(report, reports)
-		if (fsd_says_at(report, "state", "running") && !wrep_has_settings(fs->wrep))
-			has_run_unexpected = true;
-	knows_beginning = !has_run_unexpected;
+	knows_beginning = true;
 }
 
 /* The setting as a new object, or NULL if the cluster has none. */

@@ -6,7 +6,7 @@
  *   {NODE_ID: TIME, ...}    0: the member is older than this setting. A member that is not listed has never run the application.
  *
  * The leader writes it when a run begins to count, and when it ends, so an idle cluster writes nothing. A follower writes what the
- * leader has left out, because release 0.6.0 records nothing. Each write keeps the later time, and drops removed members. A lone
+ * leader has left out, as after its restart. Each write keeps the later time, and drops removed members. A lone
  * member writes nothing until a second one joins.
  *
  * Any thread may call, with no lock of walrepl held. Only fsd_run_history_save() waits.

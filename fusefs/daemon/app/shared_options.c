@@ -229,6 +229,6 @@ json_t *fsd_shared_options_answer(struct fsd *fs, const json_t *request)
 	for (unsigned i = 0; i < status.member_count; i++)
 		highest = MAX(highest, revision_of(topic_of(facts, status.members[i].id)));
 	return json_pack("{s:b, s:b, s:I, s:o?}", "has_setting", setting != NULL, "can_record",
-			 own && wrep_has_settings(fs->wrep), "highest_revision", highest, "current",
+			 own != NULL, "highest_revision", highest, "current",
 			 find_current(fs, &status, facts));
 }

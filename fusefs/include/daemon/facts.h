@@ -25,7 +25,7 @@ void fsd_facts_stop(void);
  * -ENOSPC beyond FSD_FACT_TOPICS, or -ENOMEM. */
 int fsd_facts_put(const char *topic, const json_t *value, uint64_t valid_ms);
 
-/* A member's facts as a new object. NULL: it is not connected, has not reported yet, or is of release 0.5.0 or older. */
+/* A member's facts as a new object. NULL: it is not connected, or has not reported yet. */
 json_t *fsd_facts_of(const struct rlog_member *member);
 
 /* The value of the status' "facts": fsd_facts_of() for each member that has some, by node ID. */
