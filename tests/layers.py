@@ -44,7 +44,7 @@ FLOORS = {
         "lock",
         ".",
     ],
-    "fusefs": ["base", "placement", "conditions mount", "core", "ops monitor daemon/leadership", "daemon"],
+    "fusefs": ["base", "placement", "conditions mount", "core", "ops monitor", "daemon"],
     "commands": ["client", "address backup notify", "supervise", "setup", "cli", "."],
 }
 

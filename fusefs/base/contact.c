@@ -3,7 +3,6 @@
 #include "base/contact.h"
 
 #include <stdio.h>
-#include "base/frozen_texts.h"
 #include "base/secret.h"
 
 #define SPLIT "SPLIT in 'dqlitefs status'"
@@ -85,8 +84,10 @@ static bool advise_on_member(const struct rlog_status *status, const struct rlog
 			 "%s runs, but this node cannot connect to it: " FSD_PORT_ADVICE,
 			 m->address);
 	else if (m->rejects)
-		snprintf(out, FSD_ADVICE_SIZE, FSD_TEXT_REJECTS_FORMAT ": see %s", m->address,
-			 m->is_recovered ? SPLIT : "the daemon log");
+		snprintf(
+			out, FSD_ADVICE_SIZE,
+			"the node at %s runs, but belongs to another cluster or has an incompatible version: see %s",
+			m->address, m->is_recovered ? SPLIT : "the daemon log");
 	else if (m->is_recovered)
 		snprintf(out, FSD_ADVICE_SIZE, "%s has left for another cluster: see " SPLIT,
 			 m->address);

@@ -1,7 +1,6 @@
 /* See report_json.h. */
 #include "base/report_json.h"
 
-#include "base/frozen_texts.h"
 #include "base/json.h"
 #include "base/values.h"
 
@@ -17,15 +16,11 @@ static const char *const hindrances[FSD_HINDRANCES] = {"unknown",  "none",
 json_t *fsd_application_report_json(const struct fsd_application_report *r, uint64_t node,
 				    const char *address)
 {
-	const bool is_unknown = r->cause[0] && r->operator_stop == FSD_OPERATOR_STOP_UNKNOWN;
-
-	return json_pack("{s:o, s:o, s:s, s:o, s:o, s:o, s:s, s:s, s:b, s:i, s:o?}", "node",
+	return json_pack("{s:o, s:o, s:s, s:o, s:o, s:b, s:s, s:s, s:b, s:i, s:o?}", "node",
 			 fsd_hex_json(8, node), "address", fsd_bytes_json(address), "state",
 			 states[r->state], "failures", fsd_number_json(r->failures), "last_failure",
 			 r->cause[0] ? fsd_bytes_json(r->cause) : json_null(),
-			 "stopped_by_operator",
-			 is_unknown ? json_null()
-				    : json_boolean(r->operator_stop == FSD_OPERATOR_STOP_YES),
+			 "stopped_by_operator", r->operator_stop == FSD_OPERATOR_STOP_YES,
 			 "failover", failovers[r->failover], "hindrance", hindrances[r->hindrance],
 			 "drained", (int)r->is_drained, "turns", (int)r->turns, "gave_up_seconds",
 			 r->yielded_ago_s == UINT32_MAX ? NULL : fsd_number_json(r->yielded_ago_s));
@@ -42,18 +37,12 @@ static unsigned index_at(const json_t *entry, const char *key, const char *const
 
 struct fsd_application_report fsd_application_report_of(const json_t *entry)
 {
-	const json_t *stopped = fsd_at(entry, "stopped_by_operator");
+	const bool is_stopped = fsd_flag_at(entry, "stopped_by_operator");
 	const json_t *ago = fsd_at(entry, "gave_up_seconds");
-	/* Release 0.6.0 and older report only the text. */
-	const bool is_stopped = json_is_boolean(stopped) ? json_is_true(stopped)
-							 : fsd_says_at(entry, "last_failure",
-								       FSD_TEXT_OPERATOR_STOP);
 
 	return (struct fsd_application_report){
 		.state = index_at(entry, "state", states, FSD_APP_STATES),
-		.failover = entry && !fsd_at(entry, "failover")
-				    ? FSD_FAILOVER_ACCEPTS
-				    : index_at(entry, "failover", failovers, FSD_FAILOVERS),
+		.failover = index_at(entry, "failover", failovers, FSD_FAILOVERS),
 		.operator_stop = is_stopped ? FSD_OPERATOR_STOP_YES : FSD_OPERATOR_STOP_NO,
 		.hindrance = index_at(entry, "hindrance", hindrances, FSD_HINDRANCES),
 		.is_drained = fsd_flag_at(entry, "drained"),

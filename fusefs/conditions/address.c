@@ -11,7 +11,7 @@ static json_t *report_of(const json_t *status, const json_t *member)
 						 : fsd_member_facts(status, member, "address");
 }
 
-/* Is the member a server that reports facts? One of release 0.5.0 has none, and may well hold the address. */
+/* Is the member a server whose facts have arrived? Any other server may well hold the address. */
 static bool is_known_server(const json_t *status, const json_t *member)
 {
 	return !fsd_flag_at(member, "tiebreaker") &&

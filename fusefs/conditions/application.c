@@ -19,14 +19,6 @@ static bool has_application(const json_t *status)
 	return fsd_text_at(status, "application_state")[0];
 }
 
-static bool is_down(const json_t *status)
-{
-	if (fsd_at(status, "application_state"))
-		return fsd_says_at(status, "application_state", "down");
-	/* A daemon of release 0.3.0 only lists the reports. */
-	return json_array_size(fsd_at(status, "application")) && !count_in_state(status, "running");
-}
-
 /* Makes `app start` the remedy of `entry` if an operator has stopped the application of `report`. */
 static void advise_start_if_stopped(struct fsd_inquiry *q, json_t *entry, const json_t *report)
 {
@@ -42,7 +34,7 @@ void fsd_find_application_down(struct fsd_inquiry *q)
 	const json_t *s = q->status;
 	json_t *entry;
 
-	if (!is_down(s))
+	if (!fsd_says_at(s, "application_state", "down"))
 		return;
 	entry = fsd_found(q, NULL, "%s", q->row->summary);
 	json_object_set_new(entry, "machines", fsd_prospects_json(q));

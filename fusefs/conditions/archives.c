@@ -1,8 +1,7 @@
 /* The predicates about archives. Each node judges its own, because the same path is another disk on another machine. */
-#include <string.h>
+#include <stdio.h>
 #include "base/archive.h"
 #include "base/escape.h"
-#include "base/frozen_texts.h"
 #include "base/instance.h"
 #include "base/values.h"
 #include "conditions/predicates.h"
@@ -53,10 +52,7 @@ void fsd_find_archiver_stopped(struct fsd_inquiry *q)
 
 bool fsd_archive_is_only_shared(const json_t *archive)
 {
-	const char *kind = fsd_string_at(archive, "problem_kind"); /* 0.6.0 lacks it */
-
-	return kind ? !strcmp(kind, "other-lines")
-		    : fsd_says_at(archive, "problem", FSD_TEXT_OTHER_LINES);
+	return fsd_says_at(archive, "problem_kind", "other-lines");
 }
 
 void fsd_find_archiver_failing(struct fsd_inquiry *q)
@@ -67,14 +63,6 @@ void fsd_find_archiver_failing(struct fsd_inquiry *q)
 			fsd_found(q, NULL, "the archiver of %s is failing: %s",
 				  fsd_text_at(archive, "directory"),
 				  fsd_text_at(archive, "problem"));
-	/* A member of an older release tells only this much. */
-	FSD_EACH(archiver, fsd_at(q->status, "archivers"))
-		FSD_EACH(member, fsd_at(q->status, "members"))
-			if (fsd_says_at(archiver, "state", "failing") &&
-			    fsd_says_at(archiver, "address", fsd_text_at(member, "address")) &&
-			    !fsd_is_same_node(q->status, member) &&
-			    !fsd_member_facts(q->status, member, FSD_CONDITIONS_TOPIC))
-				fsd_found(q, member, "an archiver is failing or behind");
 }
 
 void fsd_find_archive_behind(struct fsd_inquiry *q)

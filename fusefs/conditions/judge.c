@@ -94,13 +94,12 @@ static json_t *why_unknown(const json_t *status)
 			return json_string("this node has not heard yet whether the archivers run");
 	if (!fsd_at(status, "facts"))
 		return json_string(
-			"this node's daemon is stuck, or of release 0.5.0 or older, and does not know the other members' conditions");
+			"this node's daemon is stuck, and does not know the other members' conditions");
 	FSD_EACH(member, fsd_at(status, "members"))
 		if (!fsd_is_same_node(status, member) && fsd_flag_at(member, "connected") &&
 		    !fsd_member_facts(status, member, FSD_CONDITIONS_TOPIC))
-			return json_sprintf(
-				"%s has not reported its conditions: it has just connected, or runs release 0.5.0 or older",
-				fsd_text_at(member, "address"));
+			return json_sprintf("%s has not reported its conditions yet",
+					    fsd_text_at(member, "address"));
 	FSD_EACH(member, fsd_at(status, "members"))
 		if (fsd_at(fsd_member_facts(status, member, "application"), "checked") ==
 		    json_false())

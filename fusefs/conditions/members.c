@@ -1,7 +1,6 @@
 /* The predicates about the members and their majority. They read the connections, and the voters' last answers in "quorum". */
 #include <string.h>
 #include "base/contact.h"
-#include "base/frozen_texts.h"
 #include "conditions/predicates.h"
 #include "conditions/starts.h"
 
@@ -195,28 +194,11 @@ void fsd_find_locks_differ(struct fsd_inquiry *q)
 			first, more);
 }
 
-/* Adds an entry for each sentence of "differences", which is all that a daemon of release 0.6.0 or older reports. */
-static void find_older_differences(struct fsd_inquiry *q)
-{
-	FSD_EACH(difference, fsd_at(q->status, "quorum.differences")) {
-		const char *text = json_string_value(difference);
-		const char *end = text ? strstr(text, FSD_TEXT_BEFORE_REMEDY) : NULL;
-
-		if (end)
-			fsd_found_remedy(q, fsd_found(q, NULL, "%.*s", (int)(end - text), text),
-					 end + strlen(FSD_TEXT_BEFORE_REMEDY), NULL);
-	}
-}
-
 void fsd_find_mounts_differ(struct fsd_inquiry *q)
 {
-	const json_t *differences = fsd_at(q->status, "quorum.mount_differences");
-
-	FSD_EACH(difference, differences)
+	FSD_EACH(difference, fsd_at(q->status, "quorum.mount_differences"))
 		fsd_found_remedy(q, fsd_found(q, NULL, "%s", fsd_text_at(difference, "message")),
 				 fsd_text_at(difference, "remedy"), NULL);
-	if (!differences)
-		find_older_differences(q);
 }
 
 void fsd_find_commit_unconfirmed(struct fsd_inquiry *q)

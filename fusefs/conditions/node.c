@@ -1,6 +1,5 @@
 /* The predicates about a node's daemon, its disk and its configuration. */
 #include <string.h>
-#include "base/secret.h"
 #include "base/space.h"
 #include "base/version.h"
 #include "conditions/predicates.h"
@@ -47,13 +46,8 @@ void fsd_find_no_leader(struct fsd_inquiry *q)
 	if (fsd_flag_at(q->status, "partial") || fsd_flag_at(q->status, "removed") ||
 	    has_leader(q->status))
 		return;
-	/* A daemon of release 0.3.0 or earlier gives no advice. */
-	if (!advice[0])
-		advice = json_array_size(fsd_at(q->status, "network.refused_by"))
-				 ? FSD_REFUSED_ADVICE
-				 : q->row->remedy;
 	entry = fsd_found(q, NULL, "no leader");
-	fsd_found_remedy(q, entry, advice, NULL);
+	fsd_found_remedy(q, entry, advice[0] ? advice : q->row->remedy, NULL);
 	/* As far as this node can tell. For the other members, it is only one node that cannot take over. */
 	json_object_set_new(entry, "blocks_failover", json_true());
 }
@@ -192,13 +186,12 @@ void fsd_find_restart_pending(struct fsd_inquiry *q)
 }
 
 /* Adds an entry if the program that judges the status is newer than the daemon, and than the daemon's file: it may be in another
- * container. Release 0.1.0 reports no version. */
+ * container. */
 void fsd_find_daemon_older(struct fsd_inquiry *q)
 {
-	const char *reported = fsd_string_at(q->status, "program_version");
-	const char *running = reported ? reported : "0.1.0";
+	const char *running = fsd_string_at(q->status, "program_version");
 
-	if (fsd_at(q->status, "members") && !fsd_flag_at(q->status, "installed_is_newer") &&
+	if (running && !fsd_flag_at(q->status, "installed_is_newer") &&
 	    strverscmp(FSD_VERSION, running) > 0)
 		fsd_found(q, NULL, "this command is of version %s, and the daemon of %s",
 			  FSD_VERSION, running);

@@ -130,7 +130,7 @@ static const char *why_incomplete(const json_t *status, const json_t *member)
 	const json_t *facts = facts_of(status, member);
 	const json_t *of_leader = facts_of(status, fsd_at(status, "leader"));
 
-	/* Release 0.5.0 has no facts, and runs only one unit or container. */
+	/* A member whose facts have not arrived has shown no unit or container. */
 	FSD_EACH(name, fsd_at(of_leader, "application.members"))
 		if ((!facts || fsd_at(facts, "application")) && !covers(facts, name))
 			return "it is not set up for all of the leader's units or containers: see 'dqlitefs status'";
@@ -169,12 +169,8 @@ static struct fsd_candidate settled(const json_t *status, const json_t *member,
 		c.report.is_drained = fsd_flag_at(member, "drained");
 	/* The facts of a member that has just connected are still due, which is no reason for an alarm. */
 	c.is_incomplete &= facts_of(status, member) || purpose != FSD_TAKEOVER_FAILOVER;
-	/* In maintenance, each `run` counts its node as down. One of release 0.7.0 only declines, and also does so when drained. */
-	if (c.report.hindrance == FSD_HINDRANCE_UNKNOWN
-		    ? c.report.failover == FSD_FAILOVER_DECLINES &&
-			      c.report.state == FSD_APP_STANDBY &&
-			      (is_in_maintenance || c.report.is_drained)
-		    : c.report.hindrance == FSD_HINDRANCE_NODE_DOWN && is_in_maintenance)
+	/* In maintenance, each `run` counts its node as down. */
+	if (c.report.hindrance == FSD_HINDRANCE_NODE_DOWN && is_in_maintenance)
 		c.report.hindrance = FSD_HINDRANCE_NONE;
 	return c;
 }

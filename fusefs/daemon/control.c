@@ -65,7 +65,6 @@
 #include <unistd.h>
 #include "base/contact.h"
 #include "base/escape.h"
-#include "base/frozen_texts.h"
 #include "base/instance.h"
 #include "base/json.h"
 #include "base/log.h"
@@ -169,11 +168,11 @@ static const struct {
 	[STUCK] = {"request-stuck", "has a stuck request"},
 	[NO_LEADER] = {"no-leader", "has no connection to a leader"},
 	[CATCHING_UP] = {"catching-up", "is catching up"},
-	[LACKS_ENTRIES] = {"lacks-entries", FSD_TEXT_LACKS_ENTRIES},
+	[LACKS_ENTRIES] = {"lacks-entries", "lacks committed entries"},
 	[REACHES_FEW] = {"reaches-few", "does not reach the other followers"},
 };
 
-/* Returns why the cluster cannot count on this voter, or HEALTHY. Release 0.1.0 reports only a full disk. */
+/* Returns why the cluster cannot count on this voter, or HEALTHY. */
 static enum voter_health health_of(const struct rlog_member *member,
 				   const struct fsd_member_state *state, uint64_t index)
 {
@@ -189,7 +188,7 @@ static enum voter_health health_of(const struct rlog_member *member,
 		return NO_LEADER;
 	if (state->bits & FSD_IS_CATCHING_UP)
 		return CATCHING_UP;
-	if ((state->bits & FSD_TELLS_INDEX) && (int32_t)(state->durable_low - (uint32_t)index) < 0)
+	if ((int32_t)(state->durable_low - (uint32_t)index) < 0)
 		return LACKS_ENTRIES;
 	return HEALTHY;
 }
@@ -263,9 +262,9 @@ static json_t *sentences_of(const json_t *differences)
 	json_t *sentences = json_array();
 
 	FSD_EACH(difference, differences)
-		json_array_append_new(sentences, json_sprintf("%s" FSD_TEXT_BEFORE_REMEDY "%s",
-							      fsd_text_at(difference, "message"),
-							      fsd_text_at(difference, "remedy")));
+		json_array_append_new(sentences,
+				      json_sprintf("%s: %s", fsd_text_at(difference, "message"),
+						   fsd_text_at(difference, "remedy")));
 	return sentences;
 }
 
@@ -400,6 +399,13 @@ static json_t *not_the_leader(const struct rlog_status *status)
 			    status->leader_address);
 }
 
+static json_t *silent_leader(const struct rlog_status *status)
+{
+	return error_answer("the leader (%s) does not answer, and may have done it: see "
+			    "'dqlitefs status', or run the command there",
+			    status->leader_address);
+}
+
 static bool is_drained(struct fsd *fs, const struct rlog_member *member)
 {
 	struct fsd_member_state state;
@@ -478,8 +484,8 @@ static json_t *transfer_error(struct fsd *fs, int rv, const char *to,
 			"leadership moved before the application had stopped, so its last "
 			"writes may have been refused: see its log");
 	case -EINPROGRESS:
-		return error_answer("the application stops too slowly for this program: "
-				    "use the daemon's release of dqlitefs");
+		return error_answer(
+			"the application is still stopping: wait, then run 'dqlitefs transfer'");
 	case -EAGAIN:
 		return error_answer(
 			"%s is drained or catching up, or its disk is full or hangs: see 'dqlitefs "
@@ -491,8 +497,8 @@ static json_t *transfer_error(struct fsd *fs, int rv, const char *to,
 				"this node is not the leader, %s is: name the next leader with --to; this node is %s",
 				status->leader_address, fs->daemon->identity.address);
 		return not_the_leader(status);
-	case -ENOMSG: /* a leader of an earlier release does not reply */
-		return not_the_leader(status);
+	case -ENOMSG:
+		return silent_leader(status);
 	case -ENOENT:
 		return error_answer(
 			to ? "%s is not a voter yet: wait until 'dqlitefs status' lists it as one"
@@ -713,9 +719,7 @@ static json_t *answer_remove(struct fsd *fs, const char *name)
 				    "try again",
 				    name);
 	case -ENOMSG:
-		return error_answer("the leader (%s) does not answer, and may have done it: see "
-				    "'dqlitefs status', or run the command there",
-				    status.leader_address);
+		return silent_leader(&status);
 	default:
 		return error_answer(
 			"no majority agreed within %d ms, and the change may still take effect: see 'dqlitefs status'",
@@ -739,9 +743,7 @@ static json_t *answer_voters(struct fsd *fs, int wanted)
 	case -EAGAIN:
 		return error_answer("the cluster is busy with another change: try again");
 	case -ENOMSG:
-		return error_answer("the leader (%s) does not answer, or runs an older version: "
-				    "see 'dqlitefs status', or run the command there",
-				    status.leader_address);
+		return silent_leader(&status);
 	default:
 		return error_answer(
 			"no majority agreed within %d ms, and the change may still take effect: see 'dqlitefs status'",
@@ -1111,8 +1113,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	else
 		reply = answer_batch_or_query(fs, request, caller);
 	if (!reply)
-		reply = error_answer(FSD_TEXT_UNKNOWN_COMMAND
-				     ": the daemon is older than this program; mount again");
+		reply = error_answer(
+			"unknown command: the daemon is older than this program; mount again");
 	free(to);
 	wake_main_thread(fs, request);
 	return reply;

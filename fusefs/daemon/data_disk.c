@@ -2,7 +2,7 @@
  *
  *   the data directory | where its file system was mounted | that file system's ID in hex | options | peers
  *
- * Earlier releases write the first three, and ignore the others. The last two are only shown, never parsed.
+ * The note of an earlier release may have only the first three. The last two are only shown, never parsed.
  *
  * A tiebreaker may lack the capability for that note. So it keeps a second one, with only its data directory.
  *

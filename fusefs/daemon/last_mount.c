@@ -4,7 +4,7 @@
  *    "revoked": "", "mode": "--mode=single", "service": false, "by": "hand", "mountpoint": "/var/lib/app"}
  *
  * "listen" tells only that --listen or --advertise was given. The address is the identity's, which `recover` may have changed
- * since, and which has the port that the kernel chose. Earlier releases ignore the file.
+ * since, and which has the port that the kernel chose.
  */
 #include "daemon/last_mount.h"
 

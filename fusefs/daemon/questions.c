@@ -17,7 +17,6 @@
 #include <unistd.h>
 #include "base/log.h"
 #include "conditions/conditions.h"
-#include "daemon/app/application.h"
 #include "daemon/app/runs.h"
 #include "daemon/daemon.h"
 #include "guarded.h"
@@ -41,10 +40,10 @@ enum what {
 	ASKS_TRANSFER, /* about the next leader; reply: a place in `results`, and IS_STOPPING */
 };
 
-/* The application is stopping. The result is then -EALREADY, for which earlier releases ask again too. */
+/* The application is stopping. The result is then -EALREADY. */
 #define IS_STOPPING (1u << 24)
 
-/* The text of ASKS_TRANSFER for a move that tries no claim. Earlier releases try none anyway, and ignore it. */
+/* The text of ASKS_TRANSFER for a move that tries no claim. */
 #define WITHOUT_CLIENTS "without clients"
 
 static_assert(FSD_NOTE_TEXT == FSD_ZONE_SIZE, "a reply has room for a zone");
@@ -435,7 +434,6 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 		(has_leader ? 0 : FSD_HAS_NO_LEADER) | (runs.has_run ? FSD_HAS_RUN : 0) |
 		(runs.runs_unawaited_command ? FSD_HAS_RUN | FSD_RUNS_UNAWAITED : 0) |
 		(runs.runs_application ? FSD_RUNS_COMMAND : 0) |
-		(fsd_application_runs_here() ? FSD_HAS_RUN | FSD_RUNS_COMMAND : 0) |
 		(fs->cluster_locks ? FSD_HAS_CLUSTER_LOCKS : 0) |
 		(reached <= fsd_majority_of(voters) ? FSD_REACHES_FEW : 0);
 }
@@ -463,7 +461,7 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 			q->by_cluster_locks = true;
 		fsd_own_state(q->fs, &own);
 		reply.b = own.bits;
-		/* A tiebreaker has no mode and no mount point. So it agrees with every member, also of an earlier release. */
+		/* A tiebreaker has no mode and no mount point. So it agrees with every member. */
 		if (q->fs->daemon->identity.is_tiebreaker)
 			reply.b = (own.bits & ~FSD_TELLS_SETUP) |
 				  (w->question.c ? FSD_HAS_CLUSTER_LOCKS : 0);

@@ -1,7 +1,6 @@
 /* What one daemon asks others, for whoever sits at it: how they are, or, of the leader, to change the members or the leader.
  *
- * Question and reply are notes (notes.h), which may be lost, and earlier versions know no questions: who asks does without a
- * reply after a while.
+ * Question and reply are notes (notes.h), which may be lost: who asks does without a reply after a while.
  */
 #ifndef FUSEFS_QUESTIONS_H
 #define FUSEFS_QUESTIONS_H
@@ -33,7 +32,7 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 #define FSD_IS_CATCHING_UP 8u
 #define FSD_HAS_NO_LEADER 16u /* or no connection to it */
 #define FSD_REACHES_FEW 32u   /* it is connected to a bare majority of the voters at most */
-#define FSD_TELLS_INDEX 64u   /* `durable_low` is valid */
+#define FSD_TELLS_INDEX 64u   /* always set: release 0.10.0 reads `durable_low` only then */
 #define FSD_HAS_CLUSTER_LOCKS 128u
 #define FSD_RUNS_UNAWAITED 0x1000u /* a command that may delay nothing: runs.h */
 #define FSD_HAS_RUN 0x2000u /* a `dqlitefs run` is there */

@@ -56,7 +56,7 @@ static json_t *time_json(uint64_t seconds)
 }
 
 /* The archive's lag by a report. The monotonic clock measures it, but only the time of day can add the time
- * during which the daemon did not run, and an archiver of an earlier release reports nothing else. */
+ * during which the daemon did not run. */
 static uint64_t lag_ms_of(const struct archive *a, const json_t *report)
 {
 	const uint64_t now = (uint64_t)time(NULL), from = a->until ? a->until : a->since;
@@ -73,8 +73,7 @@ static void take(struct archive *a, const json_t *report)
 	const json_t *problem = json_object_get(report, "problem");
 	const char *line = fsd_string_at(report, "line");
 	const uint64_t until = fsd_number_at(report, "until");
-	const bool has_lag = json_object_get(report, "lag_seconds") ||
-			     (until && (until != a->until || json_object_get(report, "lag_ms")));
+	const bool has_lag = until || json_object_get(report, "lag_seconds");
 
 	if (until) {
 		a->until = until;

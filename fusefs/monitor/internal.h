@@ -54,9 +54,8 @@ void fsd_expected_clear(struct fsd_expected *e);
 
 /* The file that is now at the path from which this daemon was started. */
 struct fsd_installed {
-	char version
-		[RLOG_VERSION_SIZE]; /* empty: the file is gone, or is not of release 0.2.0 or later */
-	bool is_newer;		     /* than the running program */
+	char version[RLOG_VERSION_SIZE]; /* empty: the file is gone, or names no version */
+	bool is_newer;			 /* than the running program */
 };
 
 /* Remembers the path of the program. Call it at the start, before any other thread exists. */

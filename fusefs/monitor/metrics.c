@@ -31,7 +31,7 @@ static void count(FILE *out, const char *name, uint64_t value, const char *help)
 	fprintf(out, "dqlitefs_%s %" PRIu64 "\n", name, value);
 }
 
-/* Writes a duration as the metric NAME_seconds, and also as NAME_milliseconds, which release 0.1.0 has. */
+/* Writes a duration as the metric NAME_seconds, and also as NAME_milliseconds, which the manual offers too. */
 static void duration(FILE *out, const char *name, uint64_t ms, const char *help)
 {
 	char full[64], old_help[128];

@@ -1,7 +1,7 @@
 /* DATA/.dqlitefs/lost-commits is an array of struct record. The first one names the latest mount, and has its first inode number
  * in place of a journal. No writer outlives the machine, so the file is never synced.
  *
- * A daemon that cannot write a record empties the file, which needs no space. An earlier release does not write it at all. The next
+ * A daemon that cannot write a record empties the file, which needs no space. An earlier release has left no file. The next
  * daemon then records ANY_JOURNAL for each dead mount of dqlitefs that the kernel still has, unless that belongs to another node.
  */
 #include "mount/lost_commits.h"

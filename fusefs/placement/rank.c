@@ -1,11 +1,12 @@
 /* See rank.h. */
 #include "placement/rank.h"
 
-/* The rank by the report's hindrance alone. A report of release 0.7.0 or older has none, so its other fields stand in. */
+/* The rank by the report's hindrance alone. */
 static enum fsd_rank reported_rank(const struct fsd_candidate *c)
 {
 	static const enum fsd_rank ranks[FSD_HINDRANCES] =
-		{[FSD_HINDRANCE_UNPROVEN] = FSD_RANK_UNPROVEN,
+		{[FSD_HINDRANCE_UNKNOWN] = FSD_RANK_UNAVAILABLE,
+		 [FSD_HINDRANCE_UNPROVEN] = FSD_RANK_UNPROVEN,
 		 [FSD_HINDRANCE_RESTING] = FSD_RANK_RESTING,
 		 [FSD_HINDRANCE_NODE_DOWN] = FSD_RANK_UNAVAILABLE,
 		 [FSD_HINDRANCE_MISSING] = FSD_RANK_INCOMPLETE,
@@ -20,12 +21,7 @@ static enum fsd_rank reported_rank(const struct fsd_candidate *c)
 		return FSD_RANK_OPERATOR_STOP;
 	if (r->hindrance == FSD_HINDRANCE_HAS_TURN && r->failover && !c->is_leader)
 		return FSD_RANK_PREVIOUS_INSTANCE;
-	if (r->hindrance != FSD_HINDRANCE_UNKNOWN)
-		return ranks[r->hindrance];
-	if (r->failover == FSD_FAILOVER_YIELDS)
-		return c->is_unfit ? FSD_RANK_UNAVAILABLE : FSD_RANK_RESTING;
-	return r->failover == FSD_FAILOVER_DECLINES && !c->is_leader ? FSD_RANK_UNAVAILABLE
-								     : FSD_RANK_READY;
+	return ranks[r->hindrance];
 }
 
 bool fsd_rank_has_doubts(const struct fsd_candidate *c)

@@ -14,7 +14,6 @@ unit_tests = {
   'test_commands_failover': [commands],
   'test_commands_family': [commands],
   'test_fusefs_starts': [fusefs_inside],
-  'test_fusefs_older_peers': [fusefs_inside],
   'test_fusefs_drift': [fusefs_inside],
   'test_fusefs_escape': [fusefs_inside],
   'test_fusefs_events': [fusefs_inside],

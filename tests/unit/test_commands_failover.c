@@ -26,7 +26,9 @@ static json_t *status_of(const char *letters)
 						is != 'a', "tiebreaker", is == 't'));
 		if (strchr("rxs", is))
 			json_array_append_new(reports,
-					      json_pack("{s:i, s:s}", "node", i, "state",
+					      json_pack("{s:i, s:s, s:s, s:s}", "node", i,
+							"failover", "accepts", "hindrance", "none",
+							"state",
 							is == 'x' ? "stopped" : "standby"));
 	}
 	return json_pack("{s:i, s:s, s:{s:i}, s:o, s:o}", "node", 0, "state", "serving", "leader",
@@ -116,15 +118,38 @@ static void remedy_names_the_directory(void **state)
 	assert_non_null(strstr(why, "'dqlitefs drill /app --all'"));
 }
 
+/* Judges the status that `text` spells, and asserts the value at `key` of its condition `name`. */
+static void assert_condition(const char *text, const char *name, const char *key, const char *value)
+{
+	json_auto_t *status = json_loads(text, 0, NULL);
+
+	assert_non_null(status);
+	fsd_conditions_judge(status, "/app");
+	assert_string_equal(fsd_text_at(fsd_conditions_find(status, name, NULL), key), value);
+}
+
+#define FAILED(fields) "{\"application\": [{\"state\": \"failed\", " fields "}]}"
+
+static void remedies_follow_fields_and_not_sentences(void **state)
+{
+	assert_condition(FAILED("\"stopped_by_operator\": true"), "application-failed", "command",
+			 "dqlitefs app start /app");
+	assert_condition(FAILED("\"last_failure\": \"an operator has stopped it\""),
+			 "application-failed", "command", "journalctl -n 50 -u dqlitefs-run@app");
+	assert_condition("{\"quorum\": {\"differences\": [\"a: b: c\"], "
+			 "\"mount_differences\": [{\"message\": \"a: b\", \"remedy\": \"c\"}]}}",
+			 "mounts-differ", "remedy", "c");
+}
+
 int main(void)
 {
-	const struct CMUnitTest tests[] = {cmocka_unit_test(each_cluster_gets_its_own_remedy),
-					   cmocka_unit_test(
-						   cause_of_a_failed_visit_gets_each_label_once),
-					   cmocka_unit_test(remedy_names_the_directory),
-					   cmocka_unit_test(unfinished_proof_promises_no_failover),
-					   cmocka_unit_test(
-						   silent_member_is_neither_ready_nor_at_fault)};
+	const struct CMUnitTest tests[] =
+		{cmocka_unit_test(each_cluster_gets_its_own_remedy),
+		 cmocka_unit_test(cause_of_a_failed_visit_gets_each_label_once),
+		 cmocka_unit_test(remedy_names_the_directory),
+		 cmocka_unit_test(remedies_follow_fields_and_not_sentences),
+		 cmocka_unit_test(unfinished_proof_promises_no_failover),
+		 cmocka_unit_test(silent_member_is_neither_ready_nor_at_fault)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -295,13 +295,14 @@ static void standby_that_the_policy_passes_over_is_not_ready(void **state)
 	assert_non_null(strstr(no_standby("stopping", "declines", "previous-instance", NULL),
 			       "m2 has an instance already"));
 	assert_string_not_equal(no_standby("standby", "declines", "node-down", NULL), "");
+	assert_string_not_equal(no_standby("standby", "accepts", "unknown", NULL), "");
+	assert_string_not_equal(no_standby("standby", "accepts", "a new word", NULL), "");
 	assert_string_not_equal(no_standby("failed", "off", "has-turn", NULL), "");
 }
 
 static void maintenance_takes_no_standby_away(void **state)
 {
 	assert_string_equal(no_standby("standby", "declines", "node-down", "operator"), "");
-	assert_string_equal(no_standby("standby", "declines", "unknown", "operator"), "");
 }
 
 static void notification_names_the_ban_of_a_machine(void **state)
@@ -334,11 +335,11 @@ static void assert_prospect(const char *leader, const char *hindrance, const cha
 			    const char *expected)
 {
 	json_auto_t *status = json_pack(
-		"{s:s, s:{s:s}, s:[{s:s, s:s, s:s, s:b}], s:[{s:s, s:s, s:s}], s:{s:[{s:s, s:s}]}}",
+		"{s:s, s:{s:s}, s:[{s:s, s:s, s:s, s:b}], s:[{s:s, s:s, s:s, s:s}], s:{s:[{s:s, s:s}]}}",
 		"application_state", "down", "leader", "node", leader, "members", "node", "2",
 		"address", "m2:7000", "role", "voter", "connected", 1, "application", "node", "2",
-		"state", "standby", "hindrance", hindrance, "quorum", "unhealthy", "node", "2",
-		"code", code);
+		"state", "standby", "failover", "accepts", "hindrance", hindrance, "quorum",
+		"unhealthy", "node", "2", "code", code);
 
 	assert_first_machine(status, expected);
 }
@@ -354,11 +355,11 @@ static void standby_that_cannot_lead_promises_no_turn(void **state)
 static void standby_promises_no_turn_after_an_operators_stop(void **state)
 {
 	json_auto_t *status = json_pack(
-		"{s:s, s:{s:s}, s:[{s:s, s:s, s:s, s:b}], s:[{s:s, s:s, s:b}, {s:s, s:s, s:s}]}",
+		"{s:s, s:{s:s}, s:[{s:s, s:s, s:s, s:b}], s:[{s:s, s:s, s:b}, {s:s, s:s, s:s, s:s}]}",
 		"application_state", "down", "leader", "node", "1", "members", "node", "2",
 		"address", "m2:7000", "role", "voter", "connected", 1, "application", "node", "1",
 		"state", "failed", "stopped_by_operator", 1, "node", "2", "state", "standby",
-		"hindrance", "none");
+		"failover", "accepts", "hindrance", "none");
 
 	assert_first_machine(status,
 			     "m2:7000 does not take over after an operator's stop on the leader");

@@ -175,8 +175,7 @@ static void package_without_schemas_stays_a_ban(void **state)
 	assert_true(bans("lib 1", "a"));
 }
 
-/* Release 0.6.0 reports no "release". */
-static void older_peer_is_compared_by_its_own_spelling(void **state)
+static void proof_without_a_release_is_compared_by_its_version(void **state)
 {
 	json_auto_t *old = json_pack("{s:s}", "version", "image a");
 	json_auto_t *classic = json_pack("{s:s, s:s}", "version", "image a", "release", "image x");
@@ -186,6 +185,14 @@ static void older_peer_is_compared_by_its_own_spelling(void **state)
 	assert_false(fsd_versions_differ(old, classic));
 	assert_false(fsd_versions_differ(containerd, classic));
 	assert_true(fsd_versions_differ(old, containerd));
+}
+
+static void stored_versions_keep_their_kinds(void **state)
+{
+	assert_int_equal(fsd_version_kind("nginx 1.22, kanboard 1.2"), FSD_VERSION_OF_PACKAGES);
+	assert_int_equal(fsd_version_kind("image 0123456789ab"), FSD_VERSION_OF_IMAGES);
+	assert_int_equal(fsd_version_kind("web image 0123456789ab"), FSD_VERSION_OF_IMAGES);
+	assert_int_equal(fsd_version_kind("program 12ab"), FSD_VERSION_OF_PROGRAM);
 }
 
 int main(void)
@@ -207,7 +214,8 @@ int main(void)
 				       clear),
 		cmocka_unit_test_setup(full_list_keeps_the_schemas_of_its_packages, clear),
 		cmocka_unit_test_setup(package_without_schemas_stays_a_ban, clear),
-		cmocka_unit_test(older_peer_is_compared_by_its_own_spelling),
+		cmocka_unit_test(proof_without_a_release_is_compared_by_its_version),
+		cmocka_unit_test(stored_versions_keep_their_kinds),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -51,7 +51,7 @@ static void unknown_member_is_like_this_node(void **state)
 	check("{}", 2, "{restart}", "dqlitefs umount /own && dqlitefs mount /own");
 }
 
-static void older_daemon_gets_the_commands_of_the_unit(void **state)
+static void status_without_starts_gets_the_commands_of_the_unit(void **state)
 {
 	json_auto_t *status = json_object();
 	json_auto_t *got =
@@ -67,7 +67,7 @@ int main(void)
 		{cmocka_unit_test(log_is_shown_where_the_member_writes_it),
 		 cmocka_unit_test(odd_text_of_a_member_gets_into_no_command),
 		 cmocka_unit_test(unknown_member_is_like_this_node),
-		 cmocka_unit_test(older_daemon_gets_the_commands_of_the_unit)};
+		 cmocka_unit_test(status_without_starts_gets_the_commands_of_the_unit)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

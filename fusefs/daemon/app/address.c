@@ -89,12 +89,6 @@ static void merge_list(json_t *topic, const json_t *report, const char *key)
 		add_address(json_object_get(topic, key), json_string_value(address));
 }
 
-/* Takes a holder's report, or a topic. Those of release 0.8.0 and older have only "held". */
-static bool holds_any(const json_t *report)
-{
-	return fsd_flag_at(report, "held_any") || fsd_flag_at(report, "held");
-}
-
 static json_t *new_topic(bool is_stopped)
 {
 	return json_pack("{s:[], s:[], s:o, s:b, s:s?, s:b}", "addresses", "unusable", "held",
@@ -119,7 +113,7 @@ static json_t *merge_reports(void)
 			topic = new_topic(false);
 		merge_list(topic, h->report, "addresses");
 		merge_list(topic, h->report, "unusable");
-		if (holds_any(h->report))
+		if (fsd_flag_at(h->report, "held_any"))
 			json_object_set_new(topic, "held_any", json_true());
 		if (json_is_boolean(held) && !json_is_false(json_object_get(topic, "held")))
 			json_object_set(topic, "held", held);
@@ -143,7 +137,7 @@ bool fsd_address_stays(const struct fsd *fs, const struct rlog_status *status, b
 		json_auto_t *facts = m->is_self ? NULL : fsd_facts_of(m);
 
 		has_leader |= !m->is_self && m->connected && m->id == status->view.leader_id;
-		is_elsewhere |= holds_any(json_object_get(facts, "address"));
+		is_elsewhere |= fsd_flag_at(facts, "address.held_any");
 	}
 	if (has_leader)
 		alone_until_ms = 0;

@@ -1,7 +1,7 @@
 /* The topic "address" of this node's facts (facts.h). It is absent if no holder runs here, and none is configured.
  *
  *   "addresses"  the floating addresses of all holders on this machine, as texts
- *   "held"       the machine has them all; null: only a `run` of release 0.5.0 is here, which may or may not be a holder
+ *   "held"       the machine has them all; null: no holder has looked yet
  *   "unusable"   those of them that the machine cannot hold at this moment; it holds the others all the same
  *   "held_any"   the machine has at least one of them
  *   "problem"    why the machine cannot hold them all, as a clause; or null

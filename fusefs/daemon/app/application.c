@@ -115,22 +115,10 @@ static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 		own->failures += r->failures;
 	}
 	pthread_mutex_unlock(&lock);
-	/* A leader of release 0.7.0 or older reads the drain only from this. */
 	if (own->failover == FSD_FAILOVER_ACCEPTS && own->is_drained)
 		own->failover = FSD_FAILOVER_DECLINES;
 	return (own->state != FSD_APP_STOPPED || fsd_application_is_expected(fs)) &&
 	       !fs->daemon->identity.is_tiebreaker;
-}
-
-bool fsd_application_runs_here(void)
-{
-	LOCK_SCOPE(lock);
-
-	for (const struct source *s = supervisors; s < supervisors + SOURCES_MAX; s++)
-		if (is_valid(s) && s->report.state != FSD_APP_STANDBY &&
-		    s->report.state != FSD_APP_FAILED)
-			return true;
-	return false;
 }
 
 void fsd_application_disconnected(uint64_t id)
@@ -157,7 +145,7 @@ static struct source peer_of(uint64_t node)
 	return copy;
 }
 
-/* Sends this node's report to all other members. Release 0.7.0 and older ignore the highest byte of `a`, and send 0 there. */
+/* Sends this node's report to all other members. */
 static void tell_members(struct fsd *fs, const struct rlog_status *status,
 			 const struct fsd_application_report *own)
 {

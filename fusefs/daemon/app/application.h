@@ -57,10 +57,6 @@ json_t *fsd_application_forget(struct fsd *fs);
  * [under any lock] */
 void fsd_application_review(void);
 
-/* Does a `run` of this node report a command that has not ended? Maintenance knows nothing else of the `run` of an
- * earlier release. */
-bool fsd_application_runs_here(void);
-
 /* The `run` with this ID is gone, so the "busy_ms" of its last report no longer counts. [under any lock] */
 void fsd_application_disconnected(uint64_t id);
 

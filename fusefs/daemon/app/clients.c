@@ -252,9 +252,7 @@ int fsd_clients_try_claim(struct fsd *fs, const struct rlog_status *status)
 {
 	json_auto_t *claim = leaders_fact(status, "claim");
 	const uint64_t now_ms = rlog_clock_ms();
-	/* The `run` of release 0.9.0 takes no order, so its last call counts. */
-	const bool is_known =
-		!fsd_at(claim, "ended_ms") || now_ms < fsd_number_at(claim, "ended_ms") + FRESH_MS;
+	const bool is_known = !claim || now_ms < fsd_number_at(claim, "ended_ms") + FRESH_MS;
 
 	ordered_until_ms = is_known ? 0 : now_ms + ORDER_MS;
 	if (is_known)

@@ -12,7 +12,7 @@
  * becomes "alone", which only that member's own success ends, or the command's removal. "home" is where the clients have stayed since.
  * A success there proves nothing about a move, because the provider has nothing to do.
  *
- * Every member writes both, because a leader of release 0.9.0 does not.
+ * Every member writes both, because the leader may die first.
  *
  * No function waits for a peer or a disk, unless its comment says so. Any thread may call.
  */

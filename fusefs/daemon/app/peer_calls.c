@@ -18,7 +18,7 @@
 #include "guarded.h"
 #include "scope.h"
 
-#define TOPIC "calls"
+#define TOPIC "calls" /* release 0.10.0 calls only the members that have this fact */
 #define CALL_BYTES (RLOG_NOTE_MAX - FSD_NOTE_HEAD)
 #define REPLY_BYTES 65536
 #define QUEUE_MAX 16
@@ -26,8 +26,7 @@
 
 struct reply {
 	uint64_t node;
-	const struct rlog_member *unannounced; /* the member, if it had not announced calls */
-	char *text;			       /* NULL until its first piece has arrived */
+	char *text; /* NULL until its first piece has arrived */
 	uint32_t length, filled;
 };
 
@@ -168,24 +167,12 @@ void fsd_peer_calls_stop(void)
 
 /* ---- calling ------------------------------------------------------------------------------------ */
 
-static bool announces_calls(const struct rlog_member *m)
-{
-	json_auto_t *facts = fsd_facts_of(m);
-
-	return fsd_at(facts, TOPIC);
-}
-
-/* With "unannounced", a member of format level 9 or above is called before its facts have arrived. If it then neither replies
- * nor announces calls, it is of an earlier release, and the answer omits it. */
 static bool is_called(const json_t *request, const struct rlog_member *m)
 {
 	json_auto_t *node = fsd_hex_json(8, m->id);
 	const json_t *only = fsd_at(request, "only");
-	const bool may_answer =
-		fsd_flag_at(request, "unannounced") && m->connected &&
-		(!m->profile.format_reads || m->profile.format_reads >= RLOG_FORMAT_SETTINGS);
 
-	return (may_answer || announces_calls(m)) && (!only || json_equal(only, node)) &&
+	return (m->is_self || m->connected) && (!only || json_equal(only, node)) &&
 	       !json_equal(fsd_at(request, "except"), node);
 }
 
@@ -224,9 +211,7 @@ json_t *fsd_peer_calls_answer(struct fsd *fs, const json_t *request)
 	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
 	     m++)
 		if (is_called(request, m))
-			o.replies[o.count++] =
-				(struct reply){.node = m->id,
-					       .unannounced = announces_calls(m) ? NULL : m};
+			o.replies[o.count++].node = m->id;
 	enlist(&o);
 	for (unsigned i = 0; i < o.count; i++)
 		fsd_note_post(wrep_log(fs->wrep), o.replies[i].node, &head, text);
@@ -236,9 +221,7 @@ json_t *fsd_peer_calls_answer(struct fsd *fs, const json_t *request)
 		json_auto_t *node = fsd_hex_json(8, r->node);
 		json_t *reply = r->text ? json_loads(r->text, 0, NULL) : NULL;
 
-		if (reply || !r->unannounced || announces_calls(r->unannounced))
-			json_object_set_new(replies, json_string_value(node),
-					    reply ? reply : json_null());
+		json_object_set_new(replies, json_string_value(node), reply ? reply : json_null());
 		free(r->text);
 	}
 	return json_pack("{s:o}", "replies", replies);

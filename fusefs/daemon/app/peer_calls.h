@@ -9,9 +9,6 @@
  *   claim        has the leader's `run` repeat its own --claim command: move.h
  *   halt         stops the application for some seconds: move.h
  *   own_files    checks the daemon's own files for `verify`: own_files.h
- *
- * A daemon that takes calls has the fact "calls". Release 0.6.0 and older ones do not, so only a request with "unannounced" waits
- * for their replies. That flag also reaches a member whose facts have not arrived yet.
  */
 #ifndef FUSEFS_DAEMON_APP_PEER_CALLS_H
 #define FUSEFS_DAEMON_APP_PEER_CALLS_H
@@ -25,7 +22,7 @@ void fsd_peer_calls_start(struct fsd *fs);
 void fsd_peer_calls_stop(void);
 
 /* Answers root's request {"command": "call", "call": OBJECT, "only": NODE_ID, "except": NODE_ID, "wait_ms": N}. The call goes to
- * each connected member that takes calls, including this node, as far as the optional "only" and "except" admit it. It must fit
+ * each connected member, including this node, as far as the optional "only" and "except" admit it. It must fit
  * into one note. Returns {"replies": {NODE_ID: OBJECT}}, with null for a member that has not replied within "wait_ms"; or an error.
  * [any thread that may wait] */
 json_t *fsd_peer_calls_answer(struct fsd *fs, const json_t *request);

@@ -34,7 +34,7 @@ struct run {
 	uint64_t id, until_ms;
 	int fd;	   /* its connection to the status socket, or -1 */
 	pid_t pid; /* 0: it has such a connection, or is in another PID namespace */
-	bool may_run, moves, is_last, can_crash;
+	bool may_run, moves, is_last;
 };
 
 struct orders {
@@ -110,14 +110,10 @@ struct fsd_runs_state fsd_runs_state(void)
 
 json_t *fsd_runs_arm_crash(const json_t *call)
 {
-	const uint64_t now_ms = rlog_clock_ms();
 	LOCK_SCOPE(lock);
-	bool can_crash = true;
 
-	for (struct run *r = runs; r < runs + RUNS_MAX; r++)
-		can_crash &= !is_connected(r, now_ms) || !r->moves || r->can_crash;
-	armed_until_ms = fsd_flag_at(call, "armed") ? now_ms + ARMED_MS : 0;
-	return json_pack("{s:b}", "can_crash", (int)can_crash);
+	armed_until_ms = fsd_flag_at(call, "armed") ? rlog_clock_ms() + ARMED_MS : 0;
+	return json_pack("{s:b}", "can_crash", 1);
 }
 
 /* A killed `run` can stay a zombie for ever, as in a container whose first process collects none. */
@@ -169,12 +165,6 @@ static bool moves(const json_t *request)
 	return fsd_flag_at(request, "on_leader") && !fsd_flag_at(request, "last");
 }
 
-/* May this `run` hold the floating address? That of release 0.5.0 does not say, so any with --on-leader counts. */
-static bool may_hold_address(const json_t *request)
-{
-	return fsd_flag_at(request, json_object_get(request, "last") ? "last" : "on_leader");
-}
-
 static void note(const json_t *request, const struct fsd_caller *caller, bool may_start)
 	REQUIRES(lock)
 {
@@ -192,7 +182,6 @@ static void note(const json_t *request, const struct fsd_caller *caller, bool ma
 			     .may_run = fsd_flag_at(request, "active") || may_start,
 			     .moves = moves(request) &&
 				      (may_start || !fsd_flag_at(request, "stuck")),
-			     .can_crash = fsd_flag_at(request, "can_crash"),
 			     .is_last = fsd_flag_at(request, "last")};
 	if (fsd_flag_at(request, "ends"))
 		slot->until_ms = 0;
@@ -248,7 +237,7 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 
 	if (fsd_flag_at(request, "await_waking"))
 		return await_waking(fs, caller);
-	if (may_hold_address(request) && fsd_application_admits(fs, caller->user.uid))
+	if (fsd_flag_at(request, "last") && fsd_application_admits(fs, caller->user.uid))
 		fsd_address_facts_told(request);
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);

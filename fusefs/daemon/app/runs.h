@@ -22,14 +22,13 @@
  *   "address"    with "last": see address.h
  *   "active"     its command may be running
  *   "stuck"      but `run` has given up stopping it, so a move need not wait
- *   "can_crash"  it obeys "crash" in the answer, which turns the order "moving" into a kill
  *   "busy_ms"    by how much its next request may be late
  *   "ends"       there is no next request
  *   "of_node"    "serves" and "leads" should ignore maintenance
  *   "await_waking"  on the control socket, instead of all others: the answer is empty, and comes when "rests" ends. It may come early.
  *
  * "maintenance", "leaving" and "moving" in the answer are the orders to stop. They also clear "leads", and the first two clear
- * "serves", so that the `run` of an earlier release obeys them. "start_order" changes with each `app start`, and "activity" while
+ * "serves". "crash" turns "moving" into a kill. "start_order" changes with each `app start`, and "activity" while
  * programs write to the mount. "led_term" ignores all orders: it is the term in which this node leads, or 0. "deposed": the node
  * waits until a command of an earlier term is killed (deposed.h). "rests": the node is idle; an order or a change of leader ends that.
  * "claim": a move waits for a call of the --claim command (clients.h). */
@@ -43,7 +42,7 @@ void fsd_runs_order_move(uint64_t term, unsigned lasts_ms);
 bool fsd_runs_are_moving(uint64_t term);
 
 /* Performs the call {"name": "crash", "armed": BOOL} (peer_calls.h). If armed, a move in the next ten seconds kills the application.
- * Returns {"can_crash": BOOL}, which is false if a `run` of an earlier release would only stop it. */
+ * Returns {"can_crash": true}. */
 json_t *fsd_runs_arm_crash(const json_t *call);
 
 struct fsd_runs_state {

@@ -26,14 +26,14 @@ enum fsd_failover {
 
 /* Has an operator stopped the application, as with `systemctl stop`? */
 enum fsd_operator_stop {
-	FSD_OPERATOR_STOP_UNKNOWN, /* the report has passed through a process of release 0.6.0 or older */
+	FSD_OPERATOR_STOP_UNKNOWN, /* the report names no failure */
 	FSD_OPERATOR_STOP_NO,
 	FSD_OPERATOR_STOP_YES,
 };
 
 /* Why `run` would not start the application if its node became the leader now. */
 enum fsd_hindrance {
-	FSD_HINDRANCE_UNKNOWN, /* the report has passed through a process of release 0.7.0 or older */
+	FSD_HINDRANCE_UNKNOWN, /* no `run` reports, or its reason is of a later release */
 	FSD_HINDRANCE_NONE,
 	FSD_HINDRANCE_UNPROVEN, /* it would, but its first proof has not ended */
 	FSD_HINDRANCE_HAS_TURN, /* its node leads already, as far as `run` knows */

@@ -1,20 +1,18 @@
 /* The versions of the application that must not start, as the cluster stores them (daemon/app/outdated.h).
  *
- * A proof (supervise/run/prover.h) spells its version twice. "version" is the spelling of release 0.6.0, and never changes. "release" names
+ * A proof (supervise/run/prover.h) spells its version twice. "version" never changes its spelling, because clusters store its hash. "release" names
  * images by their content, and adds the packages that own the directories. Both are *parts* with commas between, such as
  * "nginx 1.22, kanboard 1.2" or "web image 0123456789ab". An installed package, as "NAME VERSION", is a part too.
  *
  * A *list* is "UPGRADE" or "UPGRADE|REPLACED". Both halves are marks, newest first:
  *
- *   UPGRADE    16 hexadecimal digits and a blank    the hash of a whole "version"; release 0.6.0 shares this half
+ *   UPGRADE    16 hexadecimal digits and a blank    the hash of a whole "version"
  *   REPLACED   8 hexadecimal digits and a letter    by the letter, the hash of:
  *
  *     r, w   one of the application's own parts, replaced or withdrawn; it bans each machine that has it
  *     R, W   a *minor* part: any other package; it bans only once the schemas differ from the next S
  *     S      the databases' schemas before a command
  *     N      the ID of a node that has run the application; no older minor part bans that node
- *
- * Release 0.7.0 keeps S and N, but neither writes nor reads them.
  *
  * All functions are pure. [any thread]
  */

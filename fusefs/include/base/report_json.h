@@ -9,8 +9,7 @@
 json_t *fsd_application_report_json(const struct fsd_application_report *r, uint64_t node,
 				    const char *address);
 
-/* Reads an entry, except for its failures and their cause. NULL reads as stopped. The daemon of release 0.7.0 or older does not
- * show whether a member accepts a failover, which reads as yes. */
+/* Reads an entry, except for its failures and their cause. NULL reads as stopped. */
 struct fsd_application_report fsd_application_report_of(const json_t *entry);
 
 #endif

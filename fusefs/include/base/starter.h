@@ -5,7 +5,7 @@
 #include <stdbool.h>
 
 enum fsd_starter {
-	FSD_BY_UNIT, /* dqlitefs@.service; also stands for a daemon that is too old to tell */
+	FSD_BY_UNIT, /* dqlitefs@.service */
 	FSD_BY_HAND, /* dqlitefs mount */
 	FSD_BY_FSTAB,
 	FSD_BY_MOUNT_UNIT, /* systemd.mount(5) */

@@ -81,7 +81,7 @@ const struct fsd_condition *fsd_condition_named(const char *name);
 const struct fsd_condition *fsd_condition_row(const json_t *entry);
 
 /* Sets "conditions" (worst first), "notices", "verdict", "unknown_because", "url" and "failover_ready" in `status`, which may be brief, partial,
- * redacted, or of an older release. An entry keeps the "since" that it had in `status`. */
+ * redacted, or of the previous release. An entry keeps the "since" that it had in `status`. */
 void fsd_conditions_judge(json_t *status, const char *mountpoint);
 
 /* The first entry of a judged status with that name, about the member with the ID `node` unless that is NULL; or NULL. */

@@ -1,6 +1,6 @@
 /* Puts the name of a member's machine beside its address: "10.0.0.3:7000 (m3)".
  *
- * The names come from "members" in the status (daemon/machine_names.h), which may be NULL or of an older release. A name that the
+ * The names come from "members" in the status (daemon/machine_names.h), which may be NULL. A name that the
  * address already shows is left out. Texts stay as the status has them (FSD_FOR_JSON). [any thread]
  */
 #ifndef FUSEFS_CONDITIONS_LABELS_H

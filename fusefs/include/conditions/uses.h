@@ -14,7 +14,7 @@ json_t *fsd_uses_at(const json_t *status, const json_t *member, const char *key)
 
 /* Where the member's instances listen, as a new array of {"protocol": "tcp" or "udp", "address": "0.0.0.0", "port": 80,
  * "shared": BOOL, "published": BOOL}. "::" usually includes IPv4. Another program uses a shared port too, and a container's engine
- * holds a published one. Random ports are left out. NULL: no instance was observed there, as on a node of release 0.6.0. */
+ * holds a published one. Random ports are left out. NULL: no instance was observed there. */
 json_t *fsd_uses_ports(const json_t *status, const json_t *member);
 
 /* Is one of the `digests` of a file among `all`? Both are digests without a separator. */

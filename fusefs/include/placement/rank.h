@@ -41,7 +41,7 @@ enum fsd_rank {
 	/* These cannot run the application. */
 	FSD_RANK_INCOMPLETE,
 	FSD_RANK_NO_RUN,
-	FSD_RANK_UNAVAILABLE, /* its `run` finds no serving node, or is older and gives no reason */
+	FSD_RANK_UNAVAILABLE, /* its `run` finds no serving node, or gives an unknown reason */
 	/* These are banned. Maintenance and an unfinished restore ban all members, whatever their rank. */
 	FSD_RANK_PREVIOUS_INSTANCE,
 	FSD_RANK_UNBOUND,

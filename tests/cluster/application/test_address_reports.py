@@ -7,7 +7,6 @@ import pytest
 from client_link import ADDRESSES, Machines
 from conditions import provokes, seen_everywhere
 from harness import PROGRAM, Workspace, run, until
-from users import ask
 
 
 @pytest.fixture(scope="module")
@@ -87,15 +86,10 @@ def test_standby_with_another_address_or_none_blocks_the_failover(machines):
 
 
 @provokes("address-missing")
-def test_leader_lacks_the_address_without_a_holder_unless_an_older_run_may_be_one(machines):
-    def is_quiet():
-        ask(leader, [], '{"command": "role", "run": 1, "on_leader": true}')  # as release 0.5.0 asks
-        return not [entry for entry in leader.status()["conditions"] if "address" in entry["name"]]
-
+def test_leader_lacks_the_address_without_a_holder(machines):
     leader = machines.wait_well()
     machines.stop_holder(leader)
     assert seen_everywhere(machines.nodes, "address-missing")["severity"] == "critical"
-    until("the conditions end", is_quiet)
     machines.start_holder(leader)
     machines.wait_well()
 

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from fetching import outgrow
-from harness import LEVEL, PROGRAM, Cluster, Node, run, sql, until
+from harness import PROGRAM, Cluster, Node, run, sql, until
 from processes import has_ended
 from run_maintenance import SERVICE, app, starts, supervise
 from supervised import states
@@ -141,13 +141,8 @@ def test_advised_command_runs_as_printed(workspace):
     assert words == ["app", "start", str(node.mnt)] and "maintenance is off" in run([PROGRAM, *words]).out
 
 
-def test_stop_is_refused_below_its_format_level_and_without_a_majority(workspace):
-    cluster = Cluster(workspace, 2, ["--commit-timeout=1"]).start(hold=8)
-    first, second = cluster.nodes
-    refused = app("stop", first)
-    assert refused.code == 1 and "upgrade finalize" in refused.err, refused
-    assert run([PROGRAM, "upgrade", "finalize", first.mnt]).code == 0
-    until("the level rises", lambda: first.status()["format"]["needed"] == LEVEL)
+def test_stop_is_refused_without_a_majority(workspace):
+    first, second = Cluster(workspace, 2, ["--commit-timeout=1"]).start().nodes
     second.kill9()
     refused = app("stop", first)
     assert refused.code == 1 and "dqlitefs status" in refused.err and not refused.out, refused

@@ -71,7 +71,7 @@ def test_command_on_the_page_stays_selected_and_works_in_a_shell(node):
 def test_overview_answers_first_and_text_stays_text(node):
     status = node.status()
     here = {"node": status["node"], "address": node.address}
-    facts = {"application": {"name": MARKUP}, "address": {"addresses": ["10.0.0.100/24"], "held": True}}
+    facts = {"application": {"name": MARKUP}, "address": {"addresses": ["10.0.0.100/24"], "held_any": True}}
     status |= {
         "facts": {status["node"]: facts},
         "application_state": "running",

@@ -8,11 +8,11 @@
  * If setup there passes options on through ssh, "reaches" lists the addresses of those members.
  *
  * "drill" is null, or on a server with --drill {"schedule": TEXT, "since": UNIX_SECONDS, "within_s": N}: a tour is overdue N seconds
- * after the last one, or after "since" if that is later. Release 0.6.0 lacks the key.
- * "url" is whether the machine has --url. Release 0.7.0 lacks that key. "claim" is the same for --claim, which 0.8.0 lacks.
+ * after the last one, or after "since" if that is later.
+ * "url" is whether the machine has --url. "claim" is the same for --claim.
  *
- * The setting "options" has the digest and the revision of the latest setup that has succeeded, and its node. Release 0.5.0 does
- * not write it. Without it, or if no machine has those options any more, the highest revision that a member reports is current.
+ * The setting "options" has the digest and the revision of the latest setup that has succeeded, and its node.
+ * Without it, or if no machine has those options any more, the highest revision that a member reports is current.
  *
  * [any thread that may wait]
  */
