@@ -17,7 +17,6 @@
 #include "client/health.h"
 #include "client/maintenance.h"
 #include "client/move.h"
-#include "format.h"
 
 #define PIN_MS 3000
 #define RENEW_S 1
@@ -50,7 +49,7 @@ int fsd_access_check_leader(const struct fsd_mountinfo *mount, const char *what)
 	if (json_is_object(json_object_get(status, "leader")))
 		return 0;
 	fsd_complain("cannot %s without a leader, and %s", what,
-		     fsd_status_why_no_leader(status, why));
+		     fsd_client_text(status, "why_no_leader", why));
 	return -EAGAIN;
 }
 
@@ -210,7 +209,7 @@ static void prepare_unfinished_line(const struct fsd_access *a)
 		 fsd_shown(FSD_DIRECTORY_WORD(a->mount->mountpoint), shown));
 }
 
-/* Stops the application by turning maintenance on. 0, also if the cluster has no maintenance; or -errno after an error
+/* Stops the application by turning maintenance on. 0, also if this process may not; or -errno after an error
  * message. Call resume_application() in any case. */
 static int stop_application(struct fsd_access *a)
 {
@@ -226,9 +225,7 @@ static int stop_application(struct fsd_access *a)
 	handle_signals(SIG_DFL);
 	if (a->is_whole_restore && !getenv(FSD_UNDER_RUN))
 		fsd_complain(
-			"this restore cannot stop the application, which needs format level %u: "
-			"make sure that it runs on no node until the restore has ended",
-			RLOG_FORMAT_SETTINGS);
+			"this user may not stop the application: make sure that it runs on no node until the restore has ended");
 	return 0;
 }
 
@@ -278,7 +275,7 @@ int fsd_access_await_others(const struct fsd_mountinfo *mount)
 			fsd_maintenance_get(mount->mountpoint, FSD_MAINTENANCE_RESTORE, &reasons);
 
 		if (!(reasons & FSD_MAINTENANCE_RESTORE))
-			return rv == -EOPNOTSUPP || rv == -EACCES ? 0 : rv;
+			return rv == -EACCES ? 0 : rv;
 		if (!is_told)
 			fsd_complain("waiting for another restore or import to finish: if it was "
 				     "interrupted, repeat it, or accept the files as they are with "

@@ -1114,15 +1114,16 @@ static int run(struct archive *a)
 {
 	int rv;
 
+	if (fsd_client_refuses_old_daemon(a->data))
+		return FSD_EXIT_FAILED;
 	sigemptyset(&a->signals);
 	sigaddset(&a->signals, SIGCHLD);
 	sigaddset(&a->signals, SIGTERM);
 	sigaddset(&a->signals, SIGINT);
 	sigprocmask(SIG_BLOCK, &a->signals, NULL);
 	rv = connect_feed(a);
-	if (rv == -ENOTSUP || rv == -EACCES || rv == -EPERM) {
-		fsd_complain(rv == -ENOTSUP ? "the daemon is older than this program: mount again"
-					    : "only root may talk to the daemon: run it with sudo");
+	if (rv == -EACCES || rv == -EPERM) {
+		fsd_complain("only root may talk to the daemon: run it with sudo");
 		return FSD_EXIT_FAILED;
 	}
 	fsd_client_keep_connection(a->data);

@@ -40,7 +40,6 @@ void fsd_demand_add_overwrite(struct fsd_demand *demand, uint64_t bytes, uint64_
 	demand->grown_bytes += (int64_t)bytes;
 }
 
-/* A daemon of release 0.7.0 or older does not know this question, and so does not refuse. */
 static bool daemon_refuses(const struct fsd_demand *demand, const char *data)
 {
 	json_auto_t *answer =

@@ -51,9 +51,6 @@ static bool ask(struct fsd_repairs *r, const char *path)
 		AUTO_FREE char *name = fsd_bytes_of(json_object_get(item, "name"));
 		const char *state = fsd_string_at(item, "repair");
 
-		/* Release 0.8.0 has no `repair`, and sets `damaged` after any failed attempt. */
-		if (name && !fsd_at(item, "repair") && !strcmp(name, path))
-			state = fsd_flag_at(item, "damaged") ? "failed" : RUNNING;
 		if (!name || !state)
 			continue;
 		json_object_set_new_nocheck(r->states, name, json_string(state));

@@ -25,12 +25,10 @@ static json_t *catch_up(const char *data)
 	return fsd_client_ask(data, json_pack("{s:s}", "command", "catch_up"));
 }
 
-/* Does the daemon's answer show that the node is current? One of an earlier release, or below format level 6, can only tell
- * that it knows a leader. */
+/* Does the daemon's answer show that the node is current? */
 static bool has_caught_up(const char *data, const json_t *answer)
 {
-	return answer && !json_is_false(json_object_get(answer, "current")) &&
-	       fsd_is_in_touch(data);
+	return fsd_flag_at(answer, "current") && fsd_is_in_touch(data);
 }
 
 bool fsd_is_current(const char *data)

@@ -24,7 +24,7 @@ static int has_marker(const char *dir)
 
 bool fsd_restore_is_unfinished(const char *mountpoint, const char *data)
 {
-	/* Under `run`, and below format level 9, only the marker shows it. */
+	/* Under `run`, only the marker shows it. */
 	const int rv = fsd_is_half_restored(data) ? 1 : has_marker(mountpoint);
 
 	return (rv < 0 ? has_marker(data) : rv) != 0;

@@ -19,7 +19,7 @@ bool fsd_agreement_ignores(const json_t *member)
 
 static bool is_settled(const json_t *member)
 {
-	return fsd_flag_at(member, "has_policy") || fsd_agreement_ignores(member);
+	return fsd_flag_at(member, "has_policy");
 }
 
 /* Does `condition` hold for every member of the answer? False if it lists none, as on a node that has just joined. */

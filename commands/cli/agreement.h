@@ -7,7 +7,7 @@
 #include <stdbool.h>
 
 /* Sends `request`, which is consumed, to the daemon that serves `data`. Then waits a few seconds at most until every
- * member has stored the policy or is known to ignore it. Returns the last answer, or NULL after an error message. */
+ * member has stored the policy. Returns the last answer, or NULL after an error message. */
 json_t *fsd_agreement_reach(const char *data, json_t *request);
 
 /* Returns the answer that shows every member's version, after the same wait at most; NULL after an error message. */
@@ -18,7 +18,7 @@ bool fsd_agreement_was_heard(const json_t *member);
 /* Does the member run a release that knows no policy? */
 bool fsd_agreement_ignores(const json_t *member);
 
-/* Complains of each member that could store the policy and has not. Returns false if there is one. */
+/* Complains of each member that has not stored the policy. Returns false if there is one. */
 bool fsd_agreement_is_complete(json_t *answer);
 
 #endif

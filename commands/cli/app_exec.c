@@ -15,7 +15,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-#include "address/address.h"
 #include "base/child.h"
 #include "base/identity.h"
 #include "base/marks.h"
@@ -270,10 +269,6 @@ static void describe_machine(const struct exec *e, const char *address, json_t *
 		 (has_new_version(e) && !strcmp(version_of(proof), version_of(e->before))))
 		fsd_complain("%s still has %s, and cannot take over: repeat this command there",
 			     address, version);
-	else if (!fsd_at(proof, "release") && !has_new_version(e))
-		fsd_complain(
-			"warning: the older dqlitefs on %s does not see this change, and may start the old version: repeat this command there",
-			address);
 	else if (!fsd_says_at(proof, key, fsd_text_at(e->after, key)) && !was_outdated(e, proof))
 		fsd_complain(
 			"warning: %s has %s, and may start it: if that is old, repeat this command there",
@@ -463,15 +458,6 @@ static bool has_directories(const struct exec *e)
 	return !rv;
 }
 
-/* Would maintenance end the operator's login? A daemon of release 0.8.0 or older releases the floating address then. */
-static bool would_cut_off_operator(const struct exec *e)
-{
-	const json_t *address = fsd_member_facts(e->first, e->first, "address");
-	char host[INET6_ADDRSTRLEN];
-
-	return address && !fsd_at(address, "held_any") && fsd_address_has_login(host);
-}
-
 /* May the command run here? Notes the version before it, and changes nothing but the fact "exec". False after an error
  * message. */
 static bool may_begin(struct exec *e)
@@ -493,10 +479,7 @@ static bool may_begin(struct exec *e)
 		obstacle =
 			"this node is drained, so it cannot lead: first run 'dqlitefs drain --undo'";
 	else if (!fsd_at(known, "outdated"))
-		obstacle = "the daemon is older than this program: restart it first";
-	else if (would_cut_off_operator(e))
-		obstacle =
-			"you are logged in at the floating address, which this older daemon releases for maintenance: log in at the machine's own address";
+		obstacle = "the daemon does not answer: see 'dqlitefs status'";
 	if (obstacle)
 		fsd_complain("%s", obstacle);
 	if (obstacle || !has_directories(e) || !prove(e, &e->before))

@@ -191,12 +191,9 @@ static int take_interrupt(struct round *r, int code)
 static int run_there(struct round *r, struct fsd_server *server, char *const *command)
 {
 	struct fsd_ssh *ssh = &server->ssh;
-	/* Release 0.7.0 lacks this option. */
-	const bool has_turn = fsd_ssh_run(ssh, "app --help", "") && strstr(ssh->output, "--turn");
 	AUTO_FREE char *here = getcwd(NULL, 0);
-	const char *words =
-		fsd_setup_text(has_turn ? "app exec %s --turn %s --" : "app exec %s -- env -C %s",
-			       r->directory, quoted(here ? here : "/nonexistent"));
+	const char *words = fsd_setup_text("app exec %s --turn %s --", r->directory,
+					   quoted(here ? here : "/nonexistent"));
 	json_auto_t *known = ask_maintenance(r);
 
 	r->last_change = fsd_number_at(known, "last_change");
@@ -209,7 +206,7 @@ static int run_there(struct round *r, struct fsd_server *server, char *const *co
 	fsd_server_show_errors(server);
 	if (ssh->code < 0)
 		return FSD_EXIT_FAILED;
-	return has_turn ? take_interrupt(r, ssh->code) : ssh->code;
+	return take_interrupt(r, ssh->code);
 }
 
 static int run_on_others(struct round *r, char *const *command)

@@ -38,8 +38,7 @@ static int refuse_unfinished_restore(const char *mountpoint)
 	return FSD_EXIT_FAILED;
 }
 
-/* Ends an unfinished restore. 0; -EOPNOTSUPP if the marker is gone and the level has no maintenance; or -errno after an
- * error message. */
+/* Ends an unfinished restore. 0, or -errno after an error message. */
 static int abandon_restore(const char *mountpoint)
 {
 	char path[PATH_MAX];
@@ -104,13 +103,11 @@ static int start(const char *mountpoint, bool is_forced, uint64_t timeout_ms,
 		return FSD_EXIT_FAILED;
 	if ((before & FSD_MAINTENANCE_RESTORE) && !is_forced)
 		return refuse_unfinished_restore(mountpoint);
-	rv = is_forced ? abandon_restore(mountpoint) : 0;
-	if (!rv && is_forced &&
-	    !tell_node(mountpoint, json_pack("{s:s, s:b}", "command", "maintenance", "current", 1)))
+	if (is_forced && (abandon_restore(mountpoint) ||
+			  !tell_node(mountpoint, json_pack("{s:s, s:b}", "command", "maintenance",
+							   "current", 1))))
 		return FSD_EXIT_FAILED;
-	if (rv && rv != -EOPNOTSUPP)
-		return FSD_EXIT_FAILED;
-	rv = rv ? 0 : fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_OPERATOR, &left);
+	rv = fsd_maintenance_end(mountpoint, FSD_MAINTENANCE_OPERATOR, &left);
 	if (rv == -EIO)
 		if_refused(mountpoint);
 	if (rv)

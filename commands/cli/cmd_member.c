@@ -26,14 +26,6 @@ static bool any_has(json_t *members, const char *key)
 	return has;
 }
 
-/* An older daemon leaves out what it does not know. */
-static const char *connected_word(const json_t *member)
-{
-	const json_t *connected = json_object_get(member, "connected");
-
-	return json_is_true(connected) ? "yes" : json_is_false(connected) ? "no" : "-";
-}
-
 /* Returns "-" for a number that the daemon does not know. */
 static const char *number_text(const json_t *member, const char *key, char out[NUMBER_SIZE])
 {
@@ -78,7 +70,8 @@ void fsd_print_members(json_t *status)
 		printf("%-10s %-24s %-*s %-9s %12s  ", fsd_client_text(member, "node", node),
 		       fsd_client_text(member, "address", address), width,
 		       breaks_ties(member) ? "tiebreaker" : fsd_client_text(member, "role", text),
-		       connected_word(member), number_text(member, "match_index", number));
+		       fsd_flag_at(member, "connected") ? "yes" : "no",
+		       number_text(member, "match_index", number));
 		printf("%-8s %6s", fsd_client_text(member, "program_version", text),
 		       number_text(member, "format_reads", number));
 		if (zones)
@@ -236,16 +229,10 @@ static bool obeys_close(json_t *member)
 {
 	char address[FSD_SHOWN_SIZE];
 
-	fsd_client_text(member, "address", address);
-	if (fsd_agreement_ignores(member))
-		fsd_complain("%s runs a release that cannot end its open hour: upgrade that member",
-			     address);
-	else if (json_is_true(json_object_get(member, "always_open")))
-		fsd_complain("%s still lets any host join while it is the leader: mount it without "
-			     "--insecure",
-			     address);
-	else
+	if (!fsd_flag_at(member, "always_open"))
 		return true;
+	fsd_complain("%s still lets any host join while it is the leader: mount it without --insecure",
+		     fsd_client_text(member, "address", address));
 	return false;
 }
 

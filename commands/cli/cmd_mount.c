@@ -719,7 +719,7 @@ static void take_record_of_setup(struct fsd_options *o)
 	json_auto_t *record = fsd_path_resolve(o->mountpoint, path) ? NULL : fsd_units_record(path);
 
 	o->is_of_setup = record && !fsd_says_at(record, "stage", "retired");
-	/* `setup` writes no line for it, because release 0.6.0 would refuse that configuration file after a rollback. */
+	/* `setup` writes no line for it, because a changed configuration file would restart the node. */
 	if (record && !o->replica.commit_interval_ms)
 		o->replica.commit_interval_ms = SETUP_COMMIT_INTERVAL_MS;
 }

@@ -41,7 +41,7 @@
 #define USERS_LOOK_MS 100
 #define LOOK_MS 20
 
-/* The answer of daemon/leaving.h. NULL if there is none, as from the daemon of an earlier release. */
+/* The answer of daemon/leaving.h. NULL if there is none, as from an old daemon, which has to stop for its migration. */
 static json_t *ask_to_leave(const char *data, bool leaves)
 {
 	json_auto_t *answer =

@@ -206,8 +206,8 @@ static bool verify_one(struct verify *v, json_t *member, size_t k, int64_t *pati
 	return true;
 }
 
-/* Has a member check its Raft log and its other own files, and prints a line unless they are sound. A daemon of release 0.7.0
- * or earlier has no such check. False: the daemon here does not answer any more. */
+/* Has a member check its Raft log and its other own files, and prints a line unless they are sound.
+ * False: the daemon here does not answer any more. */
 static bool verify_own_files(struct verify *v, json_t *member)
 {
 	json_t *node = json_object_get(member, "node");
@@ -219,8 +219,12 @@ static bool verify_own_files(struct verify *v, json_t *member)
 	const char *lost = json_string_value(json_object_get(reply, "lost"));
 	json_auto_t *line = NULL;
 
-	if (!lost && !json_is_null(reply) && !json_object_get(reply, "fails"))
-		return answer != NULL;
+	if (!answer)
+		return false;
+	/* A member that is not connected is not called. Its files are reported as not read. */
+	if (reply ? json_is_object(reply) && !lost && !json_object_get(reply, "fails")
+		  : !fsd_flag_at(member, "connected"))
+		return true;
 	v->damaged |= lost != NULL;
 	v->unasked |= !lost;
 	line = json_pack("{s:s, s:O, s:O, s:s}", "name", lost ? lost : WREP_STATE_DIR, "node", node,
@@ -315,7 +319,7 @@ static bool verify_all(struct verify *v, json_t *status)
 		json_t *member = json_array_get(members, i);
 		int64_t patience_ms = fsd_client_flag(member, "connected") ? PATIENCE_MS : 0;
 
-		if (json_object_get(status, "lost_own_file") && !verify_own_files(v, member))
+		if (!verify_own_files(v, member))
 			return false;
 		for (size_t k = 0; k < json_array_size(v->names); k++)
 			if (!verify_one(v, member, k, &patience_ms))

@@ -43,9 +43,6 @@ static void show_catching_up(struct fsd_progress *p, const json_t *status)
 	else if (!strcmp(state, "fetching") && fsd_number_at(fetch, "of_bytes"))
 		show(p, "snapshot transfer", NULL, fsd_number_at(fetch, "compared_bytes"),
 		     fsd_number_at(fetch, "of_bytes"));
-	else if (!strcmp(state, "fetching")) /* release 0.1.0 reports no size */
-		show(p, "snapshot transfer", "files", fsd_number_at(fetch, "files"),
-		     fsd_number_at(fetch, "of_files"));
 }
 
 /* ---- a node that starts ------------------------------------------------------------------------- */
@@ -146,7 +143,7 @@ static bool is_so(const struct wish *w, json_t *status, char line[FSD_SHOWN_SIZE
 		snprintf(line, FSD_SHOWN_SIZE, "another node is the leader");
 		return false;
 	}
-	if (w->leader && json_is_false(json_object_get(status, "leads"))) {
+	if (w->leader && !fsd_flag_at(status, "leads")) {
 		snprintf(line, FSD_SHOWN_SIZE, "this node is the leader, but cannot write yet");
 		return false;
 	}

@@ -79,8 +79,8 @@ static bool may_pass(const json_t *status, enum fsd_check check)
 		fsd_conditions_find(status, "voter-unhealthy", NULL));
 }
 
-/* Waits up to APPLICATION_PATIENCE_S for an application that is down. Returns the last brief status. */
-static json_t *await_application(struct fsd_query *q)
+/* Waits up to APPLICATION_PATIENCE_S for an application that is down. False after an error message. */
+static bool await_application(struct fsd_query *q)
 {
 	const uint64_t until_ms = rlog_clock_ms() + APPLICATION_PATIENCE_S * FSD_SECOND_MS;
 
@@ -91,7 +91,7 @@ static json_t *await_application(struct fsd_query *q)
 		    (!is_node_sound(status) && fsd_health_of(status, line)) ||
 		    fsd_number_at(status, "application_down_seconds") >= APPLICATION_PATIENCE_S ||
 		    rlog_clock_ms() >= until_ms)
-			return json_incref(status);
+			return status;
 	}
 }
 
@@ -111,16 +111,16 @@ static bool ask_voters(struct fsd_query *q, json_t *status, uint64_t *index)
 
 json_t *fsd_status_settle(struct fsd_query *q, enum fsd_check check)
 {
-	/* An older daemon's full status may wait for a stuck request, so the brief one is asked first. */
-	json_auto_t *brief =
-		check == FSD_CHECK_APPLICATION ? await_application(q) : fsd_status_ask(q, true);
-	const uint64_t until_ms = rlog_clock_ms() + PATIENCE_S * FSD_SECOND_MS;
+	uint64_t until_ms;
 
-	if (!brief || fsd_number_at(brief, "stuck_seconds"))
-		return json_incref(brief);
+	if (check == FSD_CHECK_APPLICATION && !await_application(q))
+		return NULL;
+	until_ms = rlog_clock_ms() + PATIENCE_S * FSD_SECOND_MS;
 	for (uint64_t index = 0;; usleep(PAUSE_US)) {
 		json_auto_t *status = fsd_status_ask(q, false);
 
+		if (fsd_number_at(status, "stuck_seconds"))
+			return json_incref(status);
 		if (!status || (check != FSD_CHECK_NODE && is_node_sound(status) &&
 				!ask_voters(q, status, &index)))
 			return NULL;

@@ -10,11 +10,6 @@
 
 /* ---- delegations -------------------------------------------------------------------------------- */
 
-static bool delegations_are_on(json_t *status)
-{
-	return fsd_flag_at(status, "delegations.on");
-}
-
 static void print_waits(json_t *db)
 {
 	json_t *d = json_object_get(db, "delegation"), *node;
@@ -42,7 +37,7 @@ static void print_delegations(json_t *status)
 	json_t *all = json_object_get(status, "delegations"), *db;
 	size_t i;
 
-	if (!delegations_are_on(status))
+	if (!fsd_flag_at(all, "on"))
 		return;
 	printf("writes   by delegation: this node holds %" PRIu64 ", and has received %" PRIu64
 	       "\n",
@@ -148,11 +143,8 @@ static void print_archives(json_t *status)
 
 /* ---- the node ----------------------------------------------------------------------------------- */
 
-/* Prints the format levels, unless the daemon is too old to report them. */
 static void print_format(json_t *format)
 {
-	if (!json_is_object(format))
-		return;
 	printf("format   reads level %" PRIu64 ", the log needs %" PRIu64,
 	       fsd_number_at(format, "reads"), fsd_number_at(format, "needed"));
 	if (fsd_number_at(format, "held"))
@@ -161,19 +153,6 @@ static void print_format(json_t *format)
 	else if (json_is_integer(json_object_get(format, "all_read")))
 		printf(", all members read %" PRIu64, fsd_number_at(format, "all_read"));
 	printf("\n");
-}
-
-/* Prints the daemon's version and pid, which release 0.1.0 does not report. */
-static void print_program(json_t *status)
-{
-	char running[FSD_SHOWN_SIZE] = "0.1.0";
-
-	if (json_object_get(status, "program_version"))
-		fsd_client_text(status, "program_version", running);
-	printf("daemon   version %s", running);
-	if (fsd_number_at(status, "pid"))
-		printf(", pid %" PRIu64, fsd_number_at(status, "pid"));
-	putchar('\n');
 }
 
 static void print_tls(json_t *tls)
@@ -187,15 +166,12 @@ static void print_tls(json_t *tls)
 	printf("tls      on, this node's certificate is valid until %s\n", until);
 }
 
-/* Prints whether reads are fresh, unless the daemon is too old to report that. */
 static void print_reads(json_t *reads)
 {
 	char text[FSD_SHOWN_SIZE];
 	json_t *node;
 	size_t i;
 
-	if (!json_is_object(reads))
-		return;
 	if (fsd_flag_at(reads, "fresh"))
 		printf("reads    fresh\n");
 	else if (fsd_says_at(reads, "mode", "strict"))
@@ -213,7 +189,7 @@ static void print_reads(json_t *reads)
 		       json_is_string(node) ? json_string_value(node) : "?");
 }
 
-/* Prints the lock mode and the hints, which an older daemon does not report. */
+/* Prints the lock mode and the hints. */
 static void print_locks(json_t *locks)
 {
 	char text[FSD_SHOWN_SIZE];
@@ -235,47 +211,24 @@ static void print_locks(json_t *locks)
 	}
 }
 
-/* Prints the --mode, unless the daemon is too old to report it. */
 static void print_mode(json_t *status)
 {
 	if (fsd_says_at(status, "mode", "single"))
 		printf("mode     single: only the leader writes\n");
 	else if (fsd_says_at(status, "mode", "all"))
 		printf("mode     all: every node writes\n");
-	else if (json_object_get(status, "mode"))
+	else
 		printf("mode     none: every node writes, but most locks hold on one node (that is --mode=any)\n");
 }
 
-static void print_handovers(json_t *follow)
+static void print_follow(json_t *follow)
 {
 	char text[FSD_SHOWN_SIZE];
 
-	printf("follow   leadership follows the writer: requested %" PRIu64 ", received %" PRIu64,
-	       fsd_number_at(follow, "asked"), fsd_number_at(follow, "got"));
-	if (fsd_number_at(follow, "got"))
-		printf(" (last after %" PRIu64 " ms)", fsd_number_at(follow, "got_after_ms"));
-	printf(", handed over %" PRIu64, fsd_number_at(follow, "given"));
-	if (fsd_number_at(follow, "given"))
-		printf(" (last to %s in %" PRIu64 " ms)", fsd_client_text(follow, "given_to", text),
-		       fsd_number_at(follow, "given_within_ms"));
-	printf("\n");
-}
-
-/* Prints how leadership follows the writers, unless the daemon is too old to report that. */
-static void print_follow(json_t *follow, bool delegates)
-{
-	char text[FSD_SHOWN_SIZE];
-	json_t *asker;
-	size_t i;
-
-	if (!json_is_object(follow))
-		return;
 	if (!fsd_flag_at(follow, "on")) {
 		printf("follow   off: this node writes only while it is the leader (see --follow-writer)\n");
 		return;
 	}
-	if (!delegates)
-		print_handovers(follow);
 	if (fsd_flag_at(follow, "deaf"))
 		printf("follow   not to this node: lock tracing is unavailable, see the daemon log\n");
 	if (fsd_number_at(follow, "pinned_ms"))
@@ -287,12 +240,6 @@ static void print_follow(json_t *follow, bool delegates)
 		       " ms to write: %s\n",
 		       fsd_number_at(follow, "waits_ms"),
 		       fsd_client_text(follow, "waits_for", text));
-	json_array_foreach(json_object_get(follow, "askers"), i, asker)
-	{
-		printf("follow   %s has requested leadership for %" PRIu64 " ms: ",
-		       fsd_client_text(asker, "node", text), fsd_number_at(asker, "waits_ms"));
-		printf("%s\n", fsd_client_text(asker, "answer", text));
-	}
 }
 
 static void print_network(json_t *network)
@@ -335,14 +282,14 @@ static void print_fetch(json_t *fetch)
 	       fsd_number_at(fetch, "fetched_bytes") >> 20);
 }
 
-/* Prints which kernel interfaces the node uses, unless the daemon is too old to report them. */
+/* Prints which kernel interfaces the node uses. */
 static void print_paths(json_t *paths)
 {
 	char shm[FSD_SHOWN_SIZE], fuse[FSD_SHOWN_SIZE], log[FSD_SHOWN_SIZE];
 
 	if (json_is_null(json_object_get(paths, "fuse"))) /* a tiebreaker */
 		printf("paths    log by %s\n", fsd_client_text(paths, "log", log));
-	else if (json_is_object(paths))
+	else
 		printf("paths    -shm %s, FUSE over %s, log by %s, %slock tracepoint\n",
 		       fsd_client_text(paths, "shm", shm), fsd_client_text(paths, "fuse", fuse),
 		       fsd_client_text(paths, "log", log),
@@ -358,7 +305,7 @@ static void print_tiebreaker(json_t *status)
 static void print_access(json_t *status)
 {
 	print_mode(status);
-	print_follow(json_object_get(status, "follow_writer"), delegations_are_on(status));
+	print_follow(json_object_get(status, "follow_writer"));
 	print_delegations(status);
 	print_reads(json_object_get(status, "reads"));
 	print_locks(json_object_get(status, "locks"));
@@ -394,7 +341,8 @@ static void print_node(json_t *status)
 		print_tiebreaker(status);
 	else
 		print_access(status);
-	print_program(status);
+	printf("daemon   version %s, pid %" PRIu64 "\n",
+	       fsd_client_text(status, "program_version", a), fsd_number_at(status, "pid"));
 	print_format(json_object_get(status, "format"));
 	print_paths(json_object_get(status, "paths"));
 	print_archives(status);
@@ -504,7 +452,7 @@ static void print_databases(json_t *status)
 	}
 }
 
-/* Prints when the application last ran on the machine. A daemon of release 0.6.0 reports no `machine`. */
+/* Prints when the application last ran on the machine. */
 static void print_last_run(const json_t *machine)
 {
 	char age[FSD_QUANTITY_SIZE];

@@ -8,6 +8,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/time.h>
@@ -29,6 +30,7 @@
 #define LEADER_MS 3000 /* within which a node that has just started hears of one */
 #define LOOK_MS 100
 #define ANSWER_MS 30000
+#define ETOOOLD EPROTONOSUPPORT
 
 bool fsd_client_names_tiebreaker(const char *path, struct fsd_mountinfo *out)
 {
@@ -244,12 +246,36 @@ static bool send_request(int fd, const json_t *request)
 	return is_sent;
 }
 
-/* Sends the request on a connection to either socket. Returns the answer, or NULL; errno is EAGAIN after a timeout. */
+/* A partial status may lack the members and the format, but never the conditions. */
+static bool is_of_old_daemon(const json_t *status)
+{
+	if (fsd_at(status, "members"))
+		return fsd_number_at(status, "format.reads") < FSD_PREVIOUS_LEVEL;
+	return status && !fsd_at(status, "conditions") && !fsd_at(status, "error");
+}
+
+static void complain_of_old_daemon(const char *data)
+{
+	fsd_complain(
+		"the daemon is older than dqlitefs %s, so this program can only unmount it: stop all nodes, run 'dqlitefs upgrade finalize --data %s' for each, and start them again",
+		FSD_PREVIOUS_VERSION, FSD_SHELL_WORD(data));
+}
+
+/* Sends the request on a connection to either socket. Returns the answer, or NULL; errno is EAGAIN after a timeout, and ETOOOLD for
+ * the status of a daemon that is too old. */
 static json_t *client_exchange(int fd, const json_t *request)
 {
-	return send_request(fd, request)
-		       ? json_load_callback(receive_some, &fd, JSON_DISABLE_EOF_CHECK, NULL)
-		       : NULL;
+	json_t *answer;
+
+	errno = 0;
+	if (!send_request(fd, request))
+		return NULL;
+	answer = json_load_callback(receive_some, &fd, JSON_DISABLE_EOF_CHECK, NULL);
+	if (!fsd_says_at(request, "command", "status") || !is_of_old_daemon(answer))
+		return answer;
+	json_decref(answer);
+	errno = ETOOOLD;
+	return NULL;
 }
 
 int fsd_client_begin(const char *data, json_t *request)
@@ -274,9 +300,21 @@ static json_t *exchange(const char *data, json_t *request, int *error)
 	AUTO_CLOSE const int fd = dial(data);
 	json_t *answer = fd < 0 ? NULL : client_exchange(fd, request);
 
+	*error = !answer && errno == ETOOOLD ? -ETOOOLD : MIN(fd, 0);
 	json_decref(request);
-	*error = fd < 0 ? fd : 0;
 	return answer;
+}
+
+bool fsd_client_refuses_old_daemon(const char *data)
+{
+	json_t *request = fsd_client_brief_status();
+	int error;
+
+	json_object_set_new(request, "partial", json_true());
+	json_decref(exchange(data, request, &error));
+	if (error == -ETOOOLD)
+		complain_of_old_daemon(data);
+	return error == -ETOOOLD;
 }
 
 static struct fsd_query kept;
@@ -337,7 +375,7 @@ const char *fsd_client_node(const char *data, char out[FSD_SHOWN_SIZE])
 	return fsd_client_text(status, "node", out);
 }
 
-/* Asks `node` about a file by a "verify", which older daemons know too. It reads nothing, because the page lies beyond the end. */
+/* Asks `node` about a file by a "verify". It reads nothing, because the page lies beyond the end. */
 static json_t *describe_file(const char *data, const char *node, const char *path)
 {
 	return fsd_client_ask(data, json_pack("{s:s, s:s, s:o, s:o}", "command", "verify", "to",
@@ -398,6 +436,8 @@ json_t *fsd_client_call(const char *data, json_t *request)
 				data);
 		else if (error == -ECONNREFUSED)
 			complain_of_dead_mount(data);
+		else if (error == -ETOOOLD)
+			complain_of_old_daemon(data);
 		else if (error)
 			fsd_complain("the daemon of %s does not answer (%s): see %s/%s/%s", data,
 				     strerror(-error), data, FSD_STATE_DIR, FSD_LOG_FILE);
@@ -422,7 +462,7 @@ int fsd_client_feed(const char *data)
 	if (n == 2) /* what comes behind it is asked for first */
 		return fd;
 	close(fd);
-	return n > 2 ? -ENOTSUP : -EIO;
+	return -EIO;
 }
 
 json_t *fsd_client_refused_by(const json_t *status)
@@ -620,10 +660,10 @@ static void complain(const struct fsd_query *q)
 			     mountpoint);
 	else if (q->error == -ENOENT)
 		fsd_complain(
-			"%s has no status socket: its daemon is of release 0.1.0, or only a "
-			"subdirectory is mounted there; use the whole mount, or run the command "
-			"as root where the data directory %s is visible",
+			"%s has no status socket, as when only a subdirectory is mounted there: use the whole mount, or run the command as root where the data directory %s is visible",
 			mountpoint, q->mount.source);
+	else if (q->error == -ETOOOLD)
+		complain_of_old_daemon(q->mount.source);
 	else if (q->error == -ECONNREFUSED || fsd_path_error_is_dead(-q->error))
 		fsd_complain("the daemon of %s has ended: mount it again, and restart containers "
 			     "that have the previous mount",
@@ -739,6 +779,8 @@ const char *fsd_query_why_silent(const struct fsd_query *q)
 		return "the node is not mounted";
 	if (q->error == -EACCES || q->error == -EPERM)
 		return "this user may not read the mount point";
+	if (q->error == -ETOOOLD)
+		return "the daemon is too old for this program";
 	return "the daemon does not answer";
 }
 
@@ -778,9 +820,10 @@ static json_t *query(struct fsd_query *q, const json_t *request)
 	if (stays_overdue(q) || !is_connected(q))
 		return NULL;
 	limit_wait(q->fd, q->patience_ms);
-	errno = 0;
 	answer = client_exchange(q->fd, request);
-	if (!answer)
+	if (!answer && errno == ETOOOLD)
+		q->error = -ETOOOLD;
+	else if (!answer)
 		q->error = errno == EAGAIN ? -ETIMEDOUT : -ECONNRESET;
 	if (!answer && q->error == -ETIMEDOUT)
 		q->overdue_fd = TAKE_FD(q->fd);

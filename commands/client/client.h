@@ -9,6 +9,16 @@
 #include "client/cli.h"
 #include "mount/mountinfo.h"
 
+/* The previous release, and its format level. The commands work with no older daemon, and run no older program through ssh.
+ *
+ * The status of an older daemon counts as no answer, because it would look sound for lack of fields. Its other answers pass, so that
+ * `umount` can stop it. */
+#define FSD_PREVIOUS_VERSION "0.10.0"
+#define FSD_PREVIOUS_LEVEL 10u
+
+/* For a command that would take a missing status for a stopped node. True after a line: the daemon of `data` is too old. */
+bool fsd_client_refuses_old_daemon(const char *data);
+
 /* The dqlitefs mount at `mountpoint`, which may be dead. `path` (PATH_MAX bytes) gets its absolute
  * name. 0; else a line on stderr and -errno, also where a signal has stopped its daemon. */
 int fsd_client_find(const char *mountpoint, char *path, struct fsd_mountinfo *out);
@@ -74,7 +84,7 @@ int fsd_client_upload(const char *data, json_t *request, const void *bytes, size
 /* Reads that answer, and closes the connection, which may be -1. NULL: there is none. */
 json_t *fsd_client_collect(int connection);
 
-/* Connects to the daemon of `data` for struct wrep_feed. Prints nothing. -ENOTSUP: it is older than this program; -errno. */
+/* Connects to the daemon of `data` for struct wrep_feed. Prints nothing. A descriptor, or -errno. */
 int fsd_client_feed(const char *data);
 
 /* The daemon's process ID in this PID namespace. 0: it has none here; -errno. */
@@ -106,7 +116,7 @@ const char *fsd_client_text(const json_t *object, const char *path, char out[FSD
 /* Prints the table of members in the daemon's answer to "status". */
 void fsd_print_members(json_t *status);
 
-/* The addresses of the members that refuse this node's handshake, as a borrowed array. NULL from an older daemon. */
+/* The addresses of the members that refuse this node's handshake, as a borrowed array. */
 json_t *fsd_client_refused_by(const json_t *status);
 
 /* Compares the secrets of a configuration with those of the node that runs at `mountpoint`. Returns 0 unless that shows that

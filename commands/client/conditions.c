@@ -10,20 +10,6 @@
 #include "client/members.h"
 #include "conditions/labels.h"
 
-#define SOON_SECONDS (30 * 24 * 3600)
-
-/* Adds the warning of an expiring certificate, for the oldest daemons, which report only the time. */
-static void add_tls_warning(json_t *tls)
-{
-	const uint64_t expires = fsd_number_at(tls, "expires"), now = (uint64_t)time(NULL);
-
-	if (json_is_object(tls) && !fsd_at(tls, "warning") && expires < now + SOON_SECONDS)
-		json_object_set_new(tls, "warning",
-				    json_sprintf("this node's certificate %s",
-						 expires < now ? "has expired"
-							       : "expires within 30 days"));
-}
-
 /* Is the daemon of that status older than this program? */
 static bool is_older(const json_t *status)
 {
@@ -33,10 +19,9 @@ static bool is_older(const json_t *status)
 json_t *fsd_conditions_of(json_t *status, const char *mountpoint)
 {
 	if (status && !fsd_at(status, "conditions")) {
-		add_tls_warning(fsd_at(status, "tls"));
 		fsd_conditions_judge(status, mountpoint);
-	} else if (status && (!fsd_at(status, "notices") || is_older(status))) {
-		/* An older daemon knows fewer notices, and one of release 0.6.0 none. */
+	} else if (status && is_older(status)) {
+		/* Only this program can find the notice "daemon-older". */
 		json_auto_t *judged = json_copy(status);
 
 		fsd_conditions_judge(judged, mountpoint);

@@ -6,7 +6,7 @@
 #include "client/cli.h"
 #include "conditions/inquiry.h"
 
-/* The list of any status, worst first. If an older daemon has not judged the status, this function does. NULL for NULL. */
+/* The list of any status, worst first. It judges a status that has none. NULL for NULL. */
 json_t *fsd_conditions_of(json_t *status, const char *mountpoint);
 
 /* The first entry of a judged status that fails `check` but no narrower one, or NULL. */

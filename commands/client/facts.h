@@ -5,7 +5,7 @@
 #include "client/client.h"
 
 /* Sets `topic` to the object `value` for `valid_ms`, or removes it for NULL. Repeat it sooner, also because a restarted daemon
- * has forgotten it. Returns false, without a line, if the daemon is away or of an older release, or the caller is not root. */
+ * has forgotten it. Returns false, without a line, if the daemon is away, or the caller is not root. */
 bool fsd_facts_report(struct fsd_query *q, const char *topic, json_t *value, uint64_t valid_ms);
 
 /* The last value of `topic` that the node has heard from each other node, connected or not, as a new object by node ID; or NULL. */

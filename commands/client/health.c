@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 #include <string.h>
-#include "base/secret.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "conditions/conditions.h"
@@ -21,17 +20,6 @@ json_t *fsd_status_database(json_t *status, const char *name)
 			found = db;
 	}
 	return found;
-}
-
-const char *fsd_status_why_no_leader(json_t *status, char text[FSD_SHOWN_SIZE])
-{
-	if (json_is_string(json_object_get(status, "why_no_leader")))
-		return fsd_client_text(status, "why_no_leader", text);
-	/* A daemon of release 0.3.0 or earlier does not know whether the others run. */
-	return json_array_size(fsd_client_refused_by(status))
-		       ? FSD_REFUSED_ADVICE
-		       : "an election needs a majority of the voters: start the others, and check "
-			 "the network";
 }
 
 void fsd_status_print_split(json_t *status)
@@ -130,8 +118,7 @@ bool fsd_is_in_touch(const char *data)
 {
 	json_auto_t *role = fsd_client_ask(data, fsd_client_role());
 
-	/* A daemon of release 0.1.0 does not report "has_leader". */
-	return fsd_flag_at(role, "serves") && !json_is_false(json_object_get(role, "has_leader"));
+	return fsd_flag_at(role, "serves") && fsd_flag_at(role, "has_leader");
 }
 
 void fsd_warn_of_hidden_xattrs(const char *data)

@@ -8,8 +8,6 @@
 
 /* The code and the line of the condition that fails `status --check`, except for stale reads. */
 enum fsd_health fsd_health_of(json_t *status, char line[FSD_SHOWN_SIZE]);
-/* Why the node has no leader, and the remedy, as a clause. Returns `text` or a constant. */
-const char *fsd_status_why_no_leader(json_t *status, char text[FSD_SHOWN_SIZE]);
 /* Prints the lines of `status` about two histories, with a command for each choice; usually nothing. */
 void fsd_status_print_split(json_t *status);
 /* Is the cluster in maintenance? Then `line` gets the reason, and the command that ends it. */

@@ -30,11 +30,7 @@ static int ask(struct fsd_query *q, enum fsd_maintenance reason, json_t *wish, j
 		*answer = json_incref(reply);
 		return 0;
 	}
-	/* An older daemon's error has neither key. */
-	if (fsd_flag_at(reply, "denied"))
-		rv = -EACCES;
-	else
-		rv = json_is_false(json_object_get(reply, "unsupported")) ? -EIO : -EOPNOTSUPP;
+	rv = fsd_flag_at(reply, "denied") ? -EACCES : -EIO;
 	if (rv == -EIO || !is_restore)
 		fsd_client_unless_error(json_incref(reply));
 	return rv;

@@ -1,8 +1,8 @@
 /* Stops the application on all nodes, and resumes it: the command line's side of daemon/app/maintenance.h.
  *
- * Each function works on any node, for root and for the owner of the mount point. It returns 0; -EOPNOTSUPP below format level 9
- * or with an older daemon; -EACCES for another user; or another -errno. It prints a line on stderr for an error, except for the
- * first two with FSD_MAINTENANCE_RESTORE, whose caller can continue without maintenance. [main thread]
+ * Each function works on any node, for root and for the owner of the mount point. It returns 0; -EACCES for another user;
+ * or another -errno. It prints a line on stderr for an error, except for -EACCES and -EOPNOTSUPP with FSD_MAINTENANCE_RESTORE, whose
+ * caller can continue without maintenance. [main thread]
  */
 #ifndef COMMANDS_CLIENT_MAINTENANCE_H
 #define COMMANDS_CLIENT_MAINTENANCE_H

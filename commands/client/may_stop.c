@@ -24,7 +24,7 @@ bool fsd_status_is_drained(json_t *status)
 	return is_drained(status, status, "follow_writer.drained");
 }
 
-/* Why the voter counts as away; NULL: its health decides. Release 0.1.0 has no "quorum", and reports a full disk only here. */
+/* Why the voter counts as away; NULL: its health decides. */
 static const char *why_away(const json_t *status, const json_t *voter)
 {
 	if (fsd_is_same_node(status, voter))

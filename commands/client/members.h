@@ -1,5 +1,4 @@
-/* Members as people name them: on the command line, and in what the commands print. `status` is a daemon's answer to "status", of
- * any release. */
+/* Members as people name them: on the command line, and in what the commands print. `status` is a daemon's answer to "status". */
 #ifndef COMMANDS_CLIENT_MEMBERS_H
 #define COMMANDS_CLIENT_MEMBERS_H
 

@@ -42,7 +42,7 @@ json_t *fsd_notify_conditions(const json_t *status, const char *mountpoint)
 		if (!fsd_says_at(c, "name", FAILED) || node_of(c) != node_of(status))
 			json_array_append(list, c);
 	}
-	if (!json_array_size(list) && (!all || fsd_says_at(status, "verdict", "unknown")))
+	if (!json_array_size(list) && (!status || fsd_says_at(status, "verdict", "unknown")))
 		fsd_found_if(&(struct fsd_inquiry){.mountpoint = mountpoint,
 						   .row = fsd_condition_named(
 							   status ? UNKNOWN : "daemon-silent"),

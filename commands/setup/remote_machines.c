@@ -246,7 +246,7 @@ static const char *draft(const struct fsd_job *job)
 }
 
 /* Takes the address from the machine's dry run. Returns what is wrong with it, or NULL. */
-static const char *identify(const struct fsd_job *job, struct other *o)
+static const char *identify(struct other *o)
 {
 	const char *told = fsd_text_at(o->remote.result, "address");
 	const char *address = told[0] && fsd_plan_is_text(told) ? fsd_setup_text("%s", told) : NULL;
@@ -256,9 +256,6 @@ static const char *identify(const struct fsd_job *job, struct other *o)
 	o->is_new = o->was_retired || answers(o, "state", "plain");
 	if (!address)
 		return "its setup has printed no address: install the same release there";
-	if (o->remote.answers == FSD_REMOTE_PROSE && job->plan.of[FSD_PLAN_DRILL] &&
-	    (o->is_new || fsd_job_sets(job, FSD_PLAN_DRILL)))
-		return "its dqlitefs is older, and has no --drill: install the same release there";
 	if (!is_named(o) && (same != o || o->is_new))
 		return fsd_setup_text(
 			"this is not the member %s: name that machine with --machine or --tiebreaker",
@@ -299,7 +296,7 @@ static void check(struct fsd_job *job, struct other *o)
 		return;
 	}
 	if (join(job, o, draft(job), true) && passes_nat(job, o))
-		o->remote.ssh.errors = identify(job, o);
+		o->remote.ssh.errors = identify(o);
 	o->state = o->remote.ssh.errors ? REFUSING : CHECKED;
 	take_warnings(o);
 }
@@ -669,12 +666,10 @@ static bool run_undo(const struct fsd_job *job, struct other *o, const char *opt
 	       answers(o, "reason", FSD_REASON_NOT_SET_UP);
 }
 
-/* Undoes the setup on `o`. The second undo releases an application that the first has left held. Release 0.6.0 has no --restart. */
+/* Undoes the setup on `o`. The second undo releases an application that the first has left held. */
 static bool roll_back(const struct fsd_job *job, struct other *o)
 {
-	const bool is_old = o->remote.answers == FSD_REMOTE_PROSE;
-	const bool is_back = run_undo(job, o, is_old ? "" : " --restart") &&
-			     !answers(o, "state", "member") &&
+	const bool is_back = run_undo(job, o, " --restart") && !answers(o, "state", "member") &&
 			     (o->was_retired || run_undo(job, o, " --force"));
 	json_auto_t *status = fsd_job_status(job);
 
@@ -682,9 +677,7 @@ static bool roll_back(const struct fsd_job *job, struct other *o)
 		remove_leftover(job, o);
 	note_outcome(o, is_back ? "undone" : "failed");
 	if (is_back) {
-		fsd_setup_say("The setup on %s is undone.%s", o->name,
-			      is_old ? " If the application ran there before, start it again."
-				     : "");
+		fsd_setup_say("The setup on %s is undone.", o->name);
 		return true;
 	}
 	show_errors(o);

@@ -1,8 +1,4 @@
-/* Runs `dqlitefs setup` on another machine, and returns its result (result.h).
- *
- * Release 0.6.0 has no --json. Its sentences can no longer change, so this file, and no other, turns them into the same object.
- * [main thread]
- */
+/* Runs `dqlitefs setup` on another machine, and returns its result (result.h). [main thread] */
 #ifndef COMMANDS_SETUP_REMOTE_SETUP_H
 #define COMMANDS_SETUP_REMOTE_SETUP_H
 
@@ -12,11 +8,6 @@
 struct fsd_remote_setup {
 	struct fsd_ssh ssh; /* the caller opens it; `errors` has those of the last command */
 	json_t *result;	    /* of the last command; may be NULL */
-	enum {
-		FSD_REMOTE_UNKNOWN,
-		FSD_REMOTE_JSON,
-		FSD_REMOTE_PROSE
-	} answers; /* how it prints results */
 };
 
 /* Runs `dqlitefs setup ARGUMENTS` on the machine, through a shell, and returns whether it has succeeded. */

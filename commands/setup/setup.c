@@ -247,7 +247,7 @@ static int run(struct fsd_setup_request *request)
 	if (code)
 		return code;
 	job = (struct fsd_job){.request = request};
-	if (!open_job(&job) ||
+	if (!open_job(&job) || fsd_client_refuses_old_daemon(fsd_job_data(&job)) ||
 	    (!job.record.of[FSD_PLAN_ID] && fsd_client_refuses_data_directory(job.mountpoint)))
 		return FSD_EXIT_FAILED;
 	if (fsd_undo_scope_needs_rejoin(&job) && !rejoin(&job, &lock_fd))
@@ -270,18 +270,11 @@ static int run(struct fsd_setup_request *request)
 	return code;
 }
 
-/* Is each step printed? Also for a piped invitation, because release 0.6.0 reads the steps of the other machines. */
-static bool shows_steps(const struct fsd_setup_request *r)
-{
-	return r->is_verbose || r->is_dry_run ||
-	       (r->invitation && !strcmp(r->invitation, "-") && !isatty(STDIN_FILENO));
-}
-
 int fsd_setup(struct fsd_setup_request *request)
 {
 	int rv = request->is_json ? fsd_result_take_stdout() : 0, code = FSD_EXIT_FAILED;
 
-	fsd_setup_begin_output(shows_steps(request), !request->is_dry_run);
+	fsd_setup_begin_output(request->is_verbose || request->is_dry_run, !request->is_dry_run);
 	fsd_result_set("dry_run", json_boolean(request->is_dry_run));
 	if (!rv)
 		code = run(request);

@@ -54,9 +54,7 @@ static json_t *ask(const struct sync *s, struct fsd_server *server, json_t *requ
 	}
 	if (answer)
 		return answer;
-	if (ssh->code == FSD_EXIT_USAGE)
-		ssh->errors = "its dqlitefs has no 'app sync': install the same release there";
-	else if (!ssh->errors[0])
+	if (!ssh->errors[0])
 		ssh->errors = "its 'app sync' has ended without an answer";
 	fsd_server_show_errors(server);
 	return NULL;
@@ -284,10 +282,6 @@ static void compare_file(struct sync *s, struct comparison *c, const char *path,
 	if (!strcmp(verb, "replace") || !strcmp(verb, "remove"))
 		json_array_append_new(json_is_null(file) ? c->removed : c->replaced,
 				      json_string(path));
-	if (fsd_at(file, "link") && !(fsd_at(s->list, "links") && fsd_at(c->list, "absent")))
-		fsd_complain(
-			"warning: dqlitefs 0.8.0 does not tell where that link leads: check it on %s",
-			c->server->name);
 }
 
 /* Lists what differs on `server`, and notes its changes. False after an error message. */

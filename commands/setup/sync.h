@@ -8,7 +8,7 @@
  *   {"times": [PATH]}          {PATH: its last change, "joined": when the machine joined}, in Unix microseconds
  *   {"write": {PATH: FILE}}    {"kept": the folder with the previous files, or nothing}
  *
- * Release 0.8.0 answers without "links", "absent" and "joined". [main thread]
+ * [main thread]
  */
 #ifndef COMMANDS_SETUP_SYNC_H
 #define COMMANDS_SETUP_SYNC_H

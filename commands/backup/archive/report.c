@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <sys/statvfs.h>
 #include "backup/archive/upkeep.h"
-#include "base/frozen_texts.h"
 #include "base/space.h"
 #include "client/client.h"
 
@@ -47,7 +46,7 @@ void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_uplo
 		problem = FSD_DAMAGED_TEXT;
 	} else if (r->rivals) {
 		kind = "other-lines";
-		problem = FSD_TEXT_OTHER_LINES;
+		problem = FSD_OTHER_LINES_TEXT;
 	} else if (r->is_unchecked) {
 		kind = "unchecked";
 		problem = FSD_UNCHECKED_TEXT;

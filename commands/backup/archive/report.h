@@ -32,7 +32,7 @@ struct fsd_archive_report {
 	uint64_t due_ms;
 };
 
-/* Sends the archiver's report to its daemon, at most once a second unless `is_last`. A daemon that is away or too old is no
+/* Sends the archiver's report to its daemon, at most once a second unless `is_last`. A daemon that is away is no
  * error. */
 void fsd_archive_report_send(struct fsd_archive_report *r, const struct fsd_uploader *uploader,
 			     bool is_last);

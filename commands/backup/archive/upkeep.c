@@ -10,7 +10,6 @@
 #include "backup/archive/ledger.h"
 #include "backup/archive/lines.h"
 #include "backup/archive/remote.h"
-#include "base/frozen_texts.h"
 #include "base/log.h"
 #include "base/values.h"
 #include "client/client.h"
@@ -130,9 +129,7 @@ static bool majority_lacks(const char *data, uint64_t index)
 	uint64_t count = 0;
 
 	FSD_EACH(voter, fsd_at(quorum, "unhealthy"))
-		count += fsd_at(voter, "code") /* missing in release 0.6.0 and older */
-				 ? fsd_says_at(voter, "code", "lacks-entries")
-				 : fsd_says_at(voter, "why", FSD_TEXT_LACKS_ENTRIES);
+		count += fsd_says_at(voter, "code", "lacks-entries");
 	return count && count >= fsd_number_at(quorum, "needed");
 }
 
@@ -308,7 +305,7 @@ static void take_result(struct fsd_upkeep *u, uint64_t now)
 		take_verdict(u, found);
 	if (u->child.code >= 0 && found->has_counted) {
 		if (found->rivals > u->rivals)
-			fsd_log('W', FSD_TEXT_OTHER_LINES " own_line=%08" PRIx32, u->cluster);
+			fsd_log('W', FSD_OTHER_LINES_TEXT " own_line=%08" PRIx32, u->cluster);
 		if (found->is_reset && !u->is_reset)
 			fsd_log('W', FSD_RESET_TEXT " line=%08" PRIx32, u->cluster);
 		u->rivals = found->rivals;

@@ -19,6 +19,9 @@
 
 #define FSD_UNCHECKED_TEXT "cannot check the archive's files: see its disk, or the --list command"
 
+#define FSD_OTHER_LINES_TEXT \
+	"another cluster has archived to the same place, so a restore needs --line: give each cluster its own place; see 'dqlitefs restore --spans'"
+
 struct fsd_upkeep {
 	const char *data; /* of the node */
 	const char *dir;  /* the archiver's; absolute */

@@ -38,7 +38,7 @@ static int remove_extraneous(struct fsd_restore *r)
 	return 0;
 }
 
-/* Turns maintenance on, because `run` does not know the marker. 0, also if the cluster has no maintenance; or -errno after a
+/* Turns maintenance on, because `run` does not know the marker. 0, also if this process may not; or -errno after a
  * line. */
 static int stop_application(struct fsd_restore *r)
 {

@@ -39,9 +39,7 @@ static int has_data(const struct fsd_restore *r, bool is_locked)
 		is_shared |= fsd_says_at(json_array_get(locks, i), "name", FSD_RESTORE_MARKER) &&
 			     fsd_says_at(json_array_get(locks, i), "scope", "cluster");
 	if (is_locked && !is_shared) {
-		fsd_complain(
-			"--if-empty needs flock across the cluster: use --files=replicate, and "
-			"format level 6 or later");
+		fsd_complain("--if-empty needs flock across the cluster: use --files=replicate");
 		return -ENOLCK;
 	}
 	return json_array_size(json_object_get(status, "databases")) ||

@@ -209,8 +209,7 @@ static int store_entry(struct fsd_restore *r, const struct fsd_member *m, struct
 	return 0;
 }
 
-/* Stores a member that is a hard link. Where the mount refuses links, as below format level 8, the stored first name is
- * copied. */
+/* Stores a member that is a hard link. Where the mount refuses the link, the stored first name is copied. */
 static int store_hard_link(struct fsd_restore *r, const struct fsd_member *m)
 {
 	struct fsd_sink first, to = {.overwrites = r->force};

@@ -11,8 +11,7 @@ const char *fsd_restore_in_mount(const struct fsd_restore *r, const char *path);
 /* Is the member the folder in which `setup` keeps further directories of the application? */
 bool fsd_restore_holds_bound_directories(const struct fsd_restore *r, const struct fsd_member *m);
 
-/* Asks the daemon whether it admits the member. 0, or the -errno of its refusal. A daemon that does not know this question
- * refuses the file when it is written. */
+/* Asks the daemon whether it admits the member. 0, or the -errno of its refusal. */
 int fsd_restore_ask_daemon(const struct fsd_restore *r, const struct fsd_member *m);
 
 /* Why the daemon would refuse the member; NULL: it would not. The calls must follow the members' order. */

@@ -104,7 +104,6 @@ static int write_all(struct fsd_backup *b)
 		return -EIO;
 	fsd_client_text(status, "node", b->node);
 	fsd_owners_of_status(status, &b->owners);
-	b->has_times = fsd_number_at(status, "format.needed") >= RLOG_FORMAT_TIMES;
 	fsd_backup_note_sizes(b, status);
 	b->staleness = fsd_staleness_ask(b->data);
 	fsd_staleness_warn(&b->staleness);

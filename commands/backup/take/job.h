@@ -59,7 +59,6 @@ struct fsd_backup {
 	json_t *damaged; /* the set of paths that are left out, because they cannot be opened */
 	json_t *firsts;	 /* hard_links.h */
 	json_t *regular; /* the paths of regular files that begin like a database; or NULL */
-	bool has_times;	 /* the Raft log has those of databases */
 	bool has_torn_database; /* the temporary copy has one */
 	bool is_half_restored;	/* a restore was unfinished at some time of the backup */
 	bool is_incomplete;	/* it lacks a file of the moment, and could not start over */

@@ -108,14 +108,13 @@ const char *fsd_backup_inode_key(const struct stat *st, char key[FSD_INODE_KEY_S
 	return key;
 }
 
-/* Gives a directory or a database of the temporary copy its time from the data directory, because the Raft log has none for
- * a directory, nor for a database below format level 10. */
+/* Gives a directory of the temporary copy its time from the data directory, because the Raft log has none for it. */
 static void take_time_from_node(const struct fsd_backup *b, struct fsd_entry *e)
 {
 	AUTO_CLOSE int data_fd = -1;
 	struct stat st;
 
-	if (!S_ISDIR(e->st.st_mode) && (b->has_times || !(e->read && fsd_file_is_database(e->fd))))
+	if (!S_ISDIR(e->st.st_mode))
 		return;
 	data_fd = open(b->data, O_PATH | O_CLOEXEC);
 	if (!fstatat(data_fd, e->path, &st, AT_SYMLINK_NOFOLLOW) && st.st_mode == e->st.st_mode)

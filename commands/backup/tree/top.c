@@ -11,7 +11,6 @@
 #include "base/identity.h"
 #include "client/client.h"
 #include "cluster_settings.h"
-#include "format.h"
 #include "scope.h"
 
 #define TOP_DIR \
@@ -71,13 +70,6 @@ void fsd_saved_top_update(struct fsd_saved_top *top, struct wrep *replayed)
 		top->mode = parse_mode(value);
 }
 
-static bool replicates_top(const struct fsd_mountinfo *mount)
-{
-	json_auto_t *status = fsd_client_ask(mount->source, fsd_client_brief_status());
-
-	return fsd_number_at(status, "format.needed") >= RLOG_FORMAT_SETTINGS;
-}
-
 static int refuse(const struct fsd_mountinfo *mount)
 {
 	const int error = errno;
@@ -102,15 +94,9 @@ int fsd_saved_top_apply(const struct fsd_saved_top *top, const struct fsd_mounti
 	     ((st.st_mode & (S_IWGRP | S_IWOTH)) && (st.st_mode & ALLPERMS) != top->mode)) &&
 	    !(replaces && (top->uid || top->gid)))
 		return 0;
-	if (replicates_top(mount)) /* also if this node has them: the others may differ */
-		return fchmod(mount_fd, top->mode) || fchown(mount_fd, top->uid, top->gid)
-			       ? refuse(mount)
-			       : 0;
-	if (st.st_uid != top->uid || st.st_gid != top->gid || (st.st_mode & ALLPERMS) != top->mode)
-		fsd_complain("the source has the owner %u:%u and the mode %04o: give them to %s on "
-			     "every node, with chown and chmod",
-			     top->uid, top->gid, top->mode, mount->mountpoint);
-	return 0;
+	/* Also if this node has them: the others may differ. */
+	return fchmod(mount_fd, top->mode) || fchown(mount_fd, top->uid, top->gid) ? refuse(mount)
+										   : 0;
 }
 
 void fsd_saved_top_give(const struct fsd_saved_top *top, int dir_fd)

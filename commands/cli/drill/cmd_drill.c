@@ -124,8 +124,7 @@ static enum fsd_drill_result perform(struct fsd_drill *d)
 
 	if (d->query.uses_control) /* before the choice, and not as part of the downtime */
 		fsd_drill_renew_proofs(d, NULL);
-	if (!fsd_drill_await_start(d, true) || !fsd_drill_prepare(d) || !fsd_drill_can_crash(d) ||
-	    !fsd_drill_try_claim(d))
+	if (!fsd_drill_await_start(d, true) || !fsd_drill_prepare(d) || !fsd_drill_try_claim(d))
 		return FSD_DRILL_REFUSED;
 	warn_of_risk(d);
 	warn_of_undecided_state(d);

@@ -155,9 +155,6 @@ void fsd_drill_explain_obstacle(struct fsd_drill *d, const json_t *member,
 /* Ends the previous move, and prepares one from the leader to `to`. With NULL it only releases the previous one. */
 void fsd_drill_aim(struct fsd_drill *d, json_t *to);
 
-/* Can each server that the application will leave kill it? True without --crash. */
-bool fsd_drill_can_crash(struct fsd_drill *d);
-
 /* Has the leader try its --claim command. Would clients follow a move? True without such a command. */
 bool fsd_drill_try_claim(struct fsd_drill *d);
 

@@ -78,7 +78,7 @@ static bool transfer(struct fsd_drill *d)
 	return answer;
 }
 
-/* Tells the node whether its next move kills the application. Returns whether the node can do that. */
+/* Tells the node whether its next move kills the application. Returns whether the node has agreed. */
 static bool arm(struct fsd_drill *d, const json_t *node, bool kills)
 {
 	json_auto_t *replies =
@@ -86,24 +86,6 @@ static bool arm(struct fsd_drill *d, const json_t *node, bool kills)
 			       "only", node);
 
 	return fsd_flag_at(json_object_get(replies, fsd_text_at(node, "node")), "can_crash");
-}
-
-static bool explain_no_crash(struct fsd_drill *d, const json_t *node)
-{
-	fsd_drill_explain(
-		d,
-		"%s cannot kill the application: --crash needs this release of dqlitefs there, for the node and for 'dqlitefs run'",
-		FSD_DRILL_LABEL(d, node));
-	return false;
-}
-
-bool fsd_drill_can_crash(struct fsd_drill *d)
-{
-	FSD_EACH(report, fsd_at(d->status, "application"))
-		if (d->crashes && (d->is_tour || fsd_is_same_node(report, d->move.from)) &&
-		    !arm(d, report, false))
-			return explain_no_crash(d, report);
-	return true;
 }
 
 bool fsd_drill_try_claim(struct fsd_drill *d)
@@ -125,13 +107,18 @@ bool fsd_drill_try_claim(struct fsd_drill *d)
 
 bool fsd_drill_transfer(struct fsd_drill *d)
 {
-	bool has_moved;
+	bool has_moved = false;
 
 	if (!fsd_is_same_node(d->move.from, d->move.to) && !fsd_drill_try_claim(d))
 		return false;
 	if (!d->kills)
 		return transfer(d);
-	has_moved = arm(d, d->move.from, true) ? transfer(d) : explain_no_crash(d, d->move.from);
+	if (arm(d, d->move.from, true))
+		has_moved = transfer(d);
+	else
+		fsd_drill_explain(d,
+				  "%s has not agreed to kill the application: see its daemon log",
+				  FSD_DRILL_LABEL(d, d->move.from));
 	arm(d, d->move.from, false);
 	return has_moved;
 }

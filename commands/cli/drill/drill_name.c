@@ -95,7 +95,7 @@ enum fsd_drill_halt fsd_drill_halt_for_name(struct fsd_drill *d)
 	if (!has_stopped) {
 		fsd_drill_explain(
 			d,
-			"%s did not stop the application for a check of the URL's name: that needs this release of dqlitefs there",
+			"%s did not stop the application for a check of the URL's name: see the log of its 'dqlitefs run'",
 			FSD_DRILL_LABEL(d, leader));
 		return FSD_HALT_UNTRIED;
 	}

@@ -98,7 +98,6 @@ static enum listener listener_of(const struct fsd_drill *d, const json_t *target
 				 const json_t *member)
 {
 	json_auto_t *ports = fsd_uses_ports(d->status, member);
-	/* The `run` of release 0.6.0 observes nothing. */
 	enum listener best =
 		ports || fsd_uses_at(d->status, member, "network") ? NOT_LISTENING : UNREPORTED;
 
@@ -122,7 +121,7 @@ static void explain_no_witness(struct fsd_drill *d, const json_t *member)
 {
 	fsd_drill_explain(
 		d,
-		"no other machine has tried to reach the application on %s: that needs a connected member with this release of dqlitefs",
+		"no other machine has tried to reach the application on %s: that needs a connected member",
 		FSD_DRILL_LABEL(d, member));
 }
 
@@ -207,7 +206,7 @@ static json_t *await_ports(struct fsd_drill *d, const json_t *member)
 	if (!ports)
 		fsd_drill_explain(
 			d,
-			"'dqlitefs run' on %s has not reported the application's ports: if it is of an older release, restart it with this one",
+			"'dqlitefs run' on %s has not reported the application's ports: see its log",
 			FSD_DRILL_LABEL(d, member));
 	return ports;
 }

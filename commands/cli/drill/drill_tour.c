@@ -135,7 +135,7 @@ static enum fsd_drill_result prepare(struct tour *t)
 
 	if (result != FSD_DRILL_PASSED)
 		return result;
-	if (!fsd_drill_renew_proofs(d, NULL) || !may_begin(d) || !fsd_drill_can_crash(d))
+	if (!fsd_drill_renew_proofs(d, NULL) || !may_begin(d))
 		return FSD_DRILL_REFUSED;
 	t->home = json_incref(fsd_drill_leader(d));
 	t->standbys = standbys_of(d);

@@ -22,42 +22,11 @@ static const char *checksum(const char *bytes, size_t len)
 	return fsd_setup_text("%08x", (unsigned)XXH32(bytes, len, 0));
 }
 
-/* What release 0.5.0 would ignore or misread. */
-static const struct {
-	enum fsd_plan_key key;
-	const char *part; /* of its value; "": any value */
-} of_version_3[] = {
-	{FSD_PLAN_ID_MAP, ""},
-	{FSD_PLAN_DIRECTORIES, ""},
-	{FSD_PLAN_LEAVE, ""},
-	{FSD_PLAN_SERVICE, "\n"},
-	{FSD_PLAN_SERVICE, ".target"},
-	{FSD_PLAN_CONTAINER, "\n"},
-	{FSD_PLAN_NOTIFY, ""},
-	{FSD_PLAN_HEALTH_INTERVAL, ""},
-	{FSD_PLAN_HEALTH_TIMEOUT, ""},
-	{FSD_PLAN_HEALTH_RETRIES, ""},
-	{FSD_PLAN_HEALTH_START_PERIOD, ""},
-};
-
-static int version_of(const struct fsd_plan *plan)
-{
-	if (plan->of[FSD_PLAN_CLAIM])
-		return 4;
-	for (size_t i = 0; i < sizeof(of_version_3) / sizeof(of_version_3[0]); i++) {
-		const char *value = plan->of[of_version_3[i].key];
-
-		if (value && strstr(value, of_version_3[i].part))
-			return 3;
-	}
-	return plan->of[FSD_PLAN_COMPOSE] && plan->of[FSD_PLAN_TRAITS] ? 2 : 1;
-}
-
 const char *fsd_invitation_text(const struct fsd_invitation *invitation)
 {
 	json_auto_t *object =
-		json_pack("{s:i, s:o, s:s, s:s*, s:s}", "version", version_of(&invitation->plan),
-			  "plan", fsd_plan_json(&invitation->plan, FSD_KEY_SHARED), "members",
+		json_pack("{s:i, s:o, s:s, s:s*, s:s}", "version", VERSION, "plan",
+			  fsd_plan_json(&invitation->plan, FSD_KEY_SHARED), "members",
 			  invitation->members, "http", invitation->plan.of[FSD_PLAN_HTTP], "secret",
 			  invitation->secret);
 	AUTO_FREE char *json = json_dumps(object, JSON_COMPACT);

@@ -1,13 +1,12 @@
 /* The invitation: everything that another machine needs to join, as text that survives mail and pasting.
  *
  *   -----BEGIN DQLITEFS INVITATION-----
- *   base64 of {"version": 1, "plan": {the shared keys of plan.h}, "members": "HOST:PORT,...", "http": "HOST:PORT",
+ *   base64 of {"version": 4, "plan": {the shared keys of plan.h}, "members": "HOST:PORT,...", "http": "HOST:PORT",
  *              "secret": "the lines of the secret file"}, followed by its XXH32 as eight hex digits
  *   -----END DQLITEFS INVITATION-----
  *
- * A reader ignores blanks, line ends and ">", and whatever stands before and after. A newer "version" is refused.
- * Version 2 has the same form. It marks a Compose project with traits, which 0.5.0 would ignore, and so might start on other data.
- * Version 3 likewise marks a plan with several units, or with a key that 0.5.0 does not know.
+ * A reader ignores blanks, line ends and ">", and whatever stands before and after. A newer "version" is refused. Versions 1 to 3
+ * have the same form.
  */
 #ifndef COMMANDS_SETUP_BASE_INVITATION_H
 #define COMMANDS_SETUP_BASE_INVITATION_H

@@ -15,6 +15,7 @@
 #include "base/child.h"
 #include "base/escape.h"
 #include "base/parse.h"
+#include "client/client.h"
 #include "scope.h"
 #include "setup/base/interrupt.h"
 #include "setup/base/machine.h"
@@ -332,9 +333,26 @@ static bool find_program(struct fsd_ssh *ssh)
 	       advise(ssh, "install the dqlitefs package there");
 }
 
+/* Checks the output of `dqlitefs --version`, before which a login script may print. */
+static bool is_supported(struct fsd_ssh *ssh)
+{
+	char version[32];
+
+	FSD_EACH_PART(line, ssh->output, "\n")
+		if (sscanf(line, "dqlitefs %31[0-9.]", version) == 1 &&
+		    strverscmp(version, FSD_PREVIOUS_VERSION) < 0)
+			return advise(
+				ssh,
+				fsd_setup_text(
+					"its dqlitefs %s is too old: install the same release there",
+					version));
+	return true;
+}
+
 bool fsd_ssh_open(struct fsd_ssh *ssh)
 {
-	ssh->is_open = log_in(ssh) && (ssh->is_this_machine || find_program(ssh));
+	ssh->is_open =
+		log_in(ssh) && (ssh->is_this_machine || (find_program(ssh) && is_supported(ssh)));
 	return ssh->is_open;
 }
 

@@ -37,7 +37,7 @@ const char *fsd_ssh_destination_at(const char *address, const char *like);
 /* The destination of the node at `address` in the record's key `machines`, which may be NULL; or else its host. */
 const char *fsd_ssh_remembered(const char *machines, const char *address);
 
-/* Logs in, and checks that dqlitefs runs there as root. On failure, `errors` has the cause and the remedy. */
+/* Logs in, and checks that a dqlitefs that is new enough runs there as root. On failure, `errors` has the cause and the remedy. */
 bool fsd_ssh_open(struct fsd_ssh *ssh);
 
 /* As fsd_ssh_open(), for a remembered destination. That may be an alias that only another machine knows, so the host of the

@@ -51,7 +51,7 @@ static bool is_recorded(const json_t *known, const struct fsd_plan *plan)
 }
 
 /* Waits up to LEADER_MS until the node has all that the cluster has committed. True if it still has not. False also for a
- * node that is stopped, or too old for that request. */
+ * node that is stopped. */
 static bool stays_without_leader(const struct fsd_job *job)
 {
 	for (const uint64_t until_ms = rlog_clock_ms() + LEADER_MS; rlog_clock_ms() < until_ms;
@@ -162,7 +162,7 @@ static bool record(const struct fsd_job *job, uint64_t revision)
 
 static bool publish_typed(struct fsd_job *job)
 {
-	/* Release 0.5.0 compares a revision with the time of its own last change, so none lies below the time. */
+	/* No revision lies below the time of its change, so that a tour can be compared with it. */
 	const uint64_t now = (uint64_t)time(NULL);
 	json_auto_t *known = NULL;
 	uint64_t revision;
@@ -181,7 +181,7 @@ static bool publish_typed(struct fsd_job *job)
 	return true;
 }
 
-/* Records the invitation's options in the cluster, unless they are there or outdated. Release 0.5.0 records none. */
+/* Records the invitation's options in the cluster, unless they are there or outdated. */
 static bool publish_invited(const struct fsd_job *job)
 {
 	json_auto_t *known = stays_without_leader(job) ? NULL : ask(job, "options");

@@ -3,7 +3,6 @@
 
 #include <string.h>
 #include "base/application.h"
-#include "base/frozen_texts.h"
 #include "client/client.h"
 #include "client/health.h"
 #include "conditions/conditions.h"
@@ -76,18 +75,13 @@ bool fsd_await_node(struct fsd_job *job)
 	       fsd_setup_fail("the node does not get ready: %s", line);
 }
 
-/* If the node has no leader, and a member of the invitation rejects it: a sentence that says so. Otherwise NULL. */
+/* If the node has no leader: a member of the invitation that rejects it, or NULL. */
 static const char *find_rejection(const struct fsd_job *job, const json_t *status)
 {
-	const char *why = fsd_string_at(status, "why_no_leader");
-	const json_t *rejected_by = fsd_at(status, "network.rejected_by"); /* 0.6.0 lacks it */
-
-	FSD_EACH_PART(member, why ? job->invitation.members : NULL, ",") {
-		const char *sentence = fsd_setup_text(FSD_TEXT_REJECTS_FORMAT, member);
-
-		if (rejected_by ? fsd_array_has(rejected_by, member) : !!strstr(why, sentence))
-			return sentence;
-	}
+	FSD_EACH_PART(member,
+		      fsd_string_at(status, "why_no_leader") ? job->invitation.members : NULL, ",")
+		if (fsd_array_has(fsd_at(status, "network.rejected_by"), member))
+			return fsd_setup_text("%s", member);
 	return NULL;
 }
 
@@ -108,7 +102,8 @@ bool fsd_await_contact(struct fsd_job *job)
 		/* `recover` makes a new cluster, but the invitation keeps its ID. */
 		if (rejection)
 			return fsd_setup_fail(
-				"%s. If you have recovered the cluster there, this machine still has the "
+				"the node at %s runs, but belongs to another cluster or has an incompatible version. "
+				"If you have recovered the cluster there, this machine still has the "
 				"previous cluster's data. Move that aside, and join again:\n"
 				"  systemctl stop %s\n  mv %s %s",
 				rejection, fsd_setup_word(fsd_service_unit(job, FSD_UNIT_NODE)),

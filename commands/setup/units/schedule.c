@@ -46,39 +46,12 @@ static time_t longest_pause_s(const char *schedule)
 	return longest;
 }
 
-/* Refuses if a member runs a release without the option, whose digest of the options would differ for ever. */
-static bool all_nodes_know(const struct fsd_job *job, const char *option)
-{
-	json_auto_t *status = job->request->invitation ? NULL : fsd_job_status(job);
-
-	FSD_EACH(member, json_object_get(status, "members")) {
-		const json_t *options = fsd_member_facts(status, member, "options");
-		const char *address = fsd_text_at(member, "address");
-
-		if (options && !json_object_get(options, option))
-			return fsd_setup_fail(
-				"the node at %s runs an older dqlitefs, which has no --%s, so nothing was changed: upgrade that machine, and restart its node",
-				fsd_plan_is_text(address) ? address : "another address", option);
-	}
-	return true;
-}
-
-static bool check_url(const struct fsd_job *job)
-{
-	if (!fsd_job_is_tiebreaker(job) && !fsd_machine_ask(FSD_STRV("curl", "--version"))[0])
-		return fsd_setup_fail("--url needs curl on every server: install it here");
-	return all_nodes_know(job, "url");
-}
-
 bool fsd_schedule_check(struct fsd_job *job)
 {
-	if (fsd_job_sets(job, FSD_PLAN_URL) && !check_url(job))
-		return false;
-	if (fsd_job_sets(job, FSD_PLAN_CLAIM) && !all_nodes_know(job, "claim"))
-		return false;
-	if (!fsd_job_sets(job, FSD_PLAN_DRILL))
-		return true;
-	return longest_pause_s(job->plan.of[FSD_PLAN_DRILL]) && all_nodes_know(job, "drill");
+	if (fsd_job_sets(job, FSD_PLAN_URL) && !fsd_job_is_tiebreaker(job) &&
+	    !fsd_machine_ask(FSD_STRV("curl", "--version"))[0])
+		return fsd_setup_fail("--url needs curl on every server: install it here");
+	return !fsd_job_sets(job, FSD_PLAN_DRILL) || longest_pause_s(job->plan.of[FSD_PLAN_DRILL]);
 }
 
 bool fsd_schedule_stop(struct fsd_job *job)

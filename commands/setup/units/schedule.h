@@ -8,8 +8,8 @@
 
 #include "setup/base/job.h"
 
-/* Refuses a new schedule that systemd does not accept, that does not repeat, or that a member's node is too old for. Also refuses
- * a new --url that tours could not use. Changes nothing. */
+/* Refuses a new schedule that systemd does not accept or that does not repeat, and a new --url that
+ * tours could not use. Changes nothing. */
 fsd_step_fn fsd_schedule_check;
 
 /* Makes the timer follow the plan's schedule, or removes it. Starts no tour. */

@@ -78,8 +78,7 @@ static const char *address_lines(const struct fsd_job *job)
 			      job->plan.of[FSD_PLAN_CLAIM] ? "routed\n" : "");
 }
 
-/* The configuration of `run`. needs-setup keeps out release 0.5.0, which would start the application without the binds.
- * The comment about --claim makes setup restart `run`, which may still be of release 0.8.0. */
+/* The configuration of `run`. Any change of its text, even of the comment, restarts the application at the next setup. */
 static const char *run_lines(const struct fsd_job *job)
 {
 	return fsd_setup_text("%s%s%s%s%s%s%s%s%s%s", list_lines(job, FSD_PLAN_SERVICE),

@@ -21,7 +21,7 @@ struct search {
 	bool is_own, is_found;
 };
 
-/* Asks the daemon for the revoked files: see daemon/revoked.h. An older daemon's answer has none of the keys. */
+/* Asks the daemon for the revoked files: see daemon/revoked.h. */
 static json_t *ask_revoked(struct fsd_run_handles *h)
 {
 	return fsd_query_ask(h->query, json_pack("{s:s}", "command", "revoked"));

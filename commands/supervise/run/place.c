@@ -19,7 +19,7 @@
 static const char not_serving[] = "this node serves no databases";
 static const char no_network[] = "this machine has no interface for the floating address";
 
-/* How long the daemon may be silent. `role` is its answer at `place`; that of an older daemon lacks the election timeout. */
+/* How long the daemon may be silent. `role` is its answer at `place`. */
 static unsigned patience_ms(const struct fsd_run_options *o, enum fsd_run_place place,
 			    const json_t *role)
 {
@@ -144,8 +144,6 @@ static bool must_fence(struct fsd_run_node *n, struct fsd_run_fence *fence)
 	    holds_address(n->options))
 		return false;
 	answer = ask_role(n, FSD_RUN_ACTIVE, false);
-	if (answer && !json_object_get(answer, "led_term")) /* an older daemon */
-		return false;
 	term = fsd_number_at(answer, "led_term");
 	/* Another node may have led in between. A restarted daemon does not know that. */
 	if (fsd_flag_at(answer, "deposed") || term > n->led_term + 1)

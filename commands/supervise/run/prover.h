@@ -8,7 +8,7 @@
  *   banned                        its version must not start, and "missing" says why
  *   behind                        a package that `app exec` has replaced elsewhere, and that only lowers the rank; or absent
  *   version, platform             what would start, and on which kind of processor; null if that is unknown
- *   release                       a more exact `version`, which 0.6.0 does not report: base/outdated.h
+ *   release                       a more exact `version`: base/outdated.h
  *   lacks_packages                true if the machine has neither dpkg nor rpm, so that a unit's version is only a checksum; or absent
  *   checksum, nameless_checksum   of its settings, or null; two machines agree if either one is equal
  *   part                          {"name", "has_failed"} of one that fails, or that an operator has stopped, while the rest runs

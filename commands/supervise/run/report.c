@@ -49,7 +49,5 @@ void fsd_run_report(struct fsd_run_reporter *r, const struct fsd_application_rep
 	fsd_complain("%s: %s",
 		     report->failover ? "--failover-after cannot move leadership"
 				      : "'dqlitefs status' will not show the application",
-		     r->reply == FSD_RUN_DENIED
-			     ? fsd_client_text(answer, "error", why)
-			     : "the daemon is older than this program; mount again");
+		     fsd_client_text(answer, "error", why));
 }

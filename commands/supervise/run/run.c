@@ -27,7 +27,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/param.h>
-#include "base/frozen_texts.h"
 #include "base/identity.h"
 #include "base/log.h"
 #include "client/maintenance.h"
@@ -276,7 +275,7 @@ static void report(struct run *r, enum fsd_application_state state)
 			    json_boolean(r->board && r->board->stop_has_timed_out));
 	sent = r->report;
 	if (is_paused(r))
-		snprintf(sent.cause, sizeof(sent.cause), FSD_TEXT_OPERATOR_STOP);
+		snprintf(sent.cause, sizeof(sent.cause), "an operator has stopped it");
 	else if (state == FSD_APP_FAILED && sent.hindrance == FSD_HINDRANCE_REPLACED)
 		snprintf(sent.cause, sizeof(sent.cause), "its version may be outdated");
 	fsd_run_report(&r->reporter, &sent, is_stopping ? r->options->grace_ms : 0);

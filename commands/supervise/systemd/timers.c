@@ -18,7 +18,7 @@
 #define LIST_SIZE (24 * ENTRY_LEN + 1) /* all of the cluster's settings share little room */
 #define PATIENCE_MS 2000	       /* a stop or a start waits for this */
 
-/* Returns the cluster's list as a new string, after storing `value` unless that is NULL. NULL: the node has failed, or is too old. */
+/* Returns the cluster's list as a new string, after storing `value` unless that is NULL. NULL: the node has failed. */
 static json_t *exchange(const struct fsd_workload *w, const char *value)
 {
 	json_auto_t *answer = NULL;
