@@ -6,8 +6,8 @@
 #       static_configs: [{targets: ["10.0.0.1:7080", "10.0.0.2:7080", "10.0.0.3:7080"]}]
 #
 # The nodes judge the cluster, and export what they find as dqlitefs_condition. The alerts select from those conditions, and
-# wait until they have lasted. Other metrics add the name of a database, a process or an archive, show trends, and stand in for
-# nodes without dqlitefs_node_info: those are starting, or run release 0.5.0 or older. docs/reference/conditions.md has more.
+# wait until they have lasted. Other metrics add the name of a database, a process or an archive, and show trends.
+# docs/reference/conditions.md has more.
 
 groups:
   - name: dqlitefs
@@ -91,9 +91,7 @@ groups:
             machine is gone for good, run 'dqlitefs member remove' on another.
 
       - alert: DqlitefsMemberGone
-        expr: >-
-          max by (job, node, address) (dqlitefs:fault{condition=~"member-gone|port-closed|handshake-refused"})
-          or min by (job, node, address) (dqlitefs_member_connected unless on (job, instance) dqlitefs_node_info) == 0
+        expr: max by (job, node, address) (dqlitefs:fault{condition=~"member-gone|port-closed|handshake-refused"})
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -124,9 +122,7 @@ groups:
           description: The node is starting, catching up, failing or without a leader. 'dqlitefs status' prints the cause and the progress.
 
       - alert: DqlitefsRemoved
-        expr: >-
-          dqlitefs:fault{condition="removed"}
-          or on (job, instance) (dqlitefs_removed == 1 unless on (job, instance) dqlitefs_node_info)
+        expr: dqlitefs:fault{condition="removed"}
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} was removed from its cluster"
@@ -148,12 +144,7 @@ groups:
           description: Check its load, its disk and its network.
 
       - alert: DqlitefsDiskLow
-        expr: >-
-          dqlitefs:fault{condition="disk-low"}
-          or on (job, instance) (
-            dqlitefs_disk_free_bytes < dqlitefs_disk_size_bytes / 10 and dqlitefs_disk_free_bytes < 2 * 2^30
-            unless on (job, instance) dqlitefs_node_info
-          )
+        expr: dqlitefs:fault{condition="disk-low"}
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -161,9 +152,7 @@ groups:
           description: Free space or inodes, or enlarge the disk. The other nodes hold the same data, so check their disks too.
 
       - alert: DqlitefsDiskFull
-        expr: >-
-          dqlitefs:fault{condition="disk-full"}
-          or on (job, instance) (dqlitefs_disk_full == 1 unless on (job, instance) dqlitefs_node_info)
+        expr: dqlitefs:fault{condition="disk-full"}
         labels: {severity: critical}
         annotations:
           summary: The disk of {{ $labels.instance }} is full, and it stores no commit
@@ -280,9 +269,7 @@ groups:
           description: The output of 'dqlitefs run' on that node gives the cause. A later failover may need the node.
 
       - alert: DqlitefsRestartPending
-        expr: >-
-          dqlitefs:fault{condition="restart-pending"}
-          or on (job, instance) (dqlitefs_installed_is_newer == 1 unless on (job, instance) dqlitefs_node_info)
+        expr: dqlitefs:fault{condition="restart-pending"}
         for: 1d
         labels: {severity: warning}
         annotations:
@@ -290,9 +277,7 @@ groups:
           description: Restart the nodes one at a time. Wait for 'dqlitefs status --check=cluster' to pass before each restart.
 
       - alert: DqlitefsCertificateExpires
-        expr: >-
-          dqlitefs:fault{condition="certificate-expires"}
-          or on (job, instance) (dqlitefs_certificate_warn_from_seconds < time() unless on (job, instance) dqlitefs_node_info)
+        expr: dqlitefs:fault{condition="certificate-expires"}
         labels: {severity: warning}
         annotations:
           summary: The certificate of {{ $labels.instance }}, or its authority, expires soon or is not valid

@@ -209,7 +209,7 @@ int fsd_command_next_option(const struct fsd_command *command, int argc, char **
 	while (index < argc && (argv[index][0] != '-' || !argv[index][1]))
 		index++;
 	opterr = 0;
-	c = getopt_long(argc, argv, command->short_options, command->spellings, NULL);
+	c = getopt_long(argc, argv, command->short_options, command->options, NULL);
 	if (c == ':')
 		fsd_complain("option '%s' needs a value: see 'dqlitefs help %s'", argv[optind - 1],
 			     command->name);

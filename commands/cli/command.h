@@ -17,8 +17,6 @@ struct fsd_command {
 	const char *name;
 	bool is_topic;		      /* it has only help */
 	const struct option *options; /* the last has no name */
-	/* For getopt_long(3): the options, and those abbreviations of earlier releases that match several now. */
-	const struct option *spellings;
 	const char *short_options;
 	const char *const *subcommands; /* "NAME ARGUMENTS" each, then NULL */
 	const char *const *help;	/* lines, then NULL */

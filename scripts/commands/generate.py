@@ -46,10 +46,9 @@ def c_source(sections: list[Section]) -> list[str]:
     lines, rows = [NOTICE, '#include <stddef.h>\n#include "cli/command.h"'], []
     for number, section in enumerate(sections):
         arguments = {option.flag[2:]: option.argument for option in section.options}
-        abbreviations = section.abbreviations()
         lines.append(f"static const struct option options{number}[] = {{")
-        for word, name in [*abbreviations.items(), *zip(section.long_names, section.long_names)]:
-            lines.append(f'\t{{"{word}", {arguments[name]}_argument, NULL, {option_id(name)}}},')
+        for name in section.long_names:
+            lines.append(f'\t{{"{name}", {arguments[name]}_argument, NULL, {option_id(name)}}},')
         lines.append("\t{0}};")
         lines.append(f"static const char *const subcommands{number}[] = {c_strings(section.subcommands)};")
         lines.append(f"static const char *const help{number}[] = {c_strings(render.help_text(section, sections))};")
@@ -58,7 +57,7 @@ def c_source(sections: list[Section]) -> list[str]:
         lines.append(f"static const int single{number}[] = {{{', '.join([*single, '0'])}}};")
         short = "".join(flag[1] + ":" * bool(value) for flag, value, *_ in section.options if len(flag) == 2)
         rows.append(
-            f'\t{{"{section.name}", {int(not section.task)}, options{number} + {len(abbreviations)}, options{number}, '
+            f'\t{{"{section.name}", {int(not section.task)}, options{number}, '
             f'":{short}", subcommands{number}, help{number}, brief{number}, single{number}}},'
         )
     lines.append(f"const char *const fsd_overview[] = {c_strings(render.overview(sections))};")

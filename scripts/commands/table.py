@@ -10,7 +10,7 @@ from typing import NamedTuple
 TOP = Path(__file__).resolve().parents[2]
 TABLE = TOP / "commands" / "cli" / "commands.txt"
 SUMMARY_MAX = 28  # two summaries share a line of 80 columns
-CELLS = {"command": 2, "subcommand": 2, "option": 3, "released": 2}
+CELLS = {"command": 2, "subcommand": 2, "option": 3}
 CELLS |= dict.fromkeys(["task", "topic", "usage", "example", "brief"], 1)
 OPTION_FORM = re.compile(r"(--[a-z][a-z-]+|-[a-z])(?:[ =](\S+)|\[=(\S+)\])?")
 
@@ -41,7 +41,6 @@ class Section:
     subcommands: list[str] = field(default_factory=list)  # each with its arguments
     options: list[Option] = field(default_factory=list)
     brief: list[str] = field(default_factory=list)  # the options and subcommands that -h shows; empty: all
-    releases: list[list[str]] = field(default_factory=list)  # the long options of each, oldest release first
     blocks: list[Block] = field(default_factory=list)
 
     @property
@@ -52,16 +51,6 @@ class Section:
     def long_names(self) -> list[str]:
         return [option.flag[2:] for option in self.options if option.flag.startswith("--")]
 
-    def abbreviations(self) -> dict[str, str]:
-        """The prefixes that named one option in a release and match several now, each with that option."""
-        found: dict[str, str] = {}
-        for names in self.releases:
-            for prefix in sorted({name[:end] for name in names for end in range(1, len(name))} - set(names)):
-                then, now = ([name for name in some if name.startswith(prefix)] for some in (names, self.long_names))
-                if len(then) == 1 and len(now) > 1:
-                    found.setdefault(prefix, then[0])
-        return found
-
 
 def add_row(section: Section, kind: str, cells: list[str], continues: bool) -> None:
     if not continues or not section.blocks or section.blocks[-1].kind != kind:
@@ -70,9 +59,7 @@ def add_row(section: Section, kind: str, cells: list[str], continues: bool) -> N
 
 
 def add_directive(section: Section, kind: str, cells: list[str]) -> None:
-    if kind == "released":
-        section.releases.append(cells[1].split())
-    elif kind == "brief":
+    if kind == "brief":
         section.brief = cells[0].split()
     elif kind == "option":
         form = OPTION_FORM.fullmatch(cells[0])
@@ -98,8 +85,6 @@ def check(command: Section) -> None:
         *([] if len(command.summary) <= SUMMARY_MAX else [f"its summary is longer than {SUMMARY_MAX} characters"]),
         *(f"@brief names {term}, which it lacks" for term in command.brief if term not in terms),
         *(f"--{name} is listed twice" for name in names if names.count(name) > 1),
-        *(f"--{name} was released and must stay" for old in command.releases for name in old if name not in names),
-        *(f"--{old} meant --{name} in a release" for old, name in command.abbreviations().items() if old in names),
     ]
     if problems:
         raise ValueError(f"command {command.name}: {problems[0]}")

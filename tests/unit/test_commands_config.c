@@ -41,7 +41,6 @@ static bool take(void *arg, int option, char *value)
 
 static const struct fsd_command command = {.name = "mount",
 					   .options = options,
-					   .spellings = options,
 					   .short_options = ":o:",
 					   .help = (const char *const[]){NULL}};
 static const struct fsd_config config = {.command = &command, .take = take};

@@ -60,12 +60,6 @@
   {{- $errors = append $errors "app.init starts the container as root, and then changes to app.user: remove app.securityContext.runAsNonRoot." }}
 {{- end }}
 
-{{- if regexMatch `^v?0\.[12]\.` (.Values.dqlitefs.image.tag | default "") }}
-  {{- $errors = append $errors "dqlitefs.image.tag names a release that lacks the chart's options: use 0.3.0 or later." }}
-{{- else if and (regexMatch `^v?0\.3\.` (.Values.dqlitefs.image.tag | default "")) (or $health.path $health.command $app.failoverAfter $app.init) }}
-  {{- $errors = append $errors "dqlitefs.image.tag names a release that lacks app.health, app.failoverAfter and app.init: use 0.4.0 or later." }}
-{{- end }}
-
 {{- /* `dqlitefs mount` accepts abbreviations. */}}
 {{- range .Values.dqlitefs.options }}
   {{- if contains (regexFind "^[^=]*" . | print " ") " --data --listen --advertise --join --http --secret --tls --mode --follow-writer --protect" }}

@@ -1,4 +1,4 @@
-"""The alerts on the conditions, on nodes of older releases, and on what a start or an absence could hide."""
+"""The alerts on the conditions, and on what a start or an absence could hide."""
 
 import json
 import re
@@ -51,8 +51,6 @@ CASES = {
     "two_voters": ({f'a member_connected|role="voter",node="{n}"': ON for n in "ab"}, "40m", ["TooFewVoters"]),
     "three_voters": ({f'a member_connected|role="voter",node="{n}"': ON for n in "abc"}, "40m", []),
     "cut_off": ({"b ready": ON, "b leader_known": OFF}, "20m", ["NotReady"]),
-    "little_space": ({"a disk_free_bytes": "1e9x200", "a disk_size_bytes": "2e10x200"}, "20m", ["DiskLow"]),
-    "large_disk": ({"a disk_free_bytes": "1e11x200", "a disk_size_bytes": "2e12x200"}, "20m", []),
     "damage_at_a_late_start": ({"b damages_total": "0x5 stale _x100 1x90"}, "120m", ["DamageFound"]),
     "old_damage": ({"b damages_total": "0x5 stale _x100 1x90"}, "190m", []),
 }
@@ -92,7 +90,6 @@ FAULTS = {
     "no_leader": (reporting("ab", "no-leader a", "no-leader b") | {"a leader": OFF}, "NobodyLeads"),
     "full_disk": (reporting("abc", "disk-full b", "voter-unhealthy b", "majority-at-risk") | NO_SPACE, "DiskFull"),
     "node_that_is_not_scraped": (reporting("ab", "disk-low c"), "DiskLow"),
-    "old_node_among_new_ones": (reporting("ac") | {"b disk_full": ON}, "DiskFull"),
     "no_run": (reporting("ab", "application-down", "run-missing a", "run-missing b", "no-standby"), "ApplicationDown"),
     "failing_archiver": (reporting("abc", "archiver-failing b", "archive-behind b") | LAG, "ArchiveBehind"),
     "last_archiver": (reporting("abc", "archiver-stopped b", "archive-unattended") | LAG, "ArchiverDown ArchiveBehind"),

@@ -102,21 +102,6 @@ def test_every_option_and_choice_reaches_its_command(command):
             assert "unknown option '--zzz'" in complaint or not is_choice and f"'{option.flag}'" not in complaint
 
 
-@each_command
-def test_abbreviations_of_each_release_keep_their_meaning(command):
-    arguments = {option.flag[2:]: option.argument for option in command.options}
-    abbreviations = set()
-    for names in command.releases:
-        for name in names:
-            prefixes = (name[:end] for end in range(1, len(name)))
-            shortest = next((p for p in prefixes if sum(other.startswith(p) for other in names) == 1), name)
-            abbreviations.add((name, shortest))
-    for name, shortest in sorted(abbreviations):
-        if shortest != name:
-            rest = [""] * (arguments[name] == "required") + ["--zzz"]
-            assert refusal(command.name, f"--{shortest}", *rest) == refusal(command.name, f"--{name}", *rest)
-
-
 @pytest.mark.parametrize(
     "words, complaint",
     [
@@ -205,10 +190,8 @@ def test_manual_page_has_no_markdown_and_its_examples_fit_80_columns(tmp_path):
         ("@option --force | Replace files.", "line 5: @option"),
         ("| Holds | Fails | Ends |", "line 5: the help can show only tables of two columns"),
         ("@option --a b c | - | Text", "is none of"),
-        ("@released 1 | force", "--force was released and must stay"),
-        ("@released 1 | force\n@option --force | - | Text\n@option --for | - | Text", "--for meant --force"),
     ],
 )
-def test_table_that_is_malformed_or_breaks_a_release_is_refused(rows, complaint):
+def test_table_that_is_malformed_is_refused(rows, complaint):
     with pytest.raises(ValueError, match=complaint):
         table.parse(f"@task Copy\n@command copy | copy files\n@usage DIR\n@example /srv\n{rows}")

@@ -137,8 +137,6 @@ def test_optional_values_reach_their_objects():
         ("storage.size=10GB", "/storage/size"),
         ("dqlitefs.options={--follow-writer=on}", "which the chart decides"),
         ("dqlitefs.options={--reads=strict}", "needs --locks=cluster"),
-        ("dqlitefs.image.tag=0.2.0", "use 0.3.0 or later"),
-        ("dqlitefs.image.tag=0.3.0,app.init=true", "use 0.4.0 or later"),
         ("archive.keepDays=0", "/archive/keepDays"),
         ("archive.enabled=true", "archive.image is missing"),
         (f"{ARCHIVE},archive.destination=/backup", "would be lost"),
