@@ -16,6 +16,7 @@
 #include "scope.h"
 #include "supervise/run/proxy.h"
 #include "supervise/run/run.h"
+#include "supervise/workload.h"
 
 #define COUNT_MAX 1000
 #define BLANKS " \t\r\n"

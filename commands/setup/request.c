@@ -10,6 +10,7 @@
 #include "setup/data/places.h"
 #include "setup/units/application.h"
 #include "supervise/containers/engine.h"
+#include "supervise/workload.h"
 
 #define NO_MOUNTPOINT FSD_COMMON_MOUNTS "/.none"
 

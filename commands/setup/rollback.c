@@ -17,6 +17,7 @@
 #include "setup/units/members.h"
 #include "setup/units/mount_only.h"
 #include "setup/units/services.h"
+#include "supervise/workload.h"
 
 static struct {
 	struct fsd_plan plan; /* before the steps have added their progress */

@@ -32,6 +32,7 @@
 #include "setup/tour.h"
 #include "setup/undo.h"
 #include "setup/undo_scope.h"
+#include "supervise/workload.h"
 
 #define LOCK "/run/dqlitefs-setup.lock"
 

@@ -14,6 +14,7 @@
 #include "supervise/base/kind.h"
 #include "supervise/systemd/configuration.h"
 #include "supervise/systemd/digests.h"
+#include "supervise/workload.h"
 
 #define KEPT "/var/backups/dqlitefs/"
 #define LOCK "/run/dqlitefs-sync.lock"

@@ -29,6 +29,8 @@
 #include "setup/units/schedule.h"
 #include "setup/units/services.h"
 #include "supervise/base/kind.h"
+#include "supervise/systemd/unit.h"
+#include "supervise/workload.h"
 
 #define SETTLE_MS 10000 /* for an election, and for the members' reports */
 #define LOOK_US 100000

@@ -1,4 +1,4 @@
-#include "supervise/base/workload.h"
+#include "supervise/workload.h"
 
 #include <errno.h>
 #include <string.h>

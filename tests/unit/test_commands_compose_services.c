@@ -11,6 +11,7 @@
 #include <cmocka.h>
 
 #include "supervise/containers/compose.h"
+#include "supervise/workload.h"
 
 /* Stands in for Docker and Compose. The project has one container, and no event. */
 static const char client[] =

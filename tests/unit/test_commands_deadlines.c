@@ -13,6 +13,7 @@
 
 #include "raftlog.h"
 #include "supervise/run/proxy.h"
+#include "supervise/workload.h"
 
 #define SLOW_STOP_CALLS 3
 

@@ -40,6 +40,7 @@
 #include "setup/units/schedule.h"
 #include "setup/units/services.h"
 #include "supervise/base/packages.h"
+#include "supervise/workload.h"
 
 #define HEALTH_ATTEMPTS 3
 #define RIVALS_ADVICE                                                                       \

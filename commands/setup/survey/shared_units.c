@@ -10,6 +10,7 @@
 #include "setup/survey/ties.h"
 #include "supervise/base/step.h"
 #include "supervise/systemd/unit.h"
+#include "supervise/workload.h"
 
 #define PROPERTIES "FragmentPath," FSD_TIES_PROPERTIES
 

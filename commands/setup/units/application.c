@@ -25,6 +25,7 @@
 #include "supervise/group.h"
 #include "supervise/run/claim.h"
 #include "supervise/run/health.h"
+#include "supervise/workload.h"
 
 /* Runs its arguments in the directory and with the variables that systemd gives to `run`. systemctl quotes those for bash. */
 #define AS_IN_UNIT \

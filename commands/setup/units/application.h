@@ -1,4 +1,4 @@
-/* The plan's application as steps of setup (job.h), through supervise/base/workload.h. They do nothing on a tiebreaker. */
+/* The plan's application as steps of setup (job.h), through supervise/workload.h. They do nothing on a tiebreaker. */
 #ifndef COMMANDS_SETUP_UNITS_APPLICATION_H
 #define COMMANDS_SETUP_UNITS_APPLICATION_H
 

@@ -7,6 +7,7 @@
 #include "setup/data/places.h"
 #include "setup/units/application.h"
 #include "setup/units/services.h"
+#include "supervise/workload.h"
 
 static enum fsd_plan_key key_of(const struct fsd_plan *plan)
 {

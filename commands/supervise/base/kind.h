@@ -83,6 +83,13 @@ void fsd_kind_forget(struct fsd_workload *w);
  * brief. If all are brief, it is the highest. */
 int fsd_workload_look(struct fsd_workload *w, struct fsd_instance_state *out);
 
+/* 1: some process of it runs, or its manager is about to start one; 0: none; -errno. */
+int fsd_workload_is_running(struct fsd_workload *w);
+
+/* Stops the workload, with a unit's sockets and timers. Succeeds only when nothing of it runs any more.
+ * It kills the workload after `grace_ms`, or else after its own timeout, or else at a deadline of kind.h. */
+int fsd_workload_stop(struct fsd_workload *w);
+
 /* Asks for `is_timed`. False if the manager does not answer. */
 bool fsd_workload_is_timed(struct fsd_workload *w);
 

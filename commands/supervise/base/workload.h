@@ -3,7 +3,7 @@
  * Each kind is a table (kind.h) that calls the manager's own client. A workload is *held* when its manager no longer starts it
  * by itself: a unit through a drop-in, a container through its restart policy. No file of the application is edited.
  *
- * All functions need root and wait for the manager. They return 0, or -errno with one line in `error`. [main thread]
+ * supervise/workload.h has the functions for every kind.
  */
 #ifndef COMMANDS_SUPERVISE_BASE_WORKLOAD_H
 #define COMMANDS_SUPERVISE_BASE_WORKLOAD_H
@@ -81,39 +81,5 @@ struct fsd_workload {
 #define FSD_EACH_MEMBER(member, w)                                         \
 	for (__typeof__(*(w)) *member = (w)->members ? (w)->members : (w); \
 	     member < ((w)->members ? (w)->members + (w)->member_count : (w) + 1); member++)
-
-/* Finds the workload; call it first. -ENOENT: this machine lacks it, or its manager; -EINVAL: it cannot be supervised. */
-int fsd_workload_find(struct fsd_workload *w);
-void fsd_workload_close(struct fsd_workload *w);
-
-/* Replaces `traits` with how the workload runs on this machine. -EXDEV: it does not bind the mount point. */
-int fsd_workload_survey(struct fsd_workload *w);
-
-/* Would it start here on the mount point, and as `traits` say? Changes nothing, and judges the containers of the last look.
- * -EXDEV: it would get other data. */
-int fsd_workload_check(struct fsd_workload *w);
-
-/* Does fsd_workload_check(), and then: has this machine all else that a start needs? Adds to the fingerprint `f`: proof.h. */
-int fsd_workload_prove(struct fsd_workload *w, struct fsd_fingerprint *f);
-
-/* 1: some process of it runs, or its manager is about to start one; 0: none; -errno. */
-int fsd_workload_is_running(struct fsd_workload *w);
-
-/* Stops the workload, with a unit's sockets and timers. Succeeds only when nothing of it runs any more.
- * It kills the workload after `grace_ms`, or else after its own timeout, or else at a deadline of kind.h. */
-int fsd_workload_stop(struct fsd_workload *w);
-
-/* Starts the workload, and waits for its manager. A held unit starts only under `dqlitefs run`, so release it first. */
-int fsd_workload_start(struct fsd_workload *w);
-
-/* These keep the manager from starting the workload by itself, and allow that again. Neither starts or stops anything, and
- * both can be repeated after an interruption. `dqlitefs run` also holds by itself. */
-int fsd_workload_hold(struct fsd_workload *w);
-int fsd_workload_release(struct fsd_workload *w);
-
-/* For units: the shell command that releases them on a machine without dqlitefs. Returns `out`. */
-#define FSD_RELEASE_COMMAND_SIZE 4096
-const char *fsd_unit_release_command(const struct fsd_workload *w,
-				     char out[FSD_RELEASE_COMMAND_SIZE]);
 
 #endif

@@ -7,6 +7,7 @@
 
 #include "base/json.h"
 #include "supervise/base/kind.h"
+#include "supervise/containers/name.h"
 
 #define FSD_COMPOSE_LABEL "com.docker.compose."
 #define FSD_ENGINE_START_MS 600000 /* for a pull, or for a start that keeps making progress */
@@ -16,14 +17,6 @@ typedef int fsd_engine_lister(struct fsd_workload *w, json_t **containers);
 
 /* Lists the containers of these names or IDs that exist. */
 int fsd_engine_inspect(struct fsd_workload *w, const char *const *names, json_t **containers);
-
-/* The container's name, without the slash that Docker puts first. */
-static inline const char *fsd_engine_name(const json_t *container)
-{
-	const char *name = fsd_text_at(container, "Name");
-
-	return name + (name[0] == '/');
-}
 
 /* The value of a container's Compose label, such as "service"; "" if it is missing. */
 const char *fsd_engine_label(const json_t *container, const char *name);

@@ -5,8 +5,9 @@
 #include "base/json.h"
 #include "base/text.h"
 #include "scope.h"
+#include "supervise/base/kind.h"
 #include "supervise/base/step.h"
-#include "supervise/containers/engine.h"
+#include "supervise/containers/name.h"
 
 #define NOTES "/etc/dqlitefs/held"
 #define POLICY_SIZE 64

@@ -26,6 +26,7 @@
 #include "supervise/run/replaced.h"
 #include "supervise/run/schemas.h"
 #include "supervise/run/uses.h"
+#include "supervise/workload.h"
 
 #define PERIOD_MS 45000	  /* so that a notification follows a fault within two minutes */
 #define RETRY_MIN_MS 1000 /* while something is missing, so that a remedy soon shows */

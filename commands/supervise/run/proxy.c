@@ -25,6 +25,7 @@
 #include "supervise/containers/restart_policy.h"
 #include "supervise/family.h"
 #include "supervise/systemd/unit.h"
+#include "supervise/workload.h"
 
 #define LOCK_LOOK_MS 20
 #define LOCK_QUIET_MS 5000

@@ -40,6 +40,7 @@
 #include "supervise/run/report.h"
 #include "supervise/run/sweeps.h"
 #include "supervise/run/url_watch.h"
+#include "supervise/workload.h"
 
 #define MUTE_MS 600000
 #define UNSERVED_MS \

@@ -28,4 +28,9 @@ bool fsd_unit_absorb(struct fsd_workload *w, const struct fsd_workload *other);
  * or is started by nothing else. -EINVAL: it has none, or is a target of the system. */
 int fsd_unit_parts(struct fsd_workload *w, const char *target, const char ***parts);
 
+/* For units: the shell command that releases them on a machine without dqlitefs. Returns `out`. */
+#define FSD_RELEASE_COMMAND_SIZE 4096
+const char *fsd_unit_release_command(const struct fsd_workload *w,
+				     char out[FSD_RELEASE_COMMAND_SIZE]);
+
 #endif
