@@ -1,23 +1,15 @@
-"""The Debian packages of the earlier releases that have `setup`, each made by the scripts of its release."""
+"""The Debian package of the previous release, made by the scripts of that release."""
 
-import functools
 import shutil
 
 import debian
 import former
 from debian import output
 
-COMMITS = {
-    "0.5.0": "930a4d5957d0fa2dea95875950a743c502d48cdd",
-    "0.6.0": former.RELEASES[9],
-    **{version: commit for version, commit in former.RELEASES.items() if isinstance(version, str)},
-    "0.10.0": former.RELEASES[10],
-}
 
-
-def make(commit, top, scratch):
+def make(top, scratch):
     source = scratch / "source"
-    former.unpack(source, commit)
+    former.unpack(source, former.LAST)
     (source / "build/third-party").mkdir(parents=True)
     output("cp", "-a", former.THIRD / "sqlite", source / "build/third-party")  # saves its download
     maintainer = ["DEBFULLNAME=dqlitefs tests", "DEBEMAIL=tests@example.org"]
@@ -26,13 +18,6 @@ def make(commit, top, scratch):
     shutil.copy(package, top / "old.deb")
 
 
-def of(release=former.LAST):
-    """Returns the file's path. `release` is a version, or a key of former.RELEASES. Its first call takes minutes."""
-    commit = (former.RELEASES | COMMITS)[release]
-    return debian.cached(f"package-{commit}", functools.partial(make, commit)) / "old.deb"
-
-
 def build():
-    """Makes all packages that are not cached yet."""
-    for release in COMMITS:
-        of(release)
+    """Returns the file's path. The first call takes minutes."""
+    return debian.cached(f"package-{former.LAST}", make) / "old.deb"

@@ -26,13 +26,13 @@ done | sqlite3 -bail -cmd '.timeout 60000' "$(cat "$0.directory")/app.db" >>/srv
 
 
 @contextlib.contextmanager
-def servers(directory, release, files=None, count=3):
-    """Machines with `release`, of which the first runs the application. Each has both releases in /root.
+def servers(directory, files=None):
+    """Machines with the previous release, of which the first runs the application. Each has both releases in /root.
 
     The application keeps its regular files in `files`, or else beside its database.
     """
-    packages = {"old": old_package.of(release), "new": package()}
-    with booted_machines(directory, Borrowed(), count) as machines:
+    packages = {"old": old_package.build(), "new": package()}
+    with booted_machines(directory, Borrowed(), 3) as machines:
         apps = [first := App(machines[0]), *(App(machine, like=first) for machine in machines[1:])]
         for app in apps:
             m, app.files = app.machine, files or f"{app.directory}/files"
@@ -63,7 +63,7 @@ def manual(app, words):
 
 
 def hold_level(app):
-    """So that the earlier release can return."""
+    """So that the previous release can return."""
     app.machine.sh(manual(app, "upgrade hold"))
 
 
@@ -71,10 +71,7 @@ def restart(app, age):
     """Runs the commands of the manual, and checks that every service has the program of that `age` then."""
     if age == "new":
         hold_level(app)
-    commands = manual(app, "systemctl restart")
-    if "0.5.0" in app.machine.sh("dqlitefs --version"):
-        commands = re.sub(r"dqlitefs \w+", rf"\g<0> {app.quoted}", commands)
-    app.machine.sh(commands)
+    app.machine.sh(manual(app, "systemctl restart"))
     assert_runs(app, age)
 
 
@@ -100,7 +97,7 @@ def settle(apps, expected=()):
     """Waits until all is well but for the `expected` conditions, and checks rows and files. Returns the leader."""
 
     def leader_of_sound_cluster():
-        statuses = {app: {"conditions": []} | app.status() for app in apps}
+        statuses = {app: app.status() for app in apps}
         for app, status in statuses.items():
             assert names_in(status) <= {*expected, "format-held"}, (app.machine, status["conditions"])
             for command in ("status --check=application", "status --check=cluster", "wait"):

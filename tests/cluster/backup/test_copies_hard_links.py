@@ -8,8 +8,8 @@ from contextlib import closing
 import pytest
 
 from archives import Archiver
-from copies import describe, dqlitefs, empty, fails, make_database, succeeds
-from harness import LEVEL, Cluster, Node, run, sql, until
+from copies import describe, empty, fails, make_database, succeeds
+from harness import LEVEL, PROGRAM, Node, run, sql, until
 
 ODD = os.fsdecode(b"\xff\xed\xa0\xbd" + b"long" * 40)
 
@@ -95,17 +95,17 @@ def test_hard_links_come_back_from_every_copy(workspace, node):
         assert sql(node, "log/z/wal.db", "SELECT x FROM t") == "1"
 
 
-def test_earlier_level_gets_separate_copies(workspace, node):
+def test_refused_links_become_separate_copies(workspace, node):
     base = workspace.base
     plant(base / "source")
     assert run(["cp", "-aT", base / "source", node.mnt]).code == 0
     succeeds("backup", node.mnt, base / "backup.tar")
-    (held,) = Cluster(workspace, 1, prefix="held").start(hold=7).nodes
+    refusing = ["strace", "-f", "-o", "/dev/null", "-e", "trace=linkat", "-e", "inject=linkat:error=EMLINK"]
     for command, source in (("restore", "backup.tar"), ("import", "source")):
-        result = dqlitefs(command, base / source, held.mnt)
+        empty(node.mnt)
+        result = run([*refusing, PROGRAM, command, base / source, node.mnt], 90)
         assert result.code == 0 and "becomes a separate copy" in result.err, result
-        assert describe(held.mnt) == describe(base / "source")
-        empty(held.mnt)
+        assert describe(node.mnt) == describe(base / "source")
 
 
 def test_changed_link_target_is_damage(workspace, node):

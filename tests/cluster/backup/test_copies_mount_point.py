@@ -130,12 +130,3 @@ def test_backup_without_any_database_gets_a_warning(workspace, node):
     sql(node, "app.db", "CREATE TABLE t(x)")
     result = dqlitefs("restore", backup, node.mnt, "--force")
     assert result.code == 0 and "lacks the mount's database app.db" in result.err, result
-
-
-def test_import_at_an_earlier_format_level_names_the_owner_to_set(workspace):
-    node = Node(workspace, "held")
-    node.hold_level(8)
-    before = top_of(node.start().wait_settled().mnt)
-    result = dqlitefs("import", directory_with_file(workspace, "app", APPS), node.mnt)
-    assert result.code == 0 and "60001:60002 and the mode 2750" in result.err, result
-    assert top_of(node.mnt) == before

@@ -148,11 +148,8 @@ def test_backup_replaces_nothing_if_a_restore_begins_meanwhile(workspace, node, 
     assert backup.read_bytes() == good
 
 
-@pytest.mark.parametrize("held", [False, True])
-def test_restore_that_could_not_stop_the_application_spares_the_backup_too(workspace, node, kill_at, monkeypatch, held):
+def test_restore_that_could_not_stop_the_application_spares_the_backup_too(workspace, node, kill_at, monkeypatch):
     backup, empty = backup_of_two_databases(workspace, node), Node(workspace, "empty")
-    if held:
-        empty.hold_level(8)
     empty.start()
     good = backup.read_bytes()
     until("the node leads", lambda: empty.status()["leads"])
@@ -210,15 +207,6 @@ def test_failed_restore_says_how_to_finish_or_abandon_it(workspace, node, kill_a
     assert restore.returncode == 1 and "repeat the restore" in last and f"app start {node.mnt} --force" in last
     fails("--force", "app", "start", node.mnt)
     assert dqlitefs("app", "start", node.mnt, "--force").code == 0
-
-
-def test_restore_at_an_earlier_format_level_only_warns(workspace):
-    node = Node(workspace, "held")
-    node.hold_level(8)
-    backup = backup_of_two_databases(workspace, node.start().wait_settled())
-    result = dqlitefs("restore", backup, node.mnt, "--force")
-    assert result.code == 0 and "cannot stop the application" in result.err, result
-    assert sql(node, "z.db", "SELECT x FROM t") == "old"
 
 
 def test_if_empty_lets_no_application_start_on_half_a_restore(workspace, node, kill_at):

@@ -302,13 +302,6 @@ def test_archive_and_log_command_follow_files_that_began_with_content(workspace,
     assert entries[-1]["type"] == "commit" and all(entry["effect"] for entry in entries)
 
 
-def test_cluster_below_level_9_gets_the_files_through_the_mount(workspace, tmp_path):
-    source, node = fill(tmp_path / "source", 3), Node(workspace, "held")
-    node.hold_level(8)
-    succeeds("import", source, node.start().wait_settled().mnt)
-    assert describe(node.mnt) == describe(source) and node.status()["format"]["needed"] == 8
-
-
 def test_list_in_another_spelling_is_compared_all_the_same(tmp_path):
     """Python escapes the name, so the digests of the sums differ."""
     backup = pack(tmp_path / "a.tar", {"\u00e4": b"content"})

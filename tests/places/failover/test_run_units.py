@@ -11,7 +11,6 @@ from supervision import ADDRESSES, MOUNT, NODE, PEER, RUN, Site, wait
 COMMAND = f"/bin/sh /srv/beats/app.sh {MOUNT}"
 SANDBOX = f"User=app\nProtectSystem=strict\nPrivateTmp=yes\nReadWritePaths={MOUNT} /srv/beats\n"
 UNITS = "/etc/systemd/system"
-PRERM = Path(__file__).parents[3] / "packaging/debian/prerm"
 
 
 @pytest.fixture(scope="module")
@@ -156,7 +155,7 @@ def test_stop_of_an_operator_outlasts_a_new_systemd(site):
         assert site.report()["stopped_by_operator"] and site.report()["failures"] == 0
 
 
-def test_supervisor_resets_its_watchdog_also_after_a_rollback_of_the_package(site):
+def test_supervisor_resets_its_watchdog(site):
     def last_reset():
         return site.sh(f"systemctl show -P WatchdogTimestampMonotonic {RUN}")
 
@@ -164,11 +163,7 @@ def test_supervisor_resets_its_watchdog_also_after_a_rollback_of_the_package(sit
     site.wait_instance(1)
     pid, reset = site.pid_of_run(), last_reset()
     wait("the supervisor resets its watchdog", lambda: last_reset() != reset)
-    site.sh("sh -s upgrade 0.7.0", PRERM.read_text())
-    with supervisor_settings(site, "WatchdogSec=0"):  # as in the unit of 0.7.0
-        reset = last_reset()
-        wait("systemd still accepts the resets", lambda: last_reset() != reset)
-        assert site.pid_of_run() == pid
+    assert site.pid_of_run() == pid
 
 
 @pytest.mark.soak

@@ -9,7 +9,7 @@ steps, while a client writes to both.
 - After each step all parts run again, and no acknowledged write is missing.
 
 A seed repeats the choices of a history, but not its timing. Even seeds have no health check.
-DQLITEFS_TWIN_RELEASE=0.8.0 gives the cluster that release, to see what the checks find.
+DQLITEFS_TWIN_RELEASE=last gives the cluster the previous release, to see what the checks find.
 """
 
 import itertools
@@ -183,8 +183,7 @@ class History:
         self.serving = self.cluster[0]
         self._both(self.form.start_all)
         self.own_restart, self.timed = self._time_own_restart(), time.monotonic()
-        release = os.environ.get("DQLITEFS_TWIN_RELEASE")
-        package = old_package.of(release) if release else lan.package()
+        package = old_package.build() if os.environ.get("DQLITEFS_TWIN_RELEASE") == "last" else lan.package()
         at_once(*(lambda machine=machine: machine.install(package) for machine in self.cluster))
         self._everywhere(lambda machine: machine.sh(f"echo {ADDRESS} site >>/etc/hosts"))
         site.run_setup(*self.form.options, "--url", URL, *claim, *([] if seed % 2 else ["--health", ""]))

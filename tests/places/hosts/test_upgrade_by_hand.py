@@ -3,7 +3,6 @@
 Every machine has a writer. In each direction, the leader loses power while the versions are mixed.
 """
 
-import former
 import pytest
 from harness import LEVEL
 from lan import boot
@@ -98,6 +97,7 @@ def has_other_leader(app, previous):
 def change_all(apps, before, after):
     """The leader runs the release `before` when it loses power, and `after` has to recover the files of its crash."""
     first, second, third = apps
+    level = first.status()["format"]["needed"]
     for app in apps:
         install_release(app.machine, after)
     has_own_version = version(first, "new") != version(first, "old")  # a tree gets it shortly before its release
@@ -111,13 +111,13 @@ def change_all(apps, before, after):
     assert_versions(apps, [after, before, after])
     remount(second, apps)
     assert_versions(apps, [after] * 3)
-    assert {app.status()["format"]["needed"] for app in apps} == {former.level_of(former.LAST)}
+    assert {app.status()["format"]["needed"] for app in apps} == {level}
     first.machine.sh(manual(first, "dqlitefs verify"))
 
 
 @pytest.mark.parametrize("mode", ["--mode=all", ""], ids=["all", "default"])
 def test_upgrade_and_rollback_of_plain_mounts_with_power_cuts(directory, mode):
-    with servers(directory, former.LAST) as apps:
+    with servers(directory) as apps:
         first = apps[0]
         mount_all(apps, mode)
         assert_write_and_have_all(apps, apps)

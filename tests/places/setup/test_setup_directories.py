@@ -178,7 +178,7 @@ def test_directory_and_left_folder_are_added_later(machines, app):
     refused(app.setup(f"--directory {app.second} --leave {app.second}/index.db"), "is no folder")
     assert "needs-setup" not in app.file("run/{}.conf").read_text()
     print(app.must(f"--directory {app.options}"))
-    assert "needs-setup" in app.file("run/{}.conf").read_text()  # which stops release 0.5.0
+    assert "needs-setup" in app.file("run/{}.conf").read_text()
     refused(m.run("dqlitefs run /srv --needs-setup -- true"), "no record", code=2)
     app.assert_whole(True)
     other.machine.sh(f"systemctl restart {app.unit('dqlitefs-run')}")

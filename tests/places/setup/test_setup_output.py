@@ -1,4 +1,4 @@
-"""What `dqlitefs setup` prints: little for people, JSON for programs, and the sentences that release 0.6.0 reads."""
+"""What `dqlitefs setup` prints: little for people, and JSON for programs."""
 
 import json
 
@@ -102,20 +102,15 @@ def test_dry_run_repeats_its_warnings_after_the_steps(app):
     assert said.rindex("\n- ") < said.rindex("Warning: your shell") < said.index("This was a dry run")
 
 
-def test_sentences_that_release_0_6_0_matches_stay(machines, app):
-    """Its `setup --machine` runs these commands on the other machines, and searches their output."""
+def test_json_has_what_the_setup_of_another_machine_reads(machines, app):
     app.set_up()
     second, stranger = App(machines[1], like=app), app.invitation()
     second.machine.sh(f"mkdir {app.quoted}; touch {app.quoted}/own")
-    refused(second.setup("--undo"), "setup has not set up")
-    planned = second.join(app, "--dry-run --advertise 10.0.0.2:7000", f"cd {app.quoted}; sh -c '\"$@\"; true' -").out
-    for text in "\nlisten           10.0.0.2:7000\n", "\nadvertise        10.0.0.2:7000\n", "\nWarning: your shell":
-        assert text in planned
-    assert "\n- write the cluster's secret" in planned
-    joined = second.join(app).out
-    assert "\n- " in joined and "This machine's own files" in joined
+    planned = json.loads(second.join(app, "--dry-run --json --advertise 10.0.0.2:7000").out)
+    assert (planned["address"], planned["state"]) == ("10.0.0.2:7000", "plain")
+    joined = json.loads(second.join(app, "--json").out)
+    assert joined["changed"] and joined["unused_files"] == [f"{app.directory}.before-setup"]
     assert "\n- " not in second.join(app, "--dry-run").out
-    refused(app.setup("--dry-run --machine '' --health=false"), "command of --health")
 
     record = second.file("setup/{}.json")
     record.write_text(json.dumps(json.loads(record.read_text()) | {"paused": "yes"}))
@@ -123,21 +118,19 @@ def test_sentences_that_release_0_6_0_matches_stay(machines, app):
     second.must("--undo")
     app.must("--undo")
     app.set_up()
-    refused(app.machine.run("dqlitefs setup --join - --dry-run", stranger), "another cluster than the invitation")
+    refusal = app.machine.run("dqlitefs setup --join - --dry-run --json", stranger)
+    assert (refusal.code, json.loads(refusal.out)["reason"]) == (1, "other-cluster")
 
 
-@pytest.mark.soak
-def test_machine_whose_first_call_drops_is_not_taken_for_an_older_release(machines, app):
+def test_machine_with_a_program_that_is_too_old_is_refused(machines, app):
     allow_ssh(machines)
-    App(machines[1], like=app)
-    drops_once = 'case "$*" in *"dqlitefs setup"*) mkdir /srv/lost 2>&- && echo Connection lost >&2 && exit 255; esac'
-    app.machine.sh("mkdir /srv/stand-ins")
-    app.machine.write("/srv/stand-ins/ssh", f'#!/bin/sh\n{drops_once}\nexec /usr/bin/ssh "$@"\n')
-    app.machine.sh("chmod +x /srv/stand-ins/ssh")
-    options = f"{app.quoted} --service {app.name} --machine m2 --drill 'Sun 04:00' --dry-run"
-    setup = f"PATH=/srv/stand-ins:$PATH dqlitefs setup {options}"
-    refused(app.machine.run(setup), "m2: Connection lost")
-    app.machine.sh(setup)
+    other = App(machines[1], like=app).machine
+    other.write("/srv/old", "#!/bin/sh\necho 'dqlitefs 0.9.0 (commit 2e331147)'\n")
+    other.sh("chmod +x /srv/old; mount --bind /srv/old /usr/sbin/dqlitefs")
+    try:
+        refused(app.setup(f"--service {app.name} --machine m2 --dry-run"), "m2: its dqlitefs 0.9.0 is too old")
+    finally:
+        other.sh("umount /usr/sbin/dqlitefs")
 
 
 @pytest.mark.soak

@@ -1,11 +1,10 @@
-"""A cluster that `setup` of an earlier release has made is upgraded under load, as docs/upgrading.md describes."""
+"""A cluster that `setup` of the previous release has made is upgraded under load, as docs/upgrading.md describes."""
 
 import time
 
 import pytest
 from notifiers import messages_in, names_in
 from proofs import renew_proofs
-from small_app import App, refused
 from sshd import allow_ssh
 from upgraded_servers import (
     ADDRESS,
@@ -13,7 +12,6 @@ from upgraded_servers import (
     assert_runs,
     assert_strict_check_and_archive,
     configuration,
-    hold_level,
     install_release,
     lead,
     manual,
@@ -59,8 +57,6 @@ def roll_back_and_upgrade(apps):
     lead(old, apps)
     change_release(old, "old")
     lead(new, apps)
-    new.machine.sh("mkdir /srv/media; echo film >/srv/media/film")
-    refused(new.setup("--directory /srv/media"), "has an older dqlitefs")
     for leader in (new, old):
         lead_and_drain(leader, apps)
     change_release(old, "new")
@@ -68,6 +64,7 @@ def roll_back_and_upgrade(apps):
 
 def add_features(apps):
     first, second, _ = apps
+    first.machine.sh("mkdir /srv/media; echo film >/srv/media/film")
     allow_ssh([app.machine for app in apps])
     first.must("--machine m2 --machine m3")
     for option in (NOTIFY, "--directory /srv/media"):
@@ -79,18 +76,8 @@ def add_features(apps):
     assert "test" in [message["reason"] for message in messages_in(second.machine.root / "root/inbox")]
 
 
-def assert_old_release_refuses_new_features(inviting, joining):
-    inviting.write("/etc/systemd/system/worker.service", "[Service]\nExecStart=sleep infinity\n")
-    inviting.sh("mkdir /srv/more")
-    for options in ("--service worker", "--directory /srv/more", "--notify true", "--health true --health-retries 9"):
-        app = App(inviting).start_with_data()
-        app.set_up(options)
-        (invitation,) = app.file("setup").glob(f"*{app.name}.invitation")
-        refused(joining.run("/root/old/usr/sbin/dqlitefs setup --join -", invitation.read_text()), "same release here")
-
-
-def test_from_0_5_with_rollback_and_new_features(directory):
-    with servers(directory, "0.5.0") as apps:
+def test_upgrade_with_rollback_and_new_features(directory):
+    with servers(directory) as apps:
         first, _, third = apps
         first.set_up(f"--address {ADDRESS} --archive /srv/archive")
         pass_on(first.invitation(), apps[1:])
@@ -105,7 +92,6 @@ def test_from_0_5_with_rollback_and_new_features(directory):
         pass_on(old_invitation, [third])
         add_features(apps)
         assert_strict_check_and_archive(apps)
-        assert_old_release_refuses_new_features(first.machine, third.machine)
 
 
 def assert_idle_cluster_stays_calm(leader, apps):
@@ -130,8 +116,8 @@ def assert_no_tour_was_made(apps):
         assert not app.machine.sh("systemctl list-units --all --no-legend 'dqlitefs-drill@*'")
 
 
-def test_from_0_6_with_several_directories_and_a_rollback(directory):
-    with servers(directory, "0.6.0", "/srv/files") as apps:
+def test_upgrade_with_several_directories_and_a_rollback(directory):
+    with servers(directory, "/srv/files") as apps:
         first, second, _ = apps
         set_up_over_ssh(apps, first.files)
         old_configuration = configuration(apps)
@@ -153,21 +139,18 @@ def test_from_0_6_with_several_directories_and_a_rollback(directory):
         assert set().union(*map(names_in, messages)) <= {"restart-pending", "format-held"}, messages
 
 
-def test_mixed_with_0_6_tours_and_takes_options(directory):
-    with servers(directory, "0.6.0") as apps:
+def test_mixed_cluster_tours_and_takes_options(directory):
+    with servers(directory) as apps:
         first, old, third = apps
-        tour = f"dqlitefs drill {first.quoted} --all"
         set_up_over_ssh(apps)
         install_release(third.machine, "new")
         third.machine.sh(f"systemctl restart {third.unit()}")  # all that the condition restart-pending asks for
         assert_runs(third, "new")
         assert settle(apps) is first
-        refused(third.machine.run(tour), "older release")
-        refused(third.setup("--drill weekly"), "runs an older dqlitefs")
 
         change_release(first, "new")
         lead(first, apps)
-        assert f"reaches it at port 8080 of {ADDRESS}" in first.machine.sh(tour)
+        assert f"reaches it at port 8080 of {ADDRESS}" in first.machine.sh(f"dqlitefs drill {first.quoted} --all")
         for app, count in ((first, 4), (old, 5)):
             app.must(f"--failover-after {count}")
             assert all(f"failover-after = {count}" in each.file("run/{}.conf").read_text() for each in apps)
@@ -179,42 +162,3 @@ def test_mixed_with_0_6_tours_and_takes_options(directory):
         change_release(third, "old")
         third.must("--election-timeout 2000")
         assert_strict_check_and_archive(apps)
-
-
-def test_schedule_follows_a_rollback_to_0_6(directory):
-    def timer():
-        return app.machine.sh(f"systemctl show --value -p ActiveState -p UnitFileState {unit}").split()
-
-    with servers(directory, "0.6.0", count=1) as (app,):
-        unit = f"dqlitefs-drill@{app.instance}.timer"
-        app.set_up()
-        install_release(app.machine, "new")
-        hold_level(app)
-        app.machine.sh(f"systemctl restart 'dqlitefs*@*.service'; dqlitefs wait {app.quoted}")
-        app.must("--drill yearly")
-        assert "--drill ''" in install_release(app.machine, "old")
-        assert timer() == ["inactive"]
-        install_release(app.machine, "new")
-        assert timer() == ["active", "enabled"]
-
-        install_release(app.machine, "old")
-        app.machine.sh("systemctl restart 'dqlitefs*@*.service'")
-        app.must("--failover-after 4")  # which drops the schedule from the options
-        install_release(app.machine, "new")
-        assert timer() == ["inactive", "disabled"]
-
-
-def test_from_0_6_after_chown_of_an_added_directory(directory):
-    with servers(directory, "0.6.0") as apps:
-        first, second, _ = apps
-        set_up_over_ssh(apps)
-        first.machine.sh("mkdir /srv/media; echo film >/srv/media/film")
-        first.must("--directory /srv/media")
-        lead(first, apps)
-        first.machine.sh(f"chown -R app {first.quoted}; chown -R root /srv/media")
-        install_release(first.machine, "new")
-        refused(first.setup("--bind"), "give it the owner root and the mode 700")
-        first.machine.sh(f"cd {first.quoted}; chown root .bound-by-dqlitefs; chmod 700 .bound-by-dqlitefs")
-        upgrade(apps)
-        lead(second, apps)
-        assert second.machine.sh("cat /srv/media/film") == "film"

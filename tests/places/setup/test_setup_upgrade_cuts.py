@@ -1,6 +1,5 @@
-"""The leader loses power during an upgrade from an earlier release, and again during the rollback."""
+"""The leader loses power during an upgrade from the previous release, and again during the rollback."""
 
-import former
 import pytest
 from lan import boot
 from proofs import renew_proofs, uses
@@ -102,14 +101,11 @@ def assert_tours(apps, command):
     assert_strict_check_and_archive(apps)
 
 
-@pytest.mark.parametrize("release", ["0.7.0", pytest.param(former.LAST, id="last")])
-def test_upgrade_and_rollback_with_a_ban_a_schedule_and_power_cuts(directory, release):
-    with servers(directory, release) as apps:
+def test_upgrade_and_rollback_with_a_ban_a_schedule_and_power_cuts(directory):
+    with servers(directory) as apps:
         first, _, third = apps
         install = f"dpkg -i /srv/{first.name}"
         provide_packages(first, [app.machine for app in apps])
-        for app in apps:  # only 0.7.0 counts the lock as configuration
-            app.machine.sh(f"mkdir /etc/{app.name}; touch /etc/{app.name}/.certbot.lock")
         set_up_over_ssh(apps, "--drill yearly")
         for app in reversed(apps):
             app.machine.sh(f"dqlitefs app exec {app.quoted} -- {install}_2.deb")
@@ -121,7 +117,7 @@ def test_upgrade_and_rollback_with_a_ban_a_schedule_and_power_cuts(directory, re
         change_all_with_a_power_cut(apps, "new")
         assert_folders(apps, ["cut-new", "restart-new"])
 
-        # These commands store what 0.7.0 does not know: the schemas in the list of versions, and a URL.
+        # These commands store a list of versions and a URL, which the previous release has to read.
         put_version(third, 2)
         first.machine.sh(f"dqlitefs app exec {first.quoted} --all -- {install}-lib_2.deb")
         first.must(f"--url http://{ADDRESS}:8080/")
@@ -153,7 +149,7 @@ def assert_no_standby_finds_the_url_failing(leader, apps):
 
 
 def test_upgrade_and_rollback_with_a_worker_and_a_url_whose_name_only_one_machine_knows(directory):
-    with servers(directory, former.LAST) as apps:
+    with servers(directory) as apps:
         first, second, third = apps
         for app in apps:
             app.machine.write("/etc/systemd/system/worker.service", "[Service]\nExecStart=/bin/sleep infinity\n")
