@@ -138,6 +138,7 @@ fusefs_sources = files(
   'daemon/store.c',
   'daemon/tiebreaker.c',
   'daemon/wish.c',
+  'migrate/migration.c',
   'monitor/archives.c',
   'monitor/disk.c',
   'monitor/events.c',

@@ -48,6 +48,7 @@ raftlog_sources = files(
   'offline/create.c',
   'offline/dump.c',
   'offline/new_cluster.c',
+  'offline/old_log.c',
   'policy.c',
   'reading.c',
   'ring/helper.c',

@@ -25,6 +25,7 @@
 #include "client/cli.h"
 #include "durable.h"
 #include "inspect.h"
+#include "migrate/migration.h"
 
 struct recovery {
 	struct fsd_stopped node;
@@ -308,8 +309,11 @@ static int unfit(const struct recovery *r)
 
 static int plan_and_do(struct recovery *r, const char *listen, bool yes)
 {
+	char errmsg[FSD_ERRMSG_SIZE];
 	int err = fsd_stopped_has_log(&r->node, &r->identity);
 
+	if (!err && (err = fsd_migration_require(r->node.data, errmsg)))
+		fsd_complain("%s", errmsg);
 	if (err)
 		return err;
 	if (wrep_is_unfit(r->node.state_fd))

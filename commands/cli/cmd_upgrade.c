@@ -1,22 +1,24 @@
 /* dqlitefs upgrade hold|finalize: keeps the way back to the previous release open, and gives it up.
  *
- * A daemon that knows holds spreads them to the other members. For a stopped node, and for a daemon of release 0.1.0,
- * the command writes the hold into the data directory, where the next daemon finds it.
+ * A daemon spreads a hold to the other members. For a stopped node, `hold` writes into the data directory, where the next
+ * daemon finds it, and `finalize` migrates a directory of an older format level (migrate/migration.h).
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/securebits.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/fsuid.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/frozen_texts.h"
 #include "base/paths.h"
 #include "base/text.h"
 #include "cli/agreement.h"
 #include "cli/command.h"
 #include "cli/stopped.h"
 #include "client/client.h"
-#include "daemon/policy_request.h"
+#include "migrate/migration.h"
 #include "policy.h"
 
 struct arguments {
@@ -30,24 +32,7 @@ static unsigned level_of(const json_t *object, const char *key)
 	return (unsigned)fsd_number_at(object, key);
 }
 
-/* Prints the features that a hold at this format level rules out: see docs/upgrading.md. */
-static void print_ruled_out(unsigned level)
-{
-	if (level < 3)
-		printf("level %u rules out regular files (close and fsync fail with \"Operation not "
-		       "supported\") and directory renames\n",
-		       level);
-	if (level < 5)
-		printf("level %u rules out extended attributes\n", level);
-	if (level < RLOG_FORMAT_DELEGATIONS)
-		printf("level %u rules out writes on several nodes at once, and fresh reads\n",
-		       level);
-	if (level < RLOG_FORMAT_PRECONDITIONS)
-		printf("level %u can lose a file when two nodes rename and remove one name at once\n",
-		       level);
-}
-
-/* ---- without a daemon that knows holds ----------------------------------------------------------- */
+/* ---- a stopped node ------------------------------------------------------------------------------ */
 
 static int hold_in_file(const char *data, unsigned level, unsigned needed)
 {
@@ -68,8 +53,6 @@ static int hold_in_file(const char *data, unsigned level, unsigned needed)
 		fsd_complain("cannot write %s: %s", path, strerror(-rv));
 	else
 		printf("the format level is held at %u from this node's next start on\n", level);
-	if (!rv)
-		print_ruled_out(level);
 	return rv ? FSD_EXIT_FAILED : 0;
 }
 
@@ -88,7 +71,7 @@ static void prepare_if_empty(const char *data)
 
 static int hold_stopped(const struct arguments *a)
 {
-	char errmsg[RLOG_ERRMSG_SIZE];
+	char errmsg[FSD_ERRMSG_SIZE];
 	struct fsd_stopped node;
 	int code = FSD_EXIT_FAILED;
 	unsigned needed;
@@ -98,8 +81,9 @@ static int hold_stopped(const struct arguments *a)
 	if (fsd_stopped_open(a->data, &node))
 		return code;
 	if (a->level && access(node.raft, F_OK) < 0 && errno == ENOENT)
-		code = hold_in_file(node.data, a->level, 1);
-	else if (rlog_format_needed_in(node.raft, &needed, errmsg))
+		code = hold_in_file(node.data, a->level, RLOG_FORMAT_OLDEST);
+	else if (fsd_migration_require(node.data, errmsg) ||
+		 rlog_format_needed_in(node.raft, &needed, errmsg))
 		fsd_complain("%s", errmsg);
 	else
 		code = hold_in_file(node.data, a->level ? a->level : needed, needed);
@@ -107,43 +91,81 @@ static int hold_stopped(const struct arguments *a)
 	return code;
 }
 
-/* Stores the hold for a daemon that ignores holds. The first release has no "format" in its status, and reads level 1. */
-static int hold_beside_old_daemon(const char *data, unsigned level)
+/* Makes the files that this process creates belong to the owner of the state directory, such as the root of a container.
+ * A change of owner afterwards would not survive a kill. The process keeps its capabilities. */
+static int create_as_owner(int state_fd, char errmsg[FSD_ERRMSG_SIZE])
 {
-	json_t *status = fsd_client_call(data, fsd_client_brief_status());
-	const json_t *format = json_object_get(status, "format");
-	const unsigned reads = rlog_format_or_first(level_of(format, "reads"));
-	const unsigned needed = rlog_format_or_first(level_of(format, "needed"));
+	struct stat st;
 
-	if (!status)
-		return FSD_EXIT_FAILED;
-	json_decref(status);
-	if (hold_in_file(data, level ? level : reads, needed))
-		return FSD_EXIT_FAILED;
-	/* That daemon keeps the cluster at the level that it reads, and at no lower one. */
-	if (level && level < reads) {
-		fsd_complain(
-			"the hold is stored, but the running daemon ignores holds, and may move "
-			"to level %u at any time: upgrade all members, and repeat the command",
-			reads);
-		return FSD_EXIT_FAILED;
+	if (fstat(state_fd, &st))
+		return fsd_fail(errmsg, -errno, "cannot read %s: %s", FSD_STATE_DIR,
+				strerror(errno));
+	if (st.st_uid == geteuid())
+		return 0;
+	if (!prctl(PR_SET_SECUREBITS, SECBIT_NO_SETUID_FIXUP)) {
+		setfsgid(st.st_gid);
+		setfsuid(st.st_uid);
 	}
-	printf("until then, the running daemon keeps the cluster at level %u or below, because it "
-	       "reads no other; only this node has the hold, so do not replace or remove it\n",
-	       reads);
-	return 0;
+	if ((uid_t)setfsuid(st.st_uid) == st.st_uid && (gid_t)setfsgid(st.st_gid) == st.st_gid)
+		return 0;
+	return fsd_fail(errmsg, -EPERM, "the node's files belong to user %u: run it as that user",
+			st.st_uid);
 }
 
-/* Is the daemon of `data` of a release without holds? Such a daemon gives no code for an unknown request. */
-static bool is_old_daemon(const char *data)
+static void warn(void *arg, const char *line)
 {
-	json_t *answer = fsd_client_ask(data, json_pack("{s:s}", "command", "policy"));
-	const char *error = fsd_string_at(answer, "error");
-	const bool is_old = error && !strncmp(error, FSD_TEXT_UNKNOWN_COMMAND,
-					      strlen(FSD_TEXT_UNKNOWN_COMMAND));
+	fsd_complain("warning: %s", line);
+}
 
-	json_decref(answer);
-	return is_old;
+static int migrate(struct fsd_stopped *node, struct fsd_migration *m, char errmsg[FSD_ERRMSG_SIZE])
+{
+	pid_t owner;
+	int rv = fsd_migration_plan(m, errmsg);
+
+	if (rv || (rv = create_as_owner(node->state_fd, errmsg)))
+		return rv;
+	if (node->lock_fd == -ENOENT)
+		node->lock_fd = fsd_identity_lock(node->state_fd, true, &owner);
+	if (node->lock_fd < 0)
+		return fsd_fail(errmsg, node->lock_fd, "cannot lock the data directory %s: %s",
+				node->data, strerror(-node->lock_fd));
+	return fsd_migration_run(m, errmsg);
+}
+
+static void print_migrated(const struct fsd_migration *m)
+{
+	if (m->level >= RLOG_FORMAT_OLDEST)
+		printf("the node is at format level %u already\n", m->level);
+	else
+		printf("migrated the node from format level %u to %u%s\n", m->level,
+		       RLOG_FORMAT_OLDEST,
+		       m->is_alone ? "" : ": migrate the other members too, and start them all");
+	if (m->held >= RLOG_FORMAT_OLDEST)
+		printf("the hold at level %u stays: end it on a running member, with 'dqlitefs upgrade "
+		       "finalize MOUNTPOINT'\n",
+		       m->held);
+}
+
+static int finalize_stopped(const char *data)
+{
+	char errmsg[FSD_ERRMSG_SIZE];
+	struct fsd_identity identity;
+	struct fsd_stopped node;
+	struct fsd_migration m = {.data = node.data, .identity = &identity, .warn = warn};
+	int rv;
+
+	if (fsd_stopped_open(data, &node))
+		return FSD_EXIT_FAILED;
+	m.state_fd = node.state_fd;
+	rv = fsd_identity_read(node.state_fd, &identity, errmsg);
+	if (!rv && fsd_stopped_has_log(&node, &identity))
+		rv = -ENOENT;
+	else if (rv || (rv = migrate(&node, &m, errmsg)))
+		fsd_complain("%s", errmsg);
+	else
+		print_migrated(&m);
+	fsd_stopped_close(&node);
+	return rv ? FSD_EXIT_FAILED : 0;
 }
 
 /* ---- hold ---------------------------------------------------------------------------------------- */
@@ -169,7 +191,14 @@ static unsigned default_level(const char *data)
 			level = level_of(member, "format_reads");
 	}
 	json_decref(answer);
-	return level;
+	if (!level || level >= RLOG_FORMAT_OLDEST)
+		return level;
+	fsd_complain(
+		"this release cannot run at the cluster's format level %u: if all members run "
+		"0.10.0, run 'dqlitefs upgrade finalize MOUNTPOINT' first; otherwise stop them, "
+		"and run 'dqlitefs upgrade finalize --data DIR' for each",
+		level);
+	return 0;
 }
 
 /* Does a hold at `level` take effect on this member? Returns false after an error message. */
@@ -177,17 +206,11 @@ static bool binds(json_t *member, unsigned level)
 {
 	char address[FSD_SHOWN_SIZE];
 
-	fsd_client_text(member, "address", address);
-	if (level_of(member, "format_needed") > level)
-		fsd_complain("the hold comes too late: the Raft log of %s already needs format "
-			     "level %u",
-			     address, level_of(member, "format_needed"));
-	else if (fsd_agreement_ignores(member) && level_of(member, "format_reads") > level)
-		fsd_complain("the hold is stored, but %s runs a release that ignores it as the "
-			     "leader: upgrade that member, and repeat the command",
-			     address);
-	else
+	if (level_of(member, "format_needed") <= level)
 		return true;
+	fsd_complain("the hold comes too late: the Raft log of %s already needs format level %u",
+		     fsd_client_text(member, "address", address),
+		     level_of(member, "format_needed"));
 	return false;
 }
 
@@ -197,8 +220,6 @@ static int hold(const char *data, unsigned level)
 	json_t *answer;
 	bool good;
 
-	if (is_old_daemon(data))
-		return hold_beside_old_daemon(data, level);
 	level = level ? level : default_level(data);
 	if (!level)
 		return FSD_EXIT_FAILED;
@@ -214,10 +235,8 @@ static int hold(const char *data, unsigned level)
 		fsd_complain("a later command has changed the hold: see 'dqlitefs status'");
 		good = false;
 	}
-	if (good) {
+	if (good)
 		printf("the format level is held at %u until 'dqlitefs upgrade finalize'\n", level);
-		print_ruled_out(level);
-	}
 	json_decref(answer);
 	return good ? 0 : FSD_EXIT_FAILED;
 }
@@ -285,14 +304,13 @@ static bool parse_level(char *text, unsigned *level)
 	char digits[16];
 
 	text = fsd_text_trim(text);
-	for (*level = 1; *level <= RLOG_FORMAT_LEVEL; ++*level) {
+	for (*level = RLOG_FORMAT_OLDEST; *level <= RLOG_FORMAT_LEVEL; ++*level) {
 		snprintf(digits, sizeof(digits), "%u", *level);
 		if (!strcmp(text, digits))
 			return true;
 	}
-	fsd_complain("--level '%s': give a format level from 1 to %u, as in the FORMAT column of "
-		     "'dqlitefs member list'",
-		     text, RLOG_FORMAT_LEVEL);
+	fsd_complain("--level '%s': this release runs at no format level below %u or above %u",
+		     text, RLOG_FORMAT_OLDEST, RLOG_FORMAT_LEVEL);
 	return false;
 }
 
@@ -312,11 +330,13 @@ int fsd_cmd_upgrade(int argc, char **argv)
 	}
 	argc -= optind;
 	argv += optind;
-	holds = argc == (a.data ? 1 : 2) && !strcmp(argv[0], "hold") && !a.force;
-	if (!holds && (argc != 2 || strcmp(argv[0], "finalize") != 0 || a.level || a.data))
+	if (argc != (a.data ? 1 : 2))
+		return fsd_subcommand_misused("upgrade", argv[0]);
+	holds = !strcmp(argv[0], "hold") && !a.force;
+	if (!holds && (strcmp(argv[0], "finalize") != 0 || a.level || (a.data && a.force)))
 		return fsd_subcommand_misused("upgrade", argv[0]);
 	if (a.data)
-		return hold_stopped(&a);
+		return holds ? hold_stopped(&a) : finalize_stopped(a.data);
 	if (fsd_client_find_node(argv[1], path, &mount))
 		return FSD_EXIT_FAILED;
 	return holds ? hold(mount.source, a.level) : finalize(mount.source, a.force);

@@ -3,9 +3,8 @@
  *   {"version": 1, "node": "1f00ba42", "cluster": "00c0ffee00c0ffee",
  *    "address": "127.0.0.1:4001", "state": "member", "made": 1767225600, "lead_follows": true}
  *
- * Version 1 is the first. Numbers are hexadecimal strings, since JSON's own are doubles. Former builds wrote no
- * "lead_follows", and ignore it. "listen" is there with --advertise only. "had_secret": true is there after a mount
- * with --secret; release 0.1.0 ignores it. "tiebreaker": true marks that role; a release without it mounts the node as a voter.
+ * Numbers are hexadecimal strings, since JSON's own are doubles. "listen" is there with --advertise only. "had_secret": true
+ * is there after a mount with --secret, and "tiebreaker": true marks that role. The early 0.1.0 wrote no "lead_follows".
  *
  * A node chooses its number itself and saves it before it asks to join: if it dies in between, the
  * next start asks again under the same number, which is harmless. In the good case the file is

@@ -20,6 +20,7 @@
 #include "daemon/last_mount.h"
 #include "daemon/notice.h"
 #include "daemon/probe.h"
+#include "migrate/migration.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
 #include "mount/place.h"
@@ -340,7 +341,7 @@ static int check_identity(struct fsd_start *st)
 		identity->state = FSD_JOINING;
 		identity->cluster = 0;
 	}
-	return 0;
+	return fsd_migration_check_start(st->data, identity, st->errmsg);
 }
 
 /* A forgotten option must not open the node to hosts without the secret. */

@@ -12,10 +12,11 @@ static json_t *member_json(const struct rlog_member *member)
 {
 	const struct rlog_profile *p = &member->profile;
 
+	/* Without "knows_policy", the commands of 0.10.0 would not wait for the member. */
 	return json_pack("{s:o, s:s, s:i, s:i, s:b, s:b, s:b}", "address",
 			 fsd_bytes_json(member->address), "version", p->version, "format_reads",
 			 (int)p->format_reads, "format_needed", (int)p->format_needed,
-			 "knows_policy", (int)p->knows_policy, "has_policy", (int)p->has_policy,
+			 "knows_policy", p->version[0] != '\0', "has_policy", (int)p->has_policy,
 			 "always_open", (int)p->always_open);
 }
 
@@ -38,9 +39,11 @@ static int change(struct fsd *fs, const json_t *request, char errmsg[FSD_ERRMSG_
 
 	if (!hold && !fsd_flag_at(request, "close"))
 		return 0;
-	if (hold && (!json_is_integer(hold) || level < 0 || level > RLOG_FORMAT_LEVEL))
-		return fsd_fail(errmsg, -EINVAL, "the daemon knows the format levels 1 to %u",
-				RLOG_FORMAT_LEVEL);
+	if (hold && (!json_is_integer(hold) || level > RLOG_FORMAT_LEVEL ||
+		     (level && level < RLOG_FORMAT_OLDEST)))
+		return fsd_fail(errmsg, -EINVAL,
+				"the daemon runs at no format level below %u or above %u",
+				RLOG_FORMAT_OLDEST, RLOG_FORMAT_LEVEL);
 	if (fs->removed)
 		return fsd_fail(errmsg, -ESTALE,
 				"this node was removed from the cluster: run it on a member");

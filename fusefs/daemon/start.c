@@ -8,6 +8,7 @@
  *   node, state "joining"               -> rlog_join() under the same number again, the cluster's
  *                                       number saved -> rlog_init_member() -> "member"
  *   raft                                exists: the node is a member, whatever its state says
+ *   raft, below the oldest level        the only member: migrated (migrate/migration.h); others: refused
  *   node, state "recovering"            refused: only dqlitefs recover knows how to go on
  */
 #include "daemon/start.h"
@@ -42,8 +43,8 @@
 #include "daemon/mountless.h"
 #include "daemon/notice.h"
 #include "daemon/own_files.h"
-#include "daemon/policy_request.h"
 #include "daemon/revoked.h"
+#include "migrate/migration.h"
 #include "mount/beneath.h"
 #include "mount/former.h"
 #include "mount/lost_commits.h"
@@ -285,6 +286,35 @@ static int make_node(struct fsd_start *st)
 	    !strcmp(there.listen, identity->listen))
 		return 0;
 	return fsd_identity_write(fs->daemon->state_fd, identity, st->errmsg);
+}
+
+static void warn_of_migration(void *arg, const char *line)
+{
+	const struct fsd_start *st = arg;
+
+	fsd_notice(st->options, 'W', "%s", line);
+}
+
+/* The checks have refused an old node that may not migrate itself. */
+static int migrate(struct fsd_start *st)
+{
+	struct fsd_migration m = {.data = st->data,
+				  .identity = &st->fs->daemon->identity,
+				  .state_fd = st->fs->daemon->state_fd,
+				  .warn = warn_of_migration,
+				  .arg = st};
+	int rv;
+
+	if (!fsd_migration_is_due(st->data))
+		return 0;
+	rv = fsd_migration_plan(&m, st->errmsg);
+	if (!rv)
+		rv = fsd_migration_run(&m, st->errmsg);
+	if (!rv)
+		fsd_notice(st->options, 'I',
+			   "migrated the only member of this cluster from format level %u to %u",
+			   m.level, RLOG_FORMAT_OLDEST);
+	return rv;
 }
 
 /* Opens the daemon log by an absolute path, because SIGHUP opens it again from another working directory. */
@@ -560,21 +590,20 @@ static void tell_of_transport(const struct fsd *fs, const struct fsd_options *op
 			   "--fuse-uring=off skips the attempt");
 }
 
-/* Waits until the leader has raised the format level of a new log, at whose first level calls such as `link` fail. */
-static void await_format_level(const struct fsd *fs, const struct fsd_options *options)
+/* Waits until the founder leads, and its log has the format level that it will keep, so that the first call finds both. */
+static void await_first_entries(const struct fsd *fs, const struct fsd_options *options)
 {
 	struct rlog_status status;
 
 	for (unsigned waited_ms = 0; waited_ms < fs->commit_timeout_ms; waited_ms += 2) {
 		rlog_status(wrep_log(fs->wrep), &status);
-		if (status.view.ready && (status.format_needed >= status.format_level ||
-					  status.format_level < RLOG_FORMAT_DELEGATIONS))
+		if (status.view.ready && status.format_needed >= status.format_level)
 			return;
 		usleep(2000);
 	}
 	fsd_notice(options, 'W',
-		   "the format level is not stored yet, so hard links and long names may fail at "
-		   "first: check the disk under the data directory");
+		   "the cluster's first entries are not stored yet, so writes may fail at first: "
+		   "check the disk under the data directory");
 }
 
 static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
@@ -608,7 +637,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	rlog_buf_recycle();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
-	    (rv = make_node(&st)) || (rv = top_open(fs, errmsg)) ||
+	    (rv = migrate(&st)) || (rv = make_node(&st)) || (rv = top_open(fs, errmsg)) ||
 	    (fs->daemon->identity.is_tiebreaker && (rv = open_own_shm(&st))))
 		return rv;
 	rv = fsd_lost_commits_open(fs->daemon->state_fd);
@@ -625,7 +654,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	if (rv)
 		return rv;
 	if (st.made_cluster)
-		await_format_level(fs, options);
+		await_first_entries(fs, options);
 	beneath_fd = fsd_beneath_open(fs->mountpoint);
 	rv = start_serving(fs, errmsg);
 	if (!rv) {
@@ -672,8 +701,9 @@ int fsd_start_preview(const struct fsd_options *options, struct rlog_tls_state *
 		return rv;
 	rlog_tls_state(fs.daemon->tls, tls);
 	if (st.has_identity)
-		snprintf(line, FSD_ERRMSG_SIZE, "node %08" PRIx32 " would start from %s",
-			 fs.daemon->identity.node, st.data);
+		snprintf(line, FSD_ERRMSG_SIZE, "node %08" PRIx32 " would start from %s%s",
+			 fs.daemon->identity.node, st.data,
+			 fsd_migration_is_due(st.data) ? ", which it would migrate first" : "");
 	else
 		snprintf(line, FSD_ERRMSG_SIZE, "a new, empty node in %s would %s", st.data,
 			 options->member.join[0] ? "join the nodes of --join"

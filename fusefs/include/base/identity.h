@@ -16,6 +16,7 @@
 #define FSD_LOG_DIR "raft"
 #define FSD_CONTROL_SOCKET "control"
 #define FSD_LOG_FILE "log"
+#define FSD_POLICY_FILE "policy"
 
 enum fsd_identity_state {
 	FSD_STARTING, /* chosen; its own new cluster may not exist yet */
@@ -31,7 +32,7 @@ struct fsd_identity {
 	uint64_t cluster; /* 0 while it joins and has not been told */
 	enum fsd_identity_state state;
 	uint64_t made; /* when the node was set up, in seconds since 1970; 0: not known */
-	/* Unless the command says otherwise; false in data from before there was such a thing. */
+	/* The default of --follow-writer. False only if 0.10.0 has raised a node of the early 0.1.0. */
 	bool lead_follows;
 	bool had_secret; /* it was mounted with --secret, and not with --insecure since */
 	bool is_tiebreaker; /* it was started with --role=tiebreaker, and with no other role since */

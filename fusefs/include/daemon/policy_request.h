@@ -1,10 +1,10 @@
 /* The control request "policy": shows or changes the format hold and the end of open joining (raftlog's policy.h).
  *
  *   {"command": "policy"}                 changes nothing
- *   {"command": "policy", "hold": 1}      holds the format level; 0 ends the hold
+ *   {"command": "policy", "hold": 10}     holds the format level; 0 ends the hold
  *   {"command": "policy", "close": true}  ends open joining
  *
- * The answer is {"error": "one line"}, or {"held": 1, "members": [...]} with "held" 0 for no hold. Each member has
+ * The answer is {"error": "one line"}, or {"held": 10, "members": [...]} with "held" 0 for no hold. Each member has
  * "address" and the fields of struct rlog_profile under their own names.
  */
 #ifndef FUSEFS_POLICY_REQUEST_H
@@ -13,8 +13,6 @@
 #include <jansson.h>
 
 struct fsd;
-
-#define FSD_POLICY_FILE "policy" /* in the state directory */
 
 /* Answers the request "policy" with a new reference. [any thread that may wait] */
 json_t *fsd_policy_answer(struct fsd *fs, const json_t *request);
