@@ -9,6 +9,7 @@ Summary: Replicated file system for SQLite databases
 License: MIT AND LGPL-2.1-only AND LGPL-3.0-only WITH LGPL-3.0-linking-exception AND BSD-1-Clause AND BSD-2-Clause AND blessing
 Packager: @MAINTAINER@
 Requires: @LATER@
+Requires(pre): coreutils findutils sed
 Requires(preun): coreutils findutils sed
 Requires(postun): coreutils sed
 Recommends: iproute zstd
@@ -19,6 +20,10 @@ Suggests: curl openssh-clients sqlite
 
 %install
 cp -a "%{stage}/." "%{buildroot}"
+
+%pre
+set -- install
+@PREINST@
 
 %post
 set -- install
