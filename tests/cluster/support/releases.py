@@ -6,6 +6,7 @@ import former
 from fetching import LARGE_PAGES
 from harness import Connection, run, sql, until
 
+OLDEST = 10  # RLOG_FORMAT_OLDEST, the format level of the previous release
 STREAMED_ROWS = 5000  # beyond START_BYTES of walrepl/txn/streaming.c
 
 
@@ -70,8 +71,8 @@ def no_complaints(nodes):
 
 
 @pytest.fixture
-def release(level):
-    return former.program(level)
+def release():
+    return former.program()
 
 
 def levels(cluster):

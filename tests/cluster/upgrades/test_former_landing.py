@@ -1,8 +1,8 @@
-"""Nodes of an earlier release and of this tree in one cluster: each reads what the other writes, in its log,
+"""Nodes of the previous release and of this tree in one cluster: each reads what the other writes, in its log,
 on the wire and on the disk, in all roles; so a cluster is upgraded node by node, and back.
 
 This tree writes no newer form before all members read it, so the release never meets one here. A node that starts
-alone is held for that. The default run holds the last release at level 1, and --soak runs the release of that level.
+alone is held for that.
 """
 
 import json
@@ -11,8 +11,8 @@ import pytest
 
 import former
 from fetching import Fetches, fill, push_log, segments
-from harness import PROGRAM, PYTHON, Cluster, Node, Writer, run, sql, until
-from releases import change, no_complaints, write_all_kinds
+from harness import PROGRAM, Cluster, Node, Writer, run, sql, until
+from releases import OLDEST, change, no_complaints, write_all_kinds
 
 # The first test may have to build the program.
 pytestmark = pytest.mark.limit(400)
@@ -22,18 +22,13 @@ KINDS = {
     *("mkdir", "rmdir", "rename", "members", "barrier"),
 }
 
-
-# The release, and the version that begins. In the default run that is this tree, which is the one that can change.
-PAIRS = [
-    pytest.param(level, first, marks=() if (level, first) == (former.LAST, "present") else pytest.mark.soak)
-    for level in (1, former.LOWER, former.LAST)
-    for first in ("former", "present")
-]
+# The version that begins. In the default run that is this tree, which is the one that can change.
+FIRST = [pytest.param("former", marks=pytest.mark.soak), "present"]
 
 
 @pytest.fixture
-def programs(level):
-    return {"former": former.program(level), "present": PROGRAM}
+def programs():
+    return {"former": former.program(), "present": PROGRAM}
 
 
 def mixed(workspace, programs, *versions, options=()):
@@ -46,13 +41,6 @@ def mixed(workspace, programs, *versions, options=()):
 
 def other(version):
     return "present" if version == "former" else "former"
-
-
-def unmounted(node):
-    """The node ended, as nobody uses its mount."""
-    result = run([node.program, "umount", str(node.mnt)])
-    assert result.code == 0 or "are open" in result.err, result
-    return result.code == 0 and node.wait_ended() == 0
 
 
 def log_of(program, node):
@@ -83,12 +71,12 @@ def databases(node):
     return sorted(tuple(entry[key] for key in told) for entry in node.status()["databases"])
 
 
-@pytest.mark.parametrize("level, writer", PAIRS)
-def test_data_directory_is_read_by_the_other_version_and_back(workspace, programs, db, level, writer):
+@pytest.mark.parametrize("writer", FIRST)
+def test_data_directory_is_read_by_the_other_version_and_back(workspace, programs, db, writer):
     reader = programs[other(writer)]
     node = Node(workspace, "n1")
     node.program = programs[writer]
-    node.hold_level(former.level_of(level)).start()
+    node.hold_level(OLDEST).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     names = write_all_kinds(node, db)
     contents = {name: sql(node, name, ".sha3sum --schema", busy_ms=5000) for name in names}
@@ -121,18 +109,12 @@ def test_data_directory_is_read_by_the_other_version_and_back(workspace, program
     no_complaints([node])
 
 
-@pytest.mark.parametrize("level, first", PAIRS)
+@pytest.mark.parametrize("first", FIRST)
 def test_each_follows_the_other_and_takes_over_from_it(workspace, programs, db, first, soak):
     cluster = mixed(workspace, programs, first, other(first), other(first))
     leader, second, third = cluster.nodes
-    if first == "present":
-        leader.options.append("--xattrs")
-    cluster.start(hold=1)
+    cluster.start(hold=OLDEST)
     names = write_all_kinds(leader, db, streams=soak)
-    if first == "present":  # what the others cannot read is refused, and never sent
-        assert run(["ln", "-s", names[0], leader.path("link")]).code == 1
-        script = "import os, sys; os.setxattr(sys.argv[1], 'user.a', b'')"
-        assert "not supported" in run([PYTHON, "-c", script, leader.path(names[0])]).err
     for name in names:
         cluster.check_sound(name)
     writer = Writer(cluster.nodes, f"rows_{db}", "--busy-ms", 50, "--pause-ms", 4)
@@ -164,13 +146,13 @@ def test_each_follows_the_other_and_takes_over_from_it(workspace, programs, db, 
     no_complaints(cluster.nodes)
 
 
-@pytest.mark.parametrize("level, first", PAIRS)
+@pytest.mark.parametrize("first", FIRST)
 def test_each_gets_its_databases_from_the_other(workspace, programs, db, first, soak):
     """The log no longer holds what a new node lacks: pages and manifest go from one version to the other."""
     log_size, pages = ("16M", 2000) if soak else ("4M", 300)  # an answer holds 256 pages
     cluster = mixed(workspace, programs, first, other(first), options=["--log-size", log_size])
     old, new = cluster.nodes
-    old.hold_level(1).start()
+    old.hold_level(OLDEST).start()
     until("the node leads", lambda: old.status()["role"] == "leader")
     beginning = segments(old)
     names = write_all_kinds(old, db, streams=soak)
@@ -187,50 +169,4 @@ def test_each_gets_its_databases_from_the_other(workspace, programs, db, first, 
     sql(new, names[0], "INSERT INTO t VALUES('last');", busy_ms=5000)
     query = "SELECT count(*) FROM t WHERE x='last'"
     assert cluster.wait_same(names[0], query) == "1"
-    no_complaints(cluster.nodes)
-
-
-def levels_are_those_of_the_first(cluster):
-    """An upgraded node says so; nothing of a newer form is in the log, so that all may go back."""
-
-    def check():  # the lead may move meanwhile
-        for node in cluster.nodes:
-            formats = node.status()["format"]
-            leads = node is cluster.leader()
-            assert formats["reads"] >= 1 and formats["needed"] == 1, formats
-            assert leads == (formats["all_read"] is not None), formats
-            assert f"format   reads level {formats['reads']}, the log needs 1" in node.text_status()
-        formats = cluster.wait_leader().status()["format"]
-        return formats["all_read"] == 5
-
-    until("the leader has heard of all members", check)
-
-
-@pytest.mark.parametrize("level", former.levels(1))
-def test_cluster_is_upgraded_node_by_node_under_a_writer_and_back(workspace, programs, db):
-    cluster = mixed(workspace, programs, "former", "former", "former").start()
-    result = run([PROGRAM, "upgrade", "hold", cluster.nodes[0].mnt, "--level", "5"])
-    assert result.code == 0, result
-    writer = Writer(cluster.nodes, db, "--busy-ms", 50, "--pause-ms", 4)
-    for version in ("present", "former"):
-        # followers first, as one would; the application leaves the last one with the leadership
-        for node in [*cluster.followers(), cluster.wait_leader()]:
-            writer.wait_acks(10, 30)
-            if node is cluster.leader():
-                transfer(cluster, cluster.followers()[0])
-                writer.wait_acks(10, 30)
-            until(f"nobody has a file of {node} open", lambda: unmounted(node))
-            change(node, programs[version])
-            cluster.wait_caught_up()
-            cluster.wait_follows()
-        assert {node.program for node in cluster.nodes} == {programs[version]}
-        if version == "present":
-            levels_are_those_of_the_first(cluster)
-        writer.wait_acks(10, 30)
-        sql(cluster.wait_leader(), f"{version}_{db}", "CREATE TABLE t(x); INSERT INTO t VALUES(1);")
-    writer.wait_acks(10, 30)
-    writer.stop()
-    cluster.check_rows(db, [writer])
-    for version in ("present", "former"):
-        cluster.check_sound(f"{version}_{db}")
     no_complaints(cluster.nodes)

@@ -1,4 +1,4 @@
-"""A cluster with a member of an earlier release stays at that release's format level, and works from both sides. It
+"""A cluster with a member of the previous release stays at that release's format level, and works from both sides. It
 rises when the last member is upgraded."""
 
 import os
@@ -6,14 +6,10 @@ import signal
 
 import pytest
 
-import former
 import releases
 from former_data import in_each
-from harness import LEVEL, PROGRAM, Cluster, Node, run, until
-from processes import has_ended
-from releases import change, levels, no_complaints, write_all_kinds
-from run_maintenance import SERVICE, app, starts
-from run_maintenance import supervise as supervise_with
+from harness import LEVEL, PROGRAM, Cluster, run, until
+from releases import OLDEST, change, levels, no_complaints, write_all_kinds
 from run_successors import pids, supervise, wait_states
 
 release = releases.release  # a fixture
@@ -52,14 +48,12 @@ def check_all(cluster, folders, contents):
         assert in_each(node, contents, DIGEST) == [line for digest in contents.values() for line in (digest, "ok")]
 
 
-@pytest.mark.parametrize("level", former.levels(6, 7, 8, 9, "0.7.0", "0.8.0", "0.9.0", former.LAST))
-def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release, level, soak):
-    level = former.level_of(level)
+def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, release, soak):
     cluster = Cluster(workspace)
     old, new, _ = cluster.nodes
     old.program = release
     cluster.start()
-    until("the log has the release's level", lambda: levels(cluster) == {level})
+    until("the log has the release's level", lambda: levels(cluster) == {OLDEST})
     folders, contents = [], {}
 
     def write(node, name):
@@ -75,13 +69,13 @@ def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, r
         shell(CHANGES, leader.path(f"by_leading_{leader}"))
         folders.append(f"by_leading_{leader}")
     check_all(cluster, folders, contents)
-    assert levels(cluster) == {level}
+    assert levels(cluster) == {OLDEST}
 
     change(old, PROGRAM)
     cluster.wait_voters()
     until("the log has the newest level", lambda: levels(cluster) == {LEVEL})
     write(old, "upgraded")
-    for node in cluster.nodes:  # each replays entries of both levels
+    for node in cluster.nodes:  # each replays the entries of both releases
         node.kill9()
     cluster.restart_dead()
     cluster.wait_voters()
@@ -90,75 +84,12 @@ def test_member_of_the_release_keeps_the_level_until_it_is_upgraded(workspace, r
     no_complaints(cluster.nodes)
 
 
-@pytest.mark.parametrize("level", former.levels(8))
-def test_run_of_the_release_obeys_maintenance_after_the_upgrade(workspace, release):
-    node = Node(workspace, "n1", options=["--mode=single"])
-    node.program = release
-    supervise_with(node.start(), *SERVICE)
-    until("it runs", lambda: starts(node))
-    node.kill9()
-    node.program = PROGRAM
-    node.start().wait_settled()
-    until("it runs again", lambda: len(starts(node)) == 2 and node.status()["application"][0]["state"] == "running")
-    assert app("stop", node).code == 0
-    assert all(map(has_ended, starts(node)))
-    assert app("start", node).code == 0
-    until("it runs once more", lambda: len(starts(node)) == 3)
-
-
-@pytest.mark.parametrize("level", former.levels(7, 8))
-def test_files_that_the_release_left_local_are_reported(workspace, release):
-    """Level 7 replicates no file of these names."""
-    cluster = Cluster(workspace)
-    old, new, other = cluster.nodes
-    old.program = release
-    cluster.start(hold=7)
-    until("the log has level 7", lambda: levels(cluster) == {7})
-    cluster.wait_follows()
-    for node in old, new:
-        shell('mkdir "$1"; cd "$1"; echo text >a.lock; mv a.lock fix-wal; echo text >posix-shm', node.path(str(node)))
-    change(old, PROGRAM)
-    cluster.wait_voters()
-    until("the hold ends", lambda: run([PROGRAM, "upgrade", "finalize", old.mnt]).code == 0)
-    until("the log has the newest level", lambda: levels(cluster) == {LEVEL})
-    cluster.wait_follows()
-    for node in old, new:
-        for name in f"{node}/fix-wal", f"{node}/posix-shm":
-            line = f"rename it and rename it back name={name}"
-            until(line, lambda node=node, line=line: line in node.log_text())
-            node.path(name).rename(node.path("aside")).rename(node.path(name))
-            assert other.path(name).read_text() == "text\n"
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("level", [7])
-def test_application_fails_over_beside_a_member_of_the_release(workspace, release):
-    cluster = Cluster(workspace, options=["--follow-writer=off"])
-    old, first, second = cluster.nodes
-    old.program = release
-    cluster.start()
-    cluster.have_lead(first)
-    for node in first, second, old:
-        supervise(node)
-    wait_states(first, {second: "standby"})
-    (first.dir / "broken").touch()
-    os.kill(pids(first)[0], signal.SIGKILL)
-    until("it moves to the upgraded node", lambda: pids(second))
-    for node in old, second:
-        cluster.have_lead(node)
-        until("the release's node has run it", lambda: pids(old))
-        assert run([PROGRAM, "status", node.mnt, "--check=cluster"]).code == 0
-    no_complaints([old])
-
-
-@pytest.mark.parametrize("level", former.levels("0.7.0", "0.8.0", "0.9.0", former.LAST))
 @pytest.mark.parametrize("has_old_daemon", [True, False])
-def test_application_fails_over_to_a_run_of_the_release_and_back(workspace, release, level, has_old_daemon):
-    """The `run` of 0.7.0 knows no ranks."""
+def test_application_fails_over_to_a_run_of_the_release_and_back(workspace, release, has_old_daemon):
     cluster = Cluster(workspace, options=["--mode=single"])
     new, old, without = cluster.nodes
     old.program = release if has_old_daemon else PROGRAM
-    cluster.start(hold=former.level_of(level) if has_old_daemon else None).have_lead(new)
+    cluster.start(hold=OLDEST if has_old_daemon else None).have_lead(new)
     supervise(new)
     supervise(old, program=release)
     wait_states(new, {old: "standby", without: "stopped"})
@@ -166,51 +97,3 @@ def test_application_fails_over_to_a_run_of_the_release_and_back(workspace, rele
         os.kill(pids(failing)[-1], signal.SIGKILL)
         wait_states(successor, {failing: "standby", without: "stopped"})  # it has rested
     no_complaints(cluster.nodes)
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("level", [9])
-def test_runs_under_the_release_are_unknown_until_an_upgraded_node_sees_one(workspace, release):
-    cluster = Cluster(workspace, options=["--mode=single"])
-    for node in cluster.nodes:
-        node.program = release
-    old, (new, other) = cluster.start().wait_leader(), cluster.followers()
-    for node in cluster.nodes:
-        supervise(node)
-    wait_states(old, {new: "standby", other: "standby"})
-
-    def known():
-        machines = new.status()["tour"]["machines"]
-        return {each["address"]: (bool(each["last_ran"]), each["never_ran"]) for each in machines}
-
-    change(new, PROGRAM)
-    index = old.status()["commit_index"]
-    until("the follower has recorded the leader's run", lambda: old.status()["commit_index"] > index)
-    assert run([PROGRAM, "app", "stop", new.mnt]).code == 0
-    change(new, PROGRAM)
-    expected = {old.address: (True, False), new.address: (False, False), other.address: (False, False)}
-    until("it has read the record", lambda: known() == expected)
-    until("it says so", lambda: f"on {other.address}; no run there is recorded" in new.text_status())
-    assert run([PROGRAM, "app", "start", new.mnt]).code == 0
-    until("no node has a condition", lambda: not any(node.status().get("conditions") for node in cluster.nodes))
-    no_complaints([old, other])
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("level", [7])
-def test_list_of_local_names_that_the_release_misread_hides_no_file(workspace, release):
-    cluster = Cluster(workspace, options=["--local=[*.log]"])
-    for node in cluster.nodes:
-        node.program = release
-    cluster.start()
-    first, second, _ = cluster.nodes
-    shell('cd "$1"; for name in kept grown rewritten replaced; do echo old >$name.log; done', first.mnt)
-    for node in cluster.nodes:
-        change(node, PROGRAM)
-        cluster.wait_voters()
-    cluster.wait_follows()
-    shell('cd "$1"; echo more >>grown.log; echo new | tee rewritten.log a.log b.log; mv a.log replaced.log', first.mnt)
-    for node in cluster.nodes:
-        found = shell('cd "$1"; cat kept.log grown.log rewritten.log replaced.log', node.mnt)
-        assert found == ["old", "old", "more", "new", "new"]
-    assert first.path("b.log").exists() and not second.path("b.log").exists()

@@ -1,4 +1,4 @@
-"""The steps of docs/upgrading.md, from an earlier release, back to it and up again, with writers on all nodes."""
+"""The steps of docs/upgrading.md, from the previous release, back to it and up again, with writers on all nodes."""
 
 import os
 import threading
@@ -9,7 +9,7 @@ import pytest
 import former
 from counters import Load
 from harness import LEVEL, PROGRAM, Cluster, run, until
-from releases import no_complaints
+from releases import OLDEST, levels, no_complaints
 
 
 class FileWriter:
@@ -65,10 +65,6 @@ def succeeds(*command):
     assert result.code == 0, result
 
 
-def levels(cluster):
-    return {node.status()["format"]["needed"] for node in cluster.nodes}
-
-
 def wait_for_writers(counters, files):
     counters.wait_for_all()
     for writer in files:
@@ -95,17 +91,16 @@ def restart_all(program, counters, files):
         wait_for_writers(counters, files)
 
 
-@pytest.mark.soak(unless=["last-defaults"])
+@pytest.mark.soak(unless=["defaults"])
 @pytest.mark.limit(1200)  # it may have to build the release
 @pytest.mark.parametrize("options", [[], ["--locks=cluster", "--log-size=4M"]], ids=["defaults", "cluster_locks"])
-@pytest.mark.parametrize("which", [former.LAST, former.LOWER], ids=["last", "lower"])
-def test_release_is_upgraded_rolled_back_and_upgraded_again(workspace, which, options):
-    release, level = former.program(which), former.level_of(which)
+def test_release_is_upgraded_rolled_back_and_upgraded_again(workspace, options):
+    release = former.program()
     cluster = Cluster(workspace, options=options)
     for node in cluster.nodes:
         node.program = release
     first, second, _ = cluster.start().nodes
-    until("the log has the release's level", lambda: levels(cluster) == {level})
+    until("the log has the release's level", lambda: levels(cluster) == {OLDEST})
     counters, backup = Load(cluster), workspace.base / "before.tar"
     with ThreadPoolExecutor() as pool:
         files = [FileWriter(pool, node) for node in cluster.nodes]
@@ -116,7 +111,7 @@ def test_release_is_upgraded_rolled_back_and_upgraded_again(workspace, which, op
                 if program == PROGRAM:
                     succeeds(PROGRAM, "upgrade", "hold", first.mnt)
                 restart_all(program, counters, files)
-                assert levels(cluster) == {level}
+                assert levels(cluster) == {OLDEST}
             succeeds(PROGRAM, "upgrade", "finalize", second.mnt)
             until("the log has the newest level", lambda: levels(cluster) == {LEVEL})
             wait_for_writers(counters, files)
