@@ -96,7 +96,6 @@ static void op_statfs(fuse_req_t req, fuse_ino_t ino)
 	}
 	st.f_namemax = NAME_MAX;
 	if (fsd_enter_as(fsd_of(req), req, false)) {
-		st.f_namemax = wrep_name_max(fsd_of(req)->wrep);
 		if (st.f_files)
 			st.f_ffree = st.f_favail = wrep_inodes_of(fsd_of(req)->wrep).available;
 		fsd_leave(fsd_of(req));

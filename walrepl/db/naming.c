@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
-#include <limits.h>
 #include <string.h>
 #include "base/wrep.h"
 #include "db/db.h"
@@ -233,11 +232,6 @@ const char *wrep_local_glob(const struct wrep *w, size_t i)
 int wrep_name_refusal(const char *name)
 {
 	return wrep_names_refusal(name);
-}
-
-unsigned wrep_name_max(struct wrep *w)
-{
-	return NAME_MAX;
 }
 
 static bool matches(const char *const *globs, const char *name)

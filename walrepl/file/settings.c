@@ -11,11 +11,6 @@
 #include "scope.h"
 #include "txn/proposal.h"
 
-bool wrep_has_settings(struct wrep *w)
-{
-	return true;
-}
-
 uint64_t wrep_last_change_of_files(struct wrep *w)
 {
 	return w->delivery.last_of_files;

@@ -12,9 +12,6 @@
 
 #define WREP_SETTING_SIZE 1001 /* of a value, with its NUL */
 
-/* Has the cluster reached the format level of settings? Once true, it stays true. */
-bool wrep_has_settings(struct wrep *w);
-
 /* Copies the value that this node knows. Returns false, with an empty `out`, if the setting has none. Waits for nothing. */
 bool wrep_setting_get(struct wrep *w, const char *name, char out[WREP_SETTING_SIZE]);
 

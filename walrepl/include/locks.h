@@ -13,9 +13,8 @@
 
 /* ---- flock --------------------------------------------------------------------------------------- */
 
-/* Do flocks hold across the cluster? From format level 6 on they do on replicated regular files,
- * and with `cluster_locks` on databases. Any other holds within this node. */
-bool wrep_flocks_span_nodes(struct wrep *w);
+/* Flocks hold across the cluster on replicated regular files, and with `cluster_locks` on databases. Any other holds within
+ * this node. */
 
 /* flock(2) through op->handle, by the thread op->tid. The lock belongs to the handle, which only serves as a name.
  * Returns 0, -errno, WREP_AGAIN or WREP_PENDING; `done` may be called before the return.

@@ -30,14 +30,12 @@ enum wrep_staleness {
 	WREP_STALE_BY_OPTION,
 	WREP_STALE_NO_LEADER,
 	WREP_STALE_CATCHING_UP,
-	WREP_STALE_OLD_FORMAT,
 	WREP_STALE_NO_SPACE,
 	WREP_STALE_LATE,     /* it has not confirmed a commit in time */
 	WREP_STALE_NO_LEASE, /* the leader has not renewed its read lease */
 	WREP_STALE_GAVE_UP,  /* a request has given up waiting for the cluster */
 	WREP_STALE_LOCKED,   /* an application's lock keeps a change out */
 	WREP_STALE_STOPPING,
-	WREP_STALE_NO_LEASES, /* with strict reads: the cluster's format level has no read leases */
 };
 
 struct wrep_reads_status {

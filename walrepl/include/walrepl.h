@@ -133,8 +133,6 @@ void wrep_serve(struct wrep *w, int fd);
 bool wrep_name_kind(struct wrep *w, const char *name, enum wrep_kind *kind);
 /* Why: -ENAMETOOLONG where a shorter one would be, else -EPERM. [any thread] */
 int wrep_name_refusal(const char *name);
-/* The longest file name at the present format level, in bytes. [any thread] */
-unsigned wrep_name_max(struct wrep *w);
 /* Is it the name of a database's side file or super-journal, or of rsync's copy of one? [any thread] */
 bool wrep_name_is_side_file(struct wrep *w, const char *name);
 /* Does the naming rule alone give it to a database? Such a file is never local. `match`: as in the configuration, or NULL.
@@ -451,8 +449,6 @@ bool wrep_descriptor_is_spare(const struct wrep *w, int fd);
 /* Revoke, soon, the handles of all replicated files that applications have open: their reads and writes fail. A database
  * with an undecided transaction is skipped, so call it again while files remain open. [any thread] */
 void wrep_evict(struct wrep *w);
-/* When an application of this node last changed something, by rlog_clock_ms(); 0: never. [any thread] */
-uint64_t wrep_wrote_ms(const struct wrep *w);
 /* Of what this node submitted to Raft, until it was committed (delays.h). [any thread] */
 const struct rlog_delays *wrep_commit_delays(const struct wrep *w);
 /* The counterpart, per open, adopt and create; not after wrep_close(). `handle` may be NULL if no op had it. */

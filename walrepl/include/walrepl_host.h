@@ -188,10 +188,7 @@ struct wrep_host {
 	bool (*admits_writers)(void *ctx, const struct rlog_view *view);
 	/* As in struct rlog_callbacks. May be NULL. [raftlog's thread] */
 	bool (*suits_as_leader)(void *ctx, uint64_t id);
-	/* A writer for which the last wrep_pause_writers() has waited in vain is committing, and
-	 * will soon release its lock. May be NULL. [any thread, under a database's lock] */
-	void (*latecomer)(void *ctx);
-	/* A request waits for this node to lead. False: that will not happen soon, as with NULL. [the `waits` thread] */
+	/* A request waits for this node to be allowed to write. False: that will not happen soon, as with NULL. [the `waits` thread] */
 	bool (*ask_for_leadership)(void *ctx);
 	/* wrep_is_contested(), wrep_delegating() or wrep_may_write() may have changed. May be NULL. [any thread, even under a
 	 * database's lock] */

@@ -14,11 +14,6 @@ bool wrep_kind_is_side_file(enum wrep_kind kind)
 	return kind != WREP_DB && kind != WREP_LOCAL;
 }
 
-bool wrep_flocks_span_nodes(struct wrep *w)
-{
-	return true;
-}
-
 uint64_t wrep_flock_shared_id(struct wrep_file *file)
 {
 	struct wrep_file *f = wrep_file_now(file);

@@ -40,8 +40,6 @@ enum wrep_entry_type {
 #define WREP_ENTRY_BYTES (1u << 20)
 #define WREP_NAME_MAX WREP_PATH_MAX
 
-#define WREP_CONDITION_LEVEL 6u
-
 /* How the transaction was written, which decides how it is applied. REPLACE: not by SQLite (`cp`
  * over the database). Applications might not notice that their cache is outdated, so their handles
  * are revoked. PLAIN: the result is a regular file, not a database (txn/plain.h). */

@@ -272,8 +272,3 @@ void wrep_txns_free(struct wrep *w)
 	pthread_mutex_destroy(&w->txns->lost_lock);
 	free(w->txns);
 }
-
-uint64_t wrep_wrote_ms(const struct wrep *w)
-{
-	return atomic_load(&w->txns->wrote_ms);
-}

@@ -61,8 +61,8 @@ struct wrep_waits {
 struct round {
 	struct wrep *w;
 	uint64_t now_ms;
-	bool has_asked; /* for leadership, which happens once in a round ... */
-	bool is_denied; /* ... and it will not come soon */
+	bool has_asked; /* the host, which happens once in a round ... */
+	bool is_denied; /* ... and the right to write will not come soon */
 };
 
 static unsigned commit_timeout_ms(const struct wrep *w)
@@ -336,7 +336,7 @@ static int check_fresh(struct wrep_request *r, struct round *round)
 /* ---- the right to write ----------------------------------------------------------------------------- */
 
 /* Where the node delegates, -EROFS means that it lacks the file's delegation, for which the attempt has asked. Otherwise only
- * the leader writes, and the host asks for leadership. */
+ * the leader writes, and the host knows whether waiting is of use. */
 
 /* Can this node get the right to write? Where only the leader writes, its writers may just pause, for a backup or a transfer.
  * And a leader that has lost its majority may be elected again, until it hears of another. */
