@@ -52,6 +52,7 @@ SECONDS = {
     "test_failover": 20,
     "test_flock_faults": 50,
     "test_footguns": 50,
+    "test_former_data": 80,
     "test_former_landing": 25,
     "test_former_mount": 20,
     "test_forwarding": 40,
@@ -60,6 +61,7 @@ SECONDS = {
     "test_locking_styles": 30,
     "test_many_databases": 50,
     "test_members": 90,
+    "test_migration_after_kill": 40,
     "test_moves": 60,
     "test_names_across_transfer": 35,
     "test_no_majority_at_start": 60,
@@ -92,6 +94,7 @@ SHARE = 90
 NEED_FORMER = (
     "test_cluster_file_locks",
     "test_former_landing",
+    "test_migration_after_kill",
     "test_open_during_transfer",
     "test_previous_release",
     "test_tiebreaker",
@@ -222,8 +225,7 @@ class Catalog:
         return self.step(f"build/{build.name}", ["scripts/instrument", build.name], 100)
 
     def former(self) -> Suite:
-        which = ["--all"] if self.soak else []
-        return self.step("former", [*PYTHON, "tests/cluster/support/former.py", *which], 100)
+        return self.step("former", [*PYTHON, "tests/cluster/support/former.py"], 100)
 
     def preparation(self, call: str) -> Suite:
         """A step that evaluates MODULE.CALL, for a module of the tests that caches what it downloads or builds."""

@@ -3,35 +3,30 @@ is new, their level rises, and they are written on.
 One that a later build has written to is not touched."""
 
 import ctypes
-import json
 import os
+import re
+import stat
 import struct
-import tarfile
 
 import pytest
 
-from former_data import entries, in_each, other_files
-from harness import LEVEL, PROGRAM, TOP, Cluster, Network, Node, run, sql, tree, until
+from copies import succeeds
+from former_data import at_former_addresses, entries, fixtures, in_each, other_files, unpack
+from harness import LEVEL, PROGRAM, Node, run, sql, tree, until
 
-FIXTURES = TOP / "tests" / "fixtures"
-EARLIEST = FIXTURES / "data-a78520a.tar.xz"  # of level 1, which has only databases and directories
+OLDEST_LEVEL = 10  # that a daemon runs without a migration
 
 
-@pytest.fixture(params=sorted(FIXTURES.glob("data-*.tar.xz")), ids=lambda path: path.name.split(".")[0])
+@pytest.fixture(params=fixtures("data-*"))
 def former(request, workspace):
     """A cluster whose first node has the data of a former build, and what is expected of it."""
-    network = Network(workspace, 2)
-    cluster = Cluster(workspace, 2, ["--xattrs"], network.hosts, network.prefixes())
+    cluster = at_former_addresses(workspace, 2)
     node = cluster.nodes[0]
-    with tarfile.open(request.param) as archive:
-        archive.extractall(node.dir, numeric_owner=True)
-    expected = json.loads((node.dir / "expected.json").read_text())
+    expected = unpack(request.param, node.dir)
     assert node.address == expected["address"], "the log knows the node by it"
-    if request.param == EARLIEST:
-        return cluster, expected | {"level": 1, "files": {}}
     assert (node.data / ".dqlitefs/raft/snapshot").exists()
-    assert [(node.data / name).exists() for name in expected["unapplied"]] == [False, False]
-    return cluster, expected
+    assert not any((node.data / name).exists() for name in expected.get("unapplied", ()))
+    return cluster, {"files": {}} | expected
 
 
 def start(node):
@@ -43,8 +38,12 @@ def start(node):
 def check(node, expected):
     assert entries(node) == expected["entries"]
     assert other_files(node) == expected["files"]
+    check_databases(node, expected)
+
+
+def check_databases(node, expected, others=()):
     status = {entry["name"]: entry for entry in node.status()["databases"]}
-    assert set(status) == set(expected["databases"])
+    assert set(status) == {*expected["databases"], *others}
     printed = []
     for name, wanted in expected["databases"].items():
         assert status[name]["version"] == wanted["version"], name
@@ -58,35 +57,21 @@ def level_of(node):
     return node.status()["format"]["needed"]
 
 
-def test_former_data_is_all_there_at_its_level_and_at_the_newest(former):
+def test_former_data_is_all_there(former):
     cluster, expected = former
-    node = start(cluster.nodes[0].hold_level(expected["level"]))
+    node = start(cluster.nodes[0])
     check(node, expected)
-    assert level_of(node) == expected["level"]
-    result = run([PROGRAM, "upgrade", "finalize", node.mnt])
-    assert result.code == 0, result
-    until("the level has risen", lambda: level_of(node) == LEVEL)
+    assert level_of(node) == LEVEL and node.status()["follow_writer"]["on"]
+    succeeds("verify", node.mnt)
     # what was read changed nothing, so another start finds the same
     node.stop()
     check(start(node), expected)
-
-
-@pytest.mark.parametrize("former", [EARLIEST], ids=["data-a78520a"], indirect=True)
-def test_former_data_lets_the_lead_stay_until_somebody_switches_it_on(former):
-    node = former[0].nodes[0]
-    usual = node.options
-    for option, follows in ((None, False), ("on", True), (None, True), ("off", False), (None, True)):
-        node.options = [*usual, f"--follow-writer={option}"] if option else usual
-        assert start(node).status()["follow_writer"]["on"] == follows, option
-        node.stop()
-    assert node.log_text().count("as before the upgrade") == 1
 
 
 def test_former_data_is_written_on_and_goes_to_others(former):
     cluster, expected = former
     node, other = cluster.nodes
     start(node)
-    until("the level has risen", lambda: level_of(node) == LEVEL)
     names, files = sorted(expected["databases"]), expected["files"]
     in_each(node, names, "INSERT INTO log(what) VALUES('of this build'); UPDATE t SET r = -1 WHERE i = 1;")
     os.mkdir(node.path("new"))
@@ -95,7 +80,8 @@ def test_former_data_is_written_on_and_goes_to_others(former):
     sql(node, "new/new.db", "CREATE TABLE t(i); INSERT INTO t VALUES(7);")
     if files:  # forms of later levels, on the files of this one
         os.link(node.path("in the snapshot/long"), node.path("new/linked"))
-        os.setxattr(node.path("new/linked"), "user.kept", b"\4", os.XATTR_REPLACE)
+        how = os.XATTR_REPLACE if "user.kept" in files["in the snapshot/long"] else os.XATTR_CREATE
+        os.setxattr(node.path("new/linked"), "user.kept", b"\4", how)
         files["in the snapshot/long"]["user.kept"] = "04"
         files["new/linked"] = files["in the snapshot/long"]
     node.kill9()
@@ -113,6 +99,72 @@ def test_former_data_is_written_on_and_goes_to_others(former):
         assert in_each(one, names, query) == ["of this build", "-1.0", "ok"] * len(names)
         assert sql(one, "new/new.db", "SELECT i FROM t", busy_ms=5000) == "7"
         assert other_files(one) == files
+    sql(other, "new/new.db", "INSERT INTO t VALUES(8)", busy_ms=20000)
+    succeeds("verify", node.mnt)
+
+
+def migrate_member(node):
+    """Its start is refused until it is migrated, and changes nothing. Returns the migration's warnings."""
+    before = tree(node.data / ".dqlitefs/raft")
+    node.launch()
+    assert node.wait_ended() == 1
+    assert f"upgrade finalize --data {node.data}" in node.log_text()
+    assert tree(node.data / ".dqlitefs/raft") == before
+    result = run([PROGRAM, "upgrade", "finalize", "--data", node.data])
+    assert result.code == 0, result
+    return result.err
+
+
+@pytest.mark.parametrize("last", ["n1", "n2"], ids=["longest_log_last", "longest_log_first"])
+@pytest.mark.parametrize("fixture", fixtures("cluster-*"))
+def test_former_members_with_unequal_logs_agree(workspace, fixture, last):
+    """Two members elect a leader before the `last` one starts. Only n1 has the entry that makes `doubtful`."""
+    cluster = at_former_addresses(workspace, 3)
+    expected = unpack(fixture, workspace.base)
+    assert not any((cluster.nodes[1].data / name).exists() for name in expected["unapplied"])
+    for node in cluster.nodes:
+        node.options += ["--election-timeout", "1000"]
+        if expected["level"] < OLDEST_LEVEL:
+            migrate_member(node)
+    for node in cluster.nodes:
+        if node.name != last:
+            node.launch()
+    cluster.wait_leader().wait_settled()
+    cluster.restart_dead()
+    cluster.wait_voters()
+    cluster.wait_caught_up()
+    if last != "n1":
+        expected["entries"]["doubtful"] = [stat.S_IFDIR | 0o755, 0, 0]
+    for node in cluster.nodes:
+        check(node, expected)
+        assert level_of(node) == LEVEL
+    for node in cluster.nodes:
+        sql(node, "wal.db", f"INSERT INTO log(what) VALUES('{node}')", busy_ms=20000)
+    assert cluster.wait_same("wal.db", "SELECT group_concat(what) FROM log").endswith(",n1,n2,n3")
+    succeeds("verify", cluster.nodes[0].mnt)
+
+
+@pytest.mark.parametrize("fixture", fixtures("strays-*"))
+def test_rows_of_side_files_that_were_copied_in_can_be_had(workspace, fixture):
+    """Below level 8, such a file stayed on its node. One that awaited its database is saved, and reported."""
+    (node,) = at_former_addresses(workspace, 1).nodes
+    expected, source = unpack(fixture, node.dir), node.dir / "source"
+    played, waiting = ([side.rpartition("-")[0] for side in expected[key]] for key in ("played", "waiting"))
+    is_held = expected["level"] < OLDEST_LEVEL and (node.data / ".dqlitefs/policy").exists()
+    warnings = migrate_member(node) if is_held else ""
+    start(node).kill9()  # what was saved outlasts the next start
+    warnings += node.log_text()
+    check_databases(start(node), expected, played)
+    for side, db in zip(expected["waiting"], waiting):
+        saved = node.data / re.search(f"name={side} saved=(.dqlitefs/overwritten-.*)", warnings)[1]
+        assert saved.read_bytes() == (source / side).read_bytes()
+        assert run(["cp", source / db, node.path(db)]).code == 1, "it would lack a row"
+        for file, name in (saved, side), (source / db, db):  # as the line says
+            assert run(["cp", file, node.path(name)]).code == 0
+    query = "SELECT group_concat(x) FROM t; PRAGMA integrity_check;"
+    assert in_each(node, played + waiting, query) == ["1,2", "ok"] * len(played + waiting)
+    assert sql(node, "left.db", "CREATE TABLE new(x); SELECT name FROM sqlite_schema") == "new"
+    succeeds("verify", node.mnt)
 
 
 def need_level(meta, level):
