@@ -1,42 +1,22 @@
-"""The programs of earlier releases, for tests that run them beside this tree's. Each is built from its commit,
+"""The program of the previous release, for tests that run it beside this tree's. It is built from its commit,
 once, into build/former/COMMIT/dqlitefs, with the dependencies in build/third-party.
 
-The default run builds two: LAST, from which users upgrade, and LOWER, for the tests in which the format level rises.
-The other releases belong to --soak. A test names its releases with `levels()`, which marks them accordingly.
+`/usr/bin/python3 tests/cluster/support/former.py` builds it. scripts/test does so first.
 
-`/usr/bin/python3 tests/cluster/support/former.py [--all]` builds those two, or all.
-scripts/test does so first.
-
-The first change after a release adds it to RELEASES, and makes it LAST. If it reads a higher level than the
-release before it, LOWER moves too. See also tests/fixtures/README.md.
+The first change after a release makes it LAST, and gives it fixtures: see tests/fixtures/README.md.
 """
 
 import fcntl
 import os
 import shutil
 import subprocess
-import sys
 import tarfile
 from pathlib import Path
 
 import pytest
 
 TOP = Path(__file__).resolve().parents[3]
-# By the format level that each reads. A later release of the same level goes by its version.
-RELEASES = {
-    1: "d570f84216f7368a765705b9b3d62cc35027134c",  # the early build of 0.1.0
-    5: "781d45647cc4979897603f3988f4324bcf705c60",  # the last one without delegations
-    6: "5d3525b16f54bc79dd7dff4305b87310600842b6",  # the last one without preconditions and range locks
-    7: "84ed6f490ec54c98734466156dbd18fbe57a3413",  # the last one without hard links and long names
-    8: "908bd8b874b936b511b8ff41502e54dea4cf93ea",  # the last one without the cluster's settings
-    9: "737df24bfe157525434a5cbf24bfa2b1d014f3a3",  # 0.6.0
-    "0.7.0": "e7335fc22531f10df1675d98cc0dfb5919a79c9f",
-    "0.8.0": "4447b0384fef034a05f18db620a090f99235331a",
-    "0.9.0": "2e3311472278d684397f15d27babcafab370d083",
-    10: "fcc2ff823a3c26e5b652781fdbe476bd9df2946c",  # 0.10.0
-}
-LAST = 10
-LOWER = "0.9.0"  # the newest of those that read a lower level than LAST
+LAST = "fcc2ff823a3c26e5b652781fdbe476bd9df2946c"  # 0.10.0
 BUILT = TOP / "build" / "former"
 THIRD = TOP / "build" / "third-party"
 LIMIT = 900  # seconds, for one step on a busy machine
@@ -111,9 +91,8 @@ def compile_tree(folder, commit):
     shutil.rmtree(source)
 
 
-def built(level=LAST):
-    """The path of the release that reads this level. Builds it where it is not there yet."""
-    commit = RELEASES[level]
+def built(commit=LAST):
+    """The path of that commit's program. Builds it where it is not there yet."""
     found = BUILT / commit / "dqlitefs"
     if found.exists():
         return str(found)
@@ -132,33 +111,22 @@ def built(level=LAST):
             shutil.rmtree(making, ignore_errors=True)
             compile_tree(making, commit)
             for entry in BUILT.iterdir():
-                if entry.is_dir() and entry != making and entry.name not in RELEASES.values():
+                if entry.is_dir() and entry != making and entry.name != LAST:
                     shutil.rmtree(entry)
             os.rename(making, found.parent)
     return str(found)
 
 
-def program(level=LAST):
+def program():
     """As built(), in a test."""
     try:
-        return built(level)
+        return built()
     except Unavailable as error:
         return pytest.skip(str(error))
 
 
-def level_of(release):
-    """The format level that a release reads. `release` is a key of RELEASES."""
-    keys = list(RELEASES)
-    return max(key for key in keys[: keys.index(release) + 1] if isinstance(key, int))
-
-
-def levels(*wanted):
-    """Parameters for the releases that read these levels."""
-    return [pytest.param(level, marks=() if level in (LAST, LOWER) else pytest.mark.soak) for level in wanted]
-
-
 if __name__ == "__main__":
     try:
-        print(*map(built, RELEASES if sys.argv[1:] == ["--all"] else [LAST, LOWER]), sep="\n")
+        print(built())
     except Unavailable as error:
-        print(f"# SKIP clusters with members of an earlier release: {error}")
+        print(f"# SKIP clusters with members of the previous release: {error}")
