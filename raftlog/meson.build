@@ -2,6 +2,7 @@
 
 raftlog_sources = files(
   'base/address.c',
+  'base/array.c',
   'base/buf.c',
   'base/clock.c',
   'base/configuration.c',
