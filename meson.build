@@ -73,6 +73,7 @@ if meson.can_run_host_binaries()
   endif
 endif
 jansson = dependency('jansson', static: portable)
+libyaml = dependency('yaml-0.1', static: portable)
 libarchive = dependency('libarchive', version: '>= 3.6')
 microhttpd = dependency('libmicrohttpd', version: '>= 0.9.71')
 openssl = dependency('openssl', version: '>= 3')

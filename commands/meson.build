@@ -294,7 +294,7 @@ command_table = custom_target('command_table',
 
 commands_lib = static_library('commands', commands_sources, command_table,
   c_args: [hardening, lock_check],
-  dependencies: [fusefs, libxxhash, libarchive, threads])
+  dependencies: [fusefs, libxxhash, libyaml, libarchive, threads])
 
 commands = declare_dependency(
   link_with: commands_lib,
