@@ -35,6 +35,7 @@ unit_tests = {
   'test_fusefs_process': [fusefs_inside, threads],
   'test_fusefs_quantity': [fusefs_inside],
   'test_commands_deadlines': [commands],
+  'test_commands_compose_proof': [commands],
   'test_commands_compose_services': [commands],
   'test_fusefs_refill': [fusefs_inside],
   'test_commands_replaced': [commands],

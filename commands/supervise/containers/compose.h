@@ -47,7 +47,9 @@ int fsd_compose_run(struct fsd_workload *w, const json_t *how, const char *const
 		    uint64_t limit_ms);
 int fsd_compose_ask(struct fsd_workload *w, const json_t *how, const char *const *arguments,
 		    char **out);
-/* Sets `*services` to what `compose config` prints for the services `names`, or for all if that is NULL. */
+/* Set `*config` to what `compose config` prints for the services `names`, or for all if that is NULL; and `*services` to that part of it. */
+int fsd_compose_config(struct fsd_workload *w, const json_t *how, const char *const *names,
+		       json_t **config);
 int fsd_compose_read(struct fsd_workload *w, const json_t *how, const char *const *names,
 		     json_t **services);
 

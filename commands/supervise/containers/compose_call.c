@@ -71,13 +71,28 @@ int fsd_compose_ask(struct fsd_workload *w, const json_t *how, const char *const
 
 /* ---- the services ------------------------------------------------------------------------------- */
 
-int fsd_compose_read(struct fsd_workload *w, const json_t *how, const char *const *names,
-		     json_t **services)
+int fsd_compose_config(struct fsd_workload *w, const json_t *how, const char *const *names,
+		       json_t **config)
 {
 	AUTO_STRV const char **arguments = fsd_strv_concat(FSD_STRV("config"), names);
 	AUTO_FREE char *text = NULL;
 	const int rv = fsd_compose_ask(w, how, arguments, &text);
-	json_auto_t *config = rv ? NULL : fsd_yaml_read(text);
+	const char *why;
+
+	*config = rv ? NULL : fsd_yaml_read(text, &why);
+	if (rv || *config)
+		return rv;
+	return fsd_step_fail(
+		w, -EPROTO,
+		"cannot read the YAML that Compose's 'config' prints (%s): run that command in the project's directory, and correct the project's files",
+		why);
+}
+
+int fsd_compose_read(struct fsd_workload *w, const json_t *how, const char *const *names,
+		     json_t **services)
+{
+	json_auto_t *config = NULL;
+	const int rv = fsd_compose_config(w, how, names, &config);
 
 	*services = json_incref(json_object_get(config, "services"));
 	return rv ? rv : fsd_compose_add_volumes(w, how, config);

@@ -13,7 +13,6 @@
 #include "supervise/base/step.h"
 #include "supervise/containers/compose.h"
 #include "supervise/containers/docker_cache.h"
-#include "supervise/containers/yaml.h"
 
 #define FILE_MAX_BYTES (1 << 20)
 #define FILES_MAX 256
@@ -216,6 +215,24 @@ static void add_variable(struct fsd_fingerprint *f, const json_t *container, con
 	fsd_fingerprint_add(f, "environment", line);
 }
 
+static bool is_one_line(const json_t *value)
+{
+	return json_is_string(value) && !strchr(json_string_value(value), '\n');
+}
+
+/* A standby of the previous release must get the same checksum. It leaves out texts of several lines, and has "[]" for an empty list. */
+static void add_setting(struct fsd_fingerprint *f, const char *part, const json_t *value)
+{
+	json_auto_t *words = json_array();
+
+	FSD_EACH(word, value)
+		if (is_one_line(word))
+			json_array_append(words, word);
+	if (json_is_array(value) && !json_array_size(value))
+		json_array_append_new(words, json_string("[]"));
+	fsd_fingerprint_add_json(f, part, is_one_line(value) ? value : words);
+}
+
 /* Adds a service's settings to the fingerprint, but only those that all versions of Compose print alike. */
 static void add_settings(const struct project *p, const char *name, struct fsd_fingerprint *f)
 {
@@ -224,7 +241,7 @@ static void add_settings(const struct project *p, const char *name, struct fsd_f
 	const char *variable;
 
 	FSD_EACH_STRING(key, FSD_STRV("image", "command", "entrypoint", "user", "network_mode"))
-		fsd_fingerprint_add_json(f, key, json_object_get(service, key));
+		add_setting(f, key, json_object_get(service, key));
 	for (size_t i = 0; i < json_array_size(ports); i++) {
 		AUTO_STRV const char **parts = fsd_strv_split(fsd_array_text(ports, i), ":");
 
@@ -232,10 +249,10 @@ static void add_settings(const struct project *p, const char *name, struct fsd_f
 		fsd_fingerprint_add(f, "port", fsd_text_at(json_array_get(ports, i), "published"));
 	}
 	if (json_is_array(json_object_get(service, "environment")))
-		fsd_fingerprint_add_json(f, "environment", json_object_get(service, "environment"));
+		add_setting(f, "environment", json_object_get(service, "environment"));
 	json_object_foreach(json_object_get(service, "environment"), variable, value)
 	{
-		if (json_is_string(value) && strcmp(json_string_value(value), "null") != 0)
+		if (is_one_line(value) && strcmp(json_string_value(value), "null") != 0)
 			add_variable(f, container_in(p->own, name), variable,
 				     json_string_value(value));
 	}
@@ -279,17 +296,15 @@ int fsd_compose_prove(struct fsd_workload *w, struct fsd_fingerprint *f)
 	json_auto_t *how = NULL;
 	json_auto_t *config = NULL;
 	AUTO_STRV const char **wanted = NULL;
-	AUTO_FREE char *text = NULL;
 	int rv;
 
 	fsd_proof_expire(w, stamp_files(w, own) + fsd_packages_stamp());
 	how = fsd_compose_how(w, own);
 	rv = fsd_compose_check(w);
 	if (!rv)
-		rv = fsd_compose_ask(w, how, FSD_STRV("config"), &text);
+		rv = fsd_compose_config(w, how, NULL, &config);
 	if (rv)
 		return rv;
-	config = fsd_yaml_read(text);
 	wanted = fsd_compose_wanted(how, json_object_get(config, "services"));
 	return prove_project(&(struct project){w, how, own, config, wanted}, f);
 }

@@ -1,133 +1,105 @@
-/* See yaml.h. The reader's position is always the start of a line. It overwrites the dash of an item with a blank, which
- * leaves an indented block. */
+/* See yaml.h. libyaml loads the text as a graph, in which an alias is a further edge to a node. This file copies the graph into a
+ * tree, so a depth ends a cycle, and a budget ends aliases that multiply each other. */
 #include "supervise/containers/yaml.h"
 
-#include <stdbool.h>
 #include <string.h>
+#include <yaml.h>
+#include "base/strv.h"
 #include "scope.h"
 
-#define DEPTH_MAX 32
+#define DEPTH_MAX 64
+#define TREE_MAX_BYTES (32 << 20)
+#define NODE_BYTES 128 /* what a node takes of those, apart from its text */
 
-static size_t indent_of(const char *line)
+struct reader {
+	yaml_document_t document;
+	size_t tree_bytes;
+	const char *problem; /* the first one, which ends the copy */
+};
+
+static bool is_plain(const yaml_node_t *node, const char *const *words)
 {
-	return strspn(line, " ");
-}
-
-static char *next_line(char *line)
-{
-	line = strchrnul(line, '\n');
-	return line + strspn(line, "\n");
-}
-
-static bool is_item(const char *line)
-{
-	return !strncmp(line + indent_of(line), "- ", 2);
-}
-
-/* The colon after the key that begins at `at`, or NULL if there is no key. */
-static char *end_of_key(char *at)
-{
-	const char *end = strchrnul(at, '\n');
-
-	if (*at == '"' || *at == '\'') {
-		at = strchrnul(at + 1, *at);
-		return at < end && at[1] == ':' ? at + 1 : NULL;
-	}
-	for (; at < end; at++)
-		if (at[0] == ':' && (at[1] == ' ' || at + 1 == end))
-			return at;
-	return NULL;
+	return node->type == YAML_SCALAR_NODE &&
+	       node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
+	       fsd_strv_contains(words, (const char *)node->data.scalar.value);
 }
 
 // NOLINTBEGIN(clang-analyzer-unix.Malloc): it does not see AUTO_FREE
-static json_t *scalar(const char *from, const char *end)
+static json_t *copy_scalar(struct reader *r, const yaml_node_t *node)
 {
-	AUTO_FREE char *text = calloc((size_t)(end - from) + 1, 1);
-	const bool is_quoted = *from == '\'';
-	json_t *value;
+	AUTO_FREE char *text = strdup((const char *)node->data.scalar.value);
 	size_t len = 0;
 
-	while (end > from && end[-1] == '\n')
-		end--;
-	if (!text || from == end || strchr("|>&*", *from) ||
-	    memmem(from, (size_t)(end - from), "\n\n", 2))
+	r->tree_bytes += node->data.scalar.length;
+	if (is_plain(node, FSD_STRV("", "~", "null", "Null", "NULL")))
 		return json_null();
-	for (const char *at = from + is_quoted; at < end - is_quoted; at++) {
-		text[len++] = (char)(*at == '\n' ? ' ' : *at);
-		if (*at == '\n')
-			at += indent_of(at + 1);
-		else if (at[0] == at[1] && (*at == '$' || (is_quoted && *at == '\'')))
-			at++;
-	}
-	if (*from != '"' && (is_quoted || strcmp(text, "null") != 0))
-		return json_string_nocheck(text);
-	value = json_loads(text, JSON_DECODE_ANY, NULL);
-	return value ? value : json_null();
+	for (const char *at = text; at && *at; at += strncmp(at, "$$", 2) ? 1 : 2)
+		text[len++] = *at;
+	return json_stringn_nocheck(text, len);
 }
 // NOLINTEND(clang-analyzer-unix.Malloc)
 
-/* Reads the scalar that begins at `from`, and advances `*line` past it. It continues on lines indented by more than
- * `indent`. */
-static json_t *read_scalar(char **line, const char *from, size_t indent)
-{
-	do
-		*line = next_line(*line);
-	while (indent_of(*line) > indent);
-	return scalar(from + indent_of(from), *line);
-}
-
 // NOLINTBEGIN(misc-no-recursion): DEPTH_MAX bounds it
-static json_t *read_block(char **line, unsigned depth);
+static json_t *copy(struct reader *r, int id, unsigned depth);
 
-static json_t *read_list(char **line, unsigned depth)
+/* The key << merges a map or a list of maps. The map's own keys win, and then the earlier map. */
+static void add_pair(struct reader *r, json_t *map, const yaml_node_pair_t *pair, unsigned depth)
 {
-	const size_t indent = indent_of(*line);
-	json_t *list = json_array();
+	json_auto_t *key = copy(r, pair->key, depth);
+	json_auto_t *value = copy(r, pair->value, depth);
 
-	while (indent_of(*line) == indent && is_item(*line)) {
-		char *content = *line + indent + 2;
-
-		(*line)[indent] = ' ';
-		json_array_append_new(list, end_of_key(content) && depth < DEPTH_MAX
-						    ? read_block(line, depth + 1)
-						    : read_scalar(line, content, indent));
-	}
-	return list;
+	if (!is_plain(yaml_document_get_node(&r->document, pair->key), FSD_STRV("<<")))
+		json_object_set_nocheck(map, json_string_value(key), value);
+	else if (json_is_object(value))
+		json_object_update_missing(map, value);
+	else
+		for (size_t i = 0; i < json_array_size(value); i++)
+			json_object_update_missing(map, json_array_get(value, i));
 }
 
-static json_t *read_value(char **line, const char *from, size_t indent, unsigned depth)
+static json_t *copy(struct reader *r, int id, unsigned depth)
 {
-	char *next = next_line(*line);
+	const yaml_node_t *node = yaml_document_get_node(&r->document, id);
+	json_t *all;
 
-	/* Compose 1 does not indent a list. */
-	if (*from != '\n' || depth >= DEPTH_MAX || indent_of(next) + is_item(next) <= indent)
-		return read_scalar(line, from, indent);
-	*line = next;
-	return read_block(line, depth + 1);
-}
-
-static json_t *read_block(char **line, unsigned depth)
-{
-	const size_t indent = indent_of(*line);
-	json_t *map;
-
-	if (is_item(*line))
-		return read_list(line, depth);
-	for (map = json_object(); **line && indent_of(*line) >= indent;) {
-		const char *colon = end_of_key(*line + indent);
-		json_auto_t *key = colon ? scalar(*line + indent, colon) : NULL;
-
-		if (json_is_string(key))
-			json_object_set_new_nocheck(map, json_string_value(key),
-						    read_value(line, colon + 1, indent, depth));
-		else
-			json_decref(read_scalar(line, *line, indent));
-	}
-	return map;
+	r->tree_bytes += NODE_BYTES;
+	if (!r->problem && depth > DEPTH_MAX)
+		r->problem = "it is nested too deeply, or an alias contains itself";
+	if (!r->problem && r->tree_bytes > TREE_MAX_BYTES)
+		r->problem = "it is too large with its aliases expanded";
+	if (r->problem)
+		return NULL;
+	if (node->type == YAML_SCALAR_NODE)
+		return copy_scalar(r, node);
+	all = node->type == YAML_MAPPING_NODE ? json_object() : json_array();
+	if (node->type == YAML_MAPPING_NODE)
+		for (auto at = node->data.mapping.pairs.start; at < node->data.mapping.pairs.top;
+		     at++)
+			add_pair(r, all, at, depth + 1);
+	else
+		for (auto at = node->data.sequence.items.start; at < node->data.sequence.items.top;
+		     at++)
+			json_array_append_new(all, copy(r, *at, depth + 1));
+	return all;
 }
 // NOLINTEND(misc-no-recursion)
 
-json_t *fsd_yaml_read(char *text)
+json_t *fsd_yaml_read(const char *text, const char **why)
 {
-	return read_block(&text, 0);
+	json_auto_t *tree = NULL;
+	struct reader r = {0};
+	yaml_parser_t parser;
+
+	*why = "out of memory";
+	if (!yaml_parser_initialize(&parser))
+		return NULL;
+	yaml_parser_set_input_string(&parser, (const unsigned char *)text, strlen(text));
+	if (yaml_parser_load(&parser, &r.document)) {
+		tree = yaml_document_get_root_node(&r.document) ? copy(&r, 1, 0) : json_null();
+		yaml_document_delete(&r.document);
+	}
+	if (parser.problem || r.problem)
+		*why = r.problem ? r.problem : parser.problem;
+	yaml_parser_delete(&parser);
+	return r.problem ? NULL : json_incref(tree);
 }

@@ -1,12 +1,11 @@
-/* Reads the block style in which `compose config` prints a project. Compose 1 cannot print JSON. It is no reader for YAML that
- * people write. [any thread] */
+/* Reads the YAML in which `compose config` prints a project. Compose 1 cannot print JSON. [any thread] */
 #ifndef COMMANDS_SUPERVISE_CONTAINERS_YAML_H
 #define COMMANDS_SUPERVISE_CONTAINERS_YAML_H
 
 #include <jansson.h>
 
-/* Returns a new object or array. Every scalar becomes a string, with Compose's "$$" as "$". It becomes null if it is missing, has
- * several paragraphs, or has escapes that JSON lacks. Changes `text`. */
-json_t *fsd_yaml_read(char *text);
+/* Returns the first document as a new value, with aliases and merge keys expanded. Every scalar but null becomes a string, with
+ * Compose's "$$" as "$". After an error it returns NULL, and `*why` is a static text that quotes nothing. */
+json_t *fsd_yaml_read(const char *text, const char **why);
 
 #endif
