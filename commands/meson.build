@@ -7,6 +7,7 @@ commands_sources = files(
   'address/iproute.c',
   'address/login.c',
   'address/neighbour.c',
+  'address/netlink.c',
   'address/survey.c',
   'backup/access.c',
   'backup/archive/archive.c',

@@ -1,7 +1,7 @@
 /* Floating addresses: IP addresses that belong to whichever machine runs `dqlitefs address` at the moment.
  *
- * Nothing here knows of the cluster: `dqlitefs run --on-leader` starts and stops the holder. The functions run ip(8) of iproute2.
- * Each returns 0, or -errno after one line on stderr that names the cause and the remedy. [main thread]
+ * Nothing here knows of the cluster: `dqlitefs run --on-leader` starts and stops the holder.
+ * Each function returns 0, or -errno after one line on stderr that names the cause and the remedy. [main thread]
  */
 #ifndef COMMANDS_ADDRESS_ADDRESS_H
 #define COMMANDS_ADDRESS_ADDRESS_H
@@ -24,6 +24,9 @@ int fsd_address_check(const char *text, const char *device, bool must_be_unused)
 
 /* Is this numeric address one that a holder has put on this machine? False if that cannot be told. Prints nothing. */
 bool fsd_address_is_floating(const char *text);
+
+/* Does a route without a router lead to this numeric address, even if the machine has it? Prints nothing. */
+bool fsd_address_is_on_link(const char *text);
 
 /* Does this process belong to an ssh login at a floating address that the machine has? `host` then gets it. Prints nothing. */
 bool fsd_address_has_login(char host[INET6_ADDRSTRLEN]);

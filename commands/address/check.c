@@ -5,6 +5,7 @@
 #include "address/address.h"
 #include "address/iproute.h"
 #include "address/neighbour.h"
+#include "address/netlink.h"
 #include "base/text.h"
 #include "client/cli.h"
 #include "scope.h"
@@ -40,23 +41,29 @@ static bool is_unicast(const struct fsd_floating *a)
 	       !IN6_IS_ADDR_V4MAPPED(v6);
 }
 
-int fsd_address_parse(const char *text, struct fsd_floating *out)
+/* Fills `out` from a numeric address. False if it is none. */
+static bool read_ip(const char *text, struct fsd_floating *out)
 {
-	char copy[TEXT_SIZE];
-	const bool fits = snprintf(copy, sizeof(copy), "%s", text) < TEXT_SIZE;
-	const char *bare = strip(copy);
-	const int family = strchr(bare, ':') ? AF_INET6 : AF_INET;
+	const int family = strchr(text, ':') ? AF_INET6 : AF_INET;
 	void *bytes = family == AF_INET ? (void *)&out->ip.v4.sin_addr : &out->ip.v6.sin6_addr;
 
 	memset(out, 0, sizeof(*out));
 	out->ip.any.sa_family = (sa_family_t)family;
-	if (!fits || inet_pton(family, bare, bytes) != 1) {
+	return inet_pton(family, text, bytes) == 1 &&
+	       inet_ntop(family, bytes, out->text, sizeof(out->text));
+}
+
+int fsd_address_parse(const char *text, struct fsd_floating *out)
+{
+	char copy[TEXT_SIZE];
+	const bool fits = snprintf(copy, sizeof(copy), "%s", text) < TEXT_SIZE;
+
+	if (!read_ip(strip(copy), out) || !fits) {
 		fsd_complain("'%s' is no IP address: give one such as 10.0.0.100 or fd00::100, "
 			     "without a port",
 			     text);
 		return -EINVAL;
 	}
-	inet_ntop(family, bytes, out->text, sizeof(out->text));
 	if (is_unicast(out))
 		return 0;
 	fsd_complain("%s is reserved for a special use, and cannot move between machines: choose "
@@ -103,10 +110,16 @@ int fsd_address_place(struct fsd_floating *a, const char *device)
 
 bool fsd_address_is_floating(const char *text)
 {
-	struct fsd_floating a = {.ip.any.sa_family = strchr(text, ':') ? AF_INET6 : AF_INET};
+	struct fsd_floating a;
 
-	(void)snprintf(a.text, sizeof(a.text), "%s", text);
-	return fsd_iproute_is_floating(&a);
+	return read_ip(text, &a) && fsd_iproute_is_floating(&a);
+}
+
+bool fsd_address_is_on_link(const char *text)
+{
+	struct fsd_floating a;
+
+	return read_ip(text, &a) && fsd_netlink_is_on_link(&a);
 }
 
 /* Asks the segment who has the address. 1 if another machine answers, 0, or -errno after an error message. */

@@ -13,6 +13,7 @@
 #include "address/address.h"
 #include "address/announcer.h"
 #include "address/iproute.h"
+#include "address/netlink.h"
 #include "address/survey.h"
 #include "base/log.h"
 #include "client/cli.h"
@@ -134,12 +135,12 @@ static void linger(const struct holder *h)
 	for (size_t i = 0; i < h->count; i++) {
 		const struct fsd_floating *a = &h->placed[i];
 
-		if (!h->is_held[i] || !fsd_iproute_has_connections(a))
+		if (!h->is_held[i] || !fsd_netlink_has_connections(a))
 			continue;
 		fsd_log('I', "dqlitefs: waiting for the connections to %s to end", a->text);
 		do
 			usleep(LINGER_LOOK_US);
-		while (rlog_clock_ms() < until_ms && fsd_iproute_has_connections(a));
+		while (rlog_clock_ms() < until_ms && fsd_netlink_has_connections(a));
 	}
 }
 

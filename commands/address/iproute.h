@@ -1,4 +1,4 @@
-/* A floating address in the kernel, through ip(8) and ss(8).
+/* A floating address in the kernel.
  *
  * It is a /32 or /128 with a lifetime of a few seconds, so the kernel removes it after its holder was killed. That also tells
  * it from the machine's own addresses. The kernel does not choose it as the source of a connection, which would break when the
@@ -13,15 +13,10 @@
 #include <stdbool.h>
 #include "address/floating.h"
 
-#define FSD_IPROUTE_LIFETIME_S 6
-
-/* Can the functions below find ip? It starts no program, and prints nothing. */
-bool fsd_iproute_is_installed(void);
-
 /* `device` gets the device that has the address as a floating one, or "". -EEXIST: it is one of the machine's own. */
 int fsd_iproute_find(const struct fsd_floating *a, char device[IF_NAMESIZE]);
 
-/* Does this machine have the address as a floating one? False if ip cannot tell. Prints nothing. */
+/* Does this machine have the address as a floating one? False if that cannot be told. Prints nothing. */
 bool fsd_iproute_is_floating(const struct fsd_floating *a);
 
 /* `device` gets the device that reaches the address, without a router unless it is a routed one. -ENETUNREACH: there is none. */
@@ -30,9 +25,6 @@ int fsd_iproute_segment(const struct fsd_floating *a, char device[IF_NAMESIZE]);
 /* Adds the address to its device, or renews its lifetime. It is usable at once. If the device has got an IPv4 address of its own
  * since, this one is removed for a moment, and added after it. Connections survive that. */
 int fsd_iproute_renew(const struct fsd_floating *a);
-
-/* Does a program here have a TCP connection on the address, on which it may still answer? False if ss cannot tell. Prints nothing. */
-bool fsd_iproute_has_connections(const struct fsd_floating *a);
 
 /* Removes the address if the machine still has it as a floating one. */
 int fsd_iproute_remove(const struct fsd_floating *a);

@@ -12,7 +12,7 @@ Requires: @LATER@
 Requires(pre): coreutils findutils sed
 Requires(preun): coreutils findutils sed
 Requires(postun): coreutils sed
-Recommends: iproute zstd
+Recommends: zstd
 Suggests: curl openssh-clients sqlite
 
 %description

@@ -5,6 +5,7 @@
 #include <libgen.h>
 #include <string.h>
 #include <unistd.h>
+#include "address/address.h"
 #include "backup/archive/lines.h"
 #include "base/outdated.h"
 #include "base/paths.h"
@@ -194,19 +195,6 @@ static bool check_network(struct fsd_job *job)
 	return !is_new(job) || !of[FSD_PLAN_JOIN] || fsd_network_reaches(of[FSD_PLAN_JOIN]);
 }
 
-/* Does a route without a router lead to the address? Unlike `address --check`, this also tells while the machine has it. */
-static bool is_on_link(const char *address)
-{
-	const char *routes =
-		fsd_machine_ask(FSD_STRV("ip", strchr(address, ':') ? "-6" : "-4", "-oneline",
-					 "route", "show", "match", address));
-
-	FSD_EACH_PART(route, routes, "\n")
-		if (!strstr(route, " via "))
-			return true;
-	return false;
-}
-
 static bool check_address(struct fsd_job *job)
 {
 	/* Once the cluster has the address, its leader answers for it. */
@@ -216,7 +204,8 @@ static bool check_address(struct fsd_job *job)
 	if (fsd_job_is_tiebreaker(job))
 		return true;
 	FSD_EACH_STRING(address, fsd_plan_list(&job->plan, FSD_PLAN_ADDRESS))
-		if (!is_routed && job->record.of[FSD_PLAN_CLAIM] && !is_on_link(address))
+		if (!is_routed && job->record.of[FSD_PLAN_CLAIM] &&
+		    !fsd_address_is_on_link(address))
 			return fsd_setup_fail(
 				"%s lies in none of this machine's networks, so it needs --claim: keep that option, or also give --address ''",
 				address);

@@ -3,15 +3,13 @@
 
 #include <arpa/inet.h>
 #include <fnmatch.h>
-#include <ifaddrs.h>
-#include <linux/if_addr.h>
 #include <net/if.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <string.h>
 #include "address/address.h"
+#include "address/netlink.h"
 #include "base/addr.h"
-#include "base/text.h"
 #include "scope.h"
 #include "setup/base/say.h"
 #include "setup/survey/other_clusters.h"
@@ -45,56 +43,34 @@ static const char *first_of(const char *members)
 /* ---- the host ----------------------------------------------------------------------------------- */
 
 /* Might other machines reach this interface? Not if it is down, loopback, or a bridge of a container engine or hypervisor. */
-static bool leads_outside(const struct ifaddrs *a)
+static bool leads_outside(unsigned device)
 {
 	static const char *const bridges[] = {"docker*", "br-????????????", "podman*", "cni*",
 					      "virbr*",	 "lx[cd]br*",	    "incusbr*"};
+	char name[IF_NAMESIZE] = "";
 
+	if_indextoname(device, name);
 	for (size_t i = 0; i < sizeof(bridges) / sizeof(bridges[0]); i++)
-		if (!fnmatch(bridges[i], a->ifa_name, 0))
+		if (!fnmatch(bridges[i], name, 0))
 			return false;
-	return a->ifa_addr && (a->ifa_flags & IFF_UP) && !(a->ifa_flags & IFF_LOOPBACK);
+	return (fsd_netlink_link_flags(device) & (IFF_UP | IFF_LOOPBACK)) == IFF_UP;
 }
 
-/* Is it a temporary IPv6 address of RFC 8981? getifaddrs() does not tell. */
-static bool is_temporary(const struct sockaddr *address)
-{
-	AUTO_FREE char *all = NULL;
-	char hex[2 * sizeof(struct in6_addr) + 1];
-	const char *line;
-
-	if (address->sa_family != AF_INET6 ||
-	    fsd_text_read_file("/proc/net/if_inet6", 1 << 20, &all))
-		return false;
-	for (size_t i = 0; i < sizeof(struct in6_addr); i++)
-		sprintf(hex + 2 * i, "%02x",
-			((const struct sockaddr_in6 *)address)->sin6_addr.s6_addr[i]);
-	/* A line has the address, the interface's index, the prefix length, the scope and the flags. */
-	line = strstr(all, hex);
-	for (unsigned column = 0; line && column < 4; column++)
-		line = strchr(line + 1, ' ');
-	return line && strtoul(line, NULL, 16) & IFA_F_TEMPORARY;
-}
-
+/* Leaves out floating, temporary and link-local addresses. */
 static unsigned find_hosts(int family, const char *hosts[HOSTS_MAX])
 {
-	char host[NI_MAXHOST];
-	struct ifaddrs *all;
+	AUTO_FREE struct fsd_assigned *all = NULL;
+	const int all_count = fsd_netlink_addresses(&all);
+	char host[INET6_ADDRSTRLEN];
 	unsigned count = 0;
 
-	if (getifaddrs(&all))
-		return 0;
-	for (const struct ifaddrs *a = all; a && count < HOSTS_MAX; a = a->ifa_next)
-		if (leads_outside(a) && a->ifa_addr->sa_family == family &&
-		    !is_temporary(a->ifa_addr) &&
-		    !getnameinfo(a->ifa_addr,
-				 family == AF_INET ? sizeof(struct sockaddr_in)
-						   : sizeof(struct sockaddr_in6),
-				 host, sizeof(host), NULL, 0, NI_NUMERICHOST) &&
-		    !strchr(host, '%') && strncmp(host, "169.254.", strlen("169.254.")) != 0 &&
-		    !fsd_address_is_floating(host))
+	for (int i = 0; i < all_count && count < HOSTS_MAX; i++)
+		if (all[i].family == family && !all[i].is_floating &&
+		    !(family == AF_INET6 && all[i].is_secondary) &&
+		    inet_ntop(family, all[i].ip, host, sizeof(host)) &&
+		    fnmatch(family == AF_INET ? "169.254.*" : "fe[89ab]?:*", host, 0) != 0 &&
+		    leads_outside(all[i].device))
 			hosts[count++] = fsd_setup_text("%s", host);
-	freeifaddrs(all);
 	return count;
 }
 

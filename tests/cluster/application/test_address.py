@@ -287,9 +287,23 @@ def test_missing_capability_is_named(segment, capability):
 @pytest.mark.parametrize("address", FLOATING)
 def test_check_passes_while_a_holder_adds_the_address(segment, hold, tmp_path, address):
     """The first look misses the address, and the route to it is then a local one."""
+    trace = tmp_path / "trace"
+    trace.touch()
+    strace = ["strace", "-D", "-o", trace, "-e", "trace=socket,recvfrom", "-e", "inject=socket:signal=STOP:when=2"]
+    check = segment.start(0, *strace, PROGRAM, "address", address, "--check")
+    until("the check stands before its second question", lambda: "stopped by SIGSTOP" in trace.read_text())
     hold(0)
-    ip = tmp_path / "ip"
-    ip.write_text('#!/bin/sh\n[ -e "$0.asked" ] && exec /sbin/ip "$@"\n: >"$0.asked"; echo []\n')
-    ip.chmod(0o755)
-    result = segment.run(0, "env", f"PATH={tmp_path}", PROGRAM, "address", address, "--check")
-    assert result.code == 0 and (tmp_path / "ip.asked").exists(), result
+    check.send_signal(signal.SIGCONT)
+    assert check.wait(60) == 0 and "RTN_LOCAL" in trace.read_text()
+
+
+def test_list_of_many_addresses_is_read_to_its_end(segment, tmp_path):
+    def change(verb):
+        lines = [f"address {verb} 10.9.{i // 200}.{i % 200 + 1}/32 dev eth0" for i in range(600)]
+        (tmp_path / "batch").write_text("\n".join(lines))
+        segment.ip("-n", segment.names[1], "-batch", str(tmp_path / "batch"))
+
+    change("add")
+    result = segment.run(1, PROGRAM, "address", "--check", "10.9.2.200")
+    change("delete")
+    assert result.code == 1 and "this machine's own address, on eth0" in result.err, result
