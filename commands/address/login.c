@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "address/address.h"
+#include "base/open_files.h"
 #include "base/process.h"
 #include "client/cli.h"
 #include "scope.h"
@@ -16,21 +17,13 @@
 /* Sets `host` to this machine's side of the ssh connection that the process's environment names. False if there is none. */
 static bool read_connection(pid_t pid, char host[INET6_ADDRSTRLEN])
 {
-	AUTO_FREE char *entry = NULL;
-	bool is_found = false;
-	char path[64];
-	size_t size = 0;
-	FILE *file;
+	AUTO_FREE char *entries = NULL;
+	const size_t len = fsd_process_read_all(pid, "environ", &entries);
 
-	(void)snprintf(path, sizeof(path), "/proc/%d/environ", (int)pid);
-	file = fopen(path, "re");
-	if (!file)
-		return false;
-	while (!is_found && getdelim(&entry, &size, '\0', file) > 0)
-		is_found = sscanf(entry, "SSH_CONNECTION=%*s %*s %45s", host) == 1;
-	// NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
-	(void)fclose(file);
-	return is_found;
+	for (size_t at = 0; at < len; at += strlen(entries + at) + 1)
+		if (sscanf(entries + at, "SSH_CONNECTION=%*s %*s %45s", host) == 1)
+			return true;
+	return false;
 }
 
 bool fsd_address_has_login(char host[INET6_ADDRSTRLEN])

@@ -1,25 +1,35 @@
 #include "client/programs.h"
 
-#include <ctype.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include "base/identity.h"
+#include "base/open_files.h"
 #include "base/paths.h"
 #include "base/process.h"
 #include "scope.h"
 
-/* The next one of /proc; 0: that was the last. */
-static pid_t next_process(DIR *proc)
+static DIR *open_descriptors(pid_t pid)
 {
-	struct dirent *entry;
+	char path[32];
 
-	while ((entry = readdir(proc)))
-		if (isdigit((unsigned char)entry->d_name[0]))
-			return atoi(entry->d_name);
-	return 0;
+	snprintf(path, sizeof(path), "/proc/%d/fd", pid);
+	return opendir(path);
+}
+
+/* Sets `target` to the path of the next descriptor. False after the last. `descriptors` may be NULL. */
+static bool next_target(DIR *descriptors, char target[PATH_MAX])
+{
+	for (const struct dirent *entry; descriptors && (entry = readdir(descriptors));) {
+		const ssize_t len = readlinkat(dirfd(descriptors), entry->d_name, target, PATH_MAX - 1);
+
+		if (len >= 0) {
+			target[len] = '\0';
+			return true;
+		}
+	}
+	return false;
 }
 
 /* ---- who makes a mount --------------------------------------------------------------------------- */
@@ -39,56 +49,45 @@ static bool is_path(pid_t pid, const char *word, const char *mountpoint)
 /* "dqlitefs mount ... MOUNTPOINT", or as mount(8) calls it: "mount.dqlitefs DATA MOUNTPOINT ...". */
 static bool is_mount_of(pid_t pid, const char *mountpoint)
 {
-	char path[32], *word = NULL;
-	bool is = false, is_data = false;
-	size_t room = 0;
-	FILE *file;
+	AUTO_FREE char *words = NULL;
+	char name[32];
+	bool is_data;
 
-	fsd_process_name(pid, path, sizeof(path));
-	is_data = !strncmp(path, "mount.", 6) && strstr(path, ".dqli"); /* it has 15 bytes */
-	if (!is_data && strcmp(path, "dqlitefs") != 0)
+	fsd_process_name(pid, name, sizeof(name));
+	is_data = !strncmp(name, "mount.", 6) && strstr(name, ".dqli"); /* it has 15 bytes */
+	if (!is_data && strcmp(name, "dqlitefs") != 0)
 		return false;
-	snprintf(path, sizeof(path), "/proc/%d/cmdline", pid);
-	file = fopen(path, "re");
-	for (int i = 0; file && !is && getdelim(&word, &room, '\0', file) > 0; i++) {
-		if (i == 1 && !is_data && strcmp(word, "mount") != 0)
+	const size_t len = fsd_process_read_all(pid, "cmdline", &words);
+
+	for (size_t i = 0, at = 0; at < len; i++, at += strlen(words + at) + 1) {
+		if (i == 1 && !is_data && strcmp(words + at, "mount") != 0)
 			break;
-		is = i > 1 && !is_data && is_path(pid, word, mountpoint);
-		is_data = i ? !strcmp(word, "--data") : is_data;
+		if (i > 1 && !is_data && is_path(pid, words + at, mountpoint))
+			return true;
+		is_data = i ? !strcmp(words + at, "--data") : is_data;
 	}
-	free(word);
-	if (file)
-		fclose(file);
-	return is;
+	return false;
 }
 
 /* Has the process a descriptor for `path` itself, or with `below` for a file under it? */
 static bool has_open(pid_t pid, const char *path, bool below)
 {
-	const ssize_t path_len = (ssize_t)strlen(path);
-	char fds[32], target[PATH_MAX];
-	struct dirent *entry;
-	bool has = false;
-	AUTO_CLOSEDIR DIR *dir = NULL;
+	AUTO_CLOSEDIR DIR *descriptors = open_descriptors(pid);
+	const size_t len = strlen(path);
 
-	snprintf(fds, sizeof(fds), "/proc/%d/fd", pid);
-	dir = opendir(fds);
-	while (dir && !has && (entry = readdir(dir))) {
-		const ssize_t len = readlinkat(dirfd(dir), entry->d_name, target, sizeof(target));
-
-		has = (below ? len > path_len && target[path_len] == '/' : len == path_len) &&
-		      !memcmp(target, path, (size_t)path_len);
-	}
-	return has;
+	for (char target[PATH_MAX]; next_target(descriptors, target);)
+		if (!strncmp(target, path, len) && target[len] == (below ? '/' : '\0'))
+			return true;
+	return false;
 }
 
 pid_t fsd_programs_mounting(const char *mountpoint)
 {
 	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
-	pid_t pid = 0;
+	pid_t pid;
 
 	/* A process with the device has mounted already, and ends when its files are closed. */
-	while (proc && (pid = next_process(proc)))
+	while ((pid = fsd_process_next(proc)))
 		if (!has_open(pid, "/dev/fuse", false) && is_mount_of(pid, mountpoint))
 			break;
 	return pid;
@@ -109,9 +108,9 @@ static bool shares_mounts(pid_t pid)
 pid_t fsd_programs_serving(const char *mountpoint)
 {
 	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
-	pid_t pid = 0;
+	pid_t pid;
 
-	while (proc && (pid = next_process(proc)))
+	while ((pid = fsd_process_next(proc)))
 		if (is_mount_of(pid, mountpoint) && shares_mounts(pid) &&
 		    has_open(pid, "/dev/fuse", false))
 			break;
@@ -121,9 +120,9 @@ pid_t fsd_programs_serving(const char *mountpoint)
 bool fsd_programs_hold(const char *path)
 {
 	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
-	pid_t pid = 0;
+	pid_t pid;
 
-	while (proc && (pid = next_process(proc)))
+	while ((pid = fsd_process_next(proc)))
 		if (shares_mounts(pid) && has_open(pid, path, true))
 			break;
 	return pid;
@@ -134,49 +133,36 @@ bool fsd_programs_hold(const char *path)
 /* Tells mount namespaces apart for every user; shares_mounts() works only for root. -1: unknown. */
 static long first_mount_id(pid_t pid)
 {
-	char path[32], text[16] = "";
-	AUTO_CLOSE int fd = -1;
+	char text[16];
 
-	snprintf(path, sizeof(path), "/proc/%d/mountinfo", pid);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	return fd >= 0 && read(fd, text, sizeof(text) - 1) > 0 ? strtol(text, NULL, 10) : -1;
+	return fsd_process_read(pid, "mountinfo", text, sizeof(text)) ? strtol(text, NULL, 10) : -1;
 }
 
 /* Returns whether the process is a `dqlitefs mount`. */
 static bool visit_arguments(pid_t pid, fsd_path_fn *visit, void *arg)
 {
-	AUTO_FREE char *word = NULL;
+	AUTO_FREE char *words = NULL;
+	const size_t len = fsd_process_read_all(pid, "cmdline", &words);
 	bool is_mount = false, is_data = false;
-	char path[32];
-	size_t room = 0;
-	FILE *file;
 
-	snprintf(path, sizeof(path), "/proc/%d/cmdline", pid);
-	file = fopen(path, "re");
-	for (int i = 0; file && getdelim(&word, &room, '\0', file) > 0; i++) {
+	for (size_t i = 0, at = 0; at < len; i++, at += strlen(words + at) + 1) {
+		const char *word = words + at;
+
 		if (is_mount && !is_data && word[0] == '/')
 			visit(arg, word);
 		is_mount |= i == 1 && !strcmp(word, "mount");
 		is_data = !strcmp(word, "--data");
 	}
-	if (file)
-		fclose(file);
 	return is_mount;
 }
 
 static void visit_data_directory(pid_t pid, fsd_path_fn *visit, void *arg)
 {
-	AUTO_CLOSEDIR DIR *dir = NULL;
-	char fds[32];
+	AUTO_CLOSEDIR DIR *descriptors = open_descriptors(pid);
 
-	snprintf(fds, sizeof(fds), "/proc/%d/fd", pid);
-	dir = opendir(fds);
-	for (const struct dirent *entry; dir && (entry = readdir(dir));) {
-		char target[PATH_MAX] = "", *name;
+	for (char target[PATH_MAX]; next_target(descriptors, target);) {
+		char *name = strrchr(target, '/');
 
-		if (readlinkat(dirfd(dir), entry->d_name, target, sizeof(target) - 1) < 0)
-			continue;
-		name = strrchr(target, '/');
 		if (name && !strcmp(name + 1, FSD_STATE_DIR)) {
 			*name = '\0';
 			visit(arg, target);
@@ -203,7 +189,7 @@ void fsd_programs_each_node_path(fsd_path_fn *visit, void *arg)
 	AUTO_CLOSEDIR DIR *proc = opendir("/proc");
 	const long own = first_mount_id(getpid());
 
-	for (pid_t pid; proc && (pid = next_process(proc));)
+	for (pid_t pid; (pid = fsd_process_next(proc));)
 		if (is_our_program(pid) && first_mount_id(pid) == own &&
 		    !has_open(pid, "/dev/fuse", false) && visit_arguments(pid, visit, arg))
 			visit_data_directory(pid, visit, arg);

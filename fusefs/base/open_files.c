@@ -7,6 +7,10 @@
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include "scope.h"
+#include "whole.h"
+
+#define STAT_SIZE 1280 /* 52 numbers */
+#define PF_EXITING 4
 
 /* -errno if an open has lacked descriptors or memory. Else 0: the process has ended, or the caller may not inspect it. */
 static int shortage(void)
@@ -14,25 +18,30 @@ static int shortage(void)
 	return errno == EMFILE || errno == ENFILE || errno == ENOMEM ? -errno : 0;
 }
 
-/* Fills `p` from the text of /proc/PID/stat: "PID (NAME) STATE PARENT GROUP ...", with the start time as its 22nd field.
- * NAME may hold any byte. False if it is malformed. */
+/* Fills `p` from the text of /proc/PID/stat: "PID (NAME) STATE PARENT GROUP ...". NAME may hold any byte. False if it is malformed. */
 static bool parse_stat(char *text, struct fsd_process *p)
 {
 	const char *name = strchr(text, '(');
 	char *at = strrchr(text, ')');
+	unsigned long long fields[53]; /* by their numbers in proc_pid_stat(5) */
 
 	if (!name || !at || strlen(at) < 3)
 		return false;
 	snprintf(p->name, sizeof(p->name), "%.*s", (int)(at - name - 1), name + 1);
 	p->state = at[2];
-	p->parent = (pid_t)strtol(at + 3, &at, 10);
-	p->group = (pid_t)strtol(at, &at, 10);
-	for (int field = 6; field <= 22; field++)
-		p->started_ticks = strtoull(at, &at, 10);
+	at += 3;
+	for (int i = 4; i <= 52; i++)
+		fields[i] = strtoull(at, &at, 10);
+	p->parent = (pid_t)fields[4];
+	p->group = (pid_t)fields[5];
+	p->has_terminal = fields[7];
+	p->is_exiting = fields[9] & PF_EXITING;
+	p->started_ticks = fields[22];
+	p->exit_status = (int)fields[52];
 	return true;
 }
 
-static int open_in_proc(pid_t pid, const char *name)
+int fsd_process_open(pid_t pid, const char *name)
 {
 	char path[64];
 
@@ -40,9 +49,10 @@ static int open_in_proc(pid_t pid, const char *name)
 	return open(path, O_RDONLY | O_CLOEXEC);
 }
 
-size_t fsd_process_read(pid_t pid, const char *name, char *text, size_t size)
+/* Reads as fsd_process_read(), and closes `opened`, which may be -1. */
+static size_t read_start(int opened, char *text, size_t size)
 {
-	AUTO_CLOSE const int fd = open_in_proc(pid, name);
+	AUTO_CLOSE const int fd = opened;
 	const ssize_t got = fd < 0 ? 0 : read(fd, text, size - 1);
 	const size_t len = got < 0 ? 0 : (size_t)got;
 
@@ -50,17 +60,53 @@ size_t fsd_process_read(pid_t pid, const char *name, char *text, size_t size)
 	return len;
 }
 
+size_t fsd_process_read(pid_t pid, const char *name, char *text, size_t size)
+{
+	return read_start(fsd_process_open(pid, name), text, size);
+}
+
+size_t fsd_boot_id(char out[FSD_BOOT_ID_SIZE])
+{
+	return read_start(open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC), out,
+			  FSD_BOOT_ID_SIZE);
+}
+
+size_t fsd_process_read_all(pid_t pid, const char *name, char **text)
+{
+	AUTO_CLOSE const int fd = fsd_process_open(pid, name);
+	const ssize_t len = fd < 0 ? 0 : rlog_stream_read_all(fd, SIZE_MAX, text);
+
+	return len < 0 ? 0 : (size_t)len;
+}
+
+const char *fsd_process_field(const char *text, const char *label)
+{
+	const size_t len = strlen(label);
+
+	for (const char *at = text; at && (at = strstr(at, label)); at += len)
+		if ((at == text || at[-1] == '\n') && at[len] == ':')
+			return at + len + 1 + strspn(at + len + 1, " \t");
+	return "";
+}
+
+struct fsd_process fsd_process_stat(pid_t pid)
+{
+	struct fsd_process process = {.fd = -1};
+	char text[STAT_SIZE];
+
+	if (fsd_process_read(pid, "stat", text, sizeof(text)) && parse_stat(text, &process))
+		process.pid = pid;
+	return process;
+}
+
 int fsd_process_visit(pid_t pid, fsd_process_visitor *visit, void *arg)
 {
-	AUTO_CLOSE const int fd = open_in_proc(pid, "");
-	AUTO_CLOSE const int stat_fd = fd < 0 ? -1 : openat(fd, "stat", O_RDONLY | O_CLOEXEC);
+	AUTO_CLOSE const int fd = fsd_process_open(pid, "");
 	struct fsd_process process = {.fd = fd, .pid = pid};
-	char text[1024];
-	const ssize_t len = stat_fd < 0 ? -1 : read(stat_fd, text, sizeof(text) - 1);
+	char text[STAT_SIZE];
 
-	if (len < 0)
+	if (fd < 0 || !read_start(openat(fd, "stat", O_RDONLY | O_CLOEXEC), text, sizeof(text)))
 		return shortage();
-	text[len] = '\0';
 	return parse_stat(text, &process) ? visit(&process, arg) : 0;
 }
 
@@ -195,7 +241,7 @@ int fsd_process_mappings(const struct fsd_process *process, fsd_file_visitor *no
 
 int fsd_process_files(pid_t pid, unsigned which, fsd_file_visitor *note, void *arg)
 {
-	AUTO_CLOSE const int fd = open_in_proc(pid, "");
+	AUTO_CLOSE const int fd = fsd_process_open(pid, "");
 	const struct walk w = {fd, true, note, arg};
 	int rv;
 

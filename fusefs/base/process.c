@@ -10,6 +10,8 @@
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
+#include "base/open_files.h"
+#include "scope.h"
 
 #ifndef RWF_NOAPPEND
 #define RWF_NOAPPEND 0x20 /* Linux 6.9 */
@@ -18,22 +20,10 @@
 /* The number behind `label` in /proc/TID/status, or `otherwise`. */
 static pid_t status_pid(pid_t tid, const char *label, pid_t otherwise)
 {
-	char path[64], line[128];
-	pid_t pid = otherwise;
-	FILE *file;
+	AUTO_FREE char *status = NULL;
 
-	snprintf(path, sizeof(path), "/proc/%d/status", tid);
-	file = fopen(path, "re");
-	if (!file)
-		return otherwise;
-	while (fgets(line, sizeof(line), file)) {
-		if (strncmp(line, label, strlen(label)) == 0) {
-			pid = (pid_t)strtol(line + strlen(label), NULL, 10);
-			break;
-		}
-	}
-	fclose(file);
-	return pid;
+	fsd_process_read_all(tid, "status", &status);
+	return status ? (pid_t)strtol(fsd_process_field(status, label), NULL, 10) : otherwise;
 }
 
 pid_t fsd_process_of(pid_t tid)
@@ -45,40 +35,26 @@ pid_t fsd_process_of(pid_t tid)
 		close(fd);
 		return tid;
 	}
-	return status_pid(tid, "Tgid:", tid);
+	return status_pid(tid, "Tgid", tid);
 }
 
 pid_t fsd_process_parent(pid_t pid)
 {
-	return status_pid(pid, "PPid:", 0);
+	return status_pid(pid, "PPid", 0);
 }
 
 void fsd_process_name(pid_t pid, char *out, size_t size)
 {
-	char path[64];
-	FILE *file;
-
-	snprintf(path, sizeof(path), "/proc/%d/comm", pid);
-	file = fopen(path, "re");
-	if (!file || !fgets(out, (int)size, file))
-		out[0] = '\0';
-	if (file)
-		fclose(file);
+	fsd_process_read(pid, "comm", out, size);
 	out[strcspn(out, "\n")] = '\0';
 }
 
 /* The pages of its address space, and those of its program's code; 0 where /proc does not tell. Never waits for an exec. */
 static void count_pages(pid_t tid, unsigned long *all, unsigned long *code)
 {
-	char path[64], text[128] = "", *at = text;
-	int fd;
+	char text[128], *at = text;
 
-	snprintf(path, sizeof(path), "/proc/%d/statm", tid);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd >= 0 && read(fd, text, sizeof(text) - 1) < 0)
-		text[0] = '\0';
-	if (fd >= 0)
-		close(fd);
+	fsd_process_read(tid, "statm", text, sizeof(text));
 	*all = strtoul(at, &at, 10);
 	for (int field = 2; field <= 4; field++)
 		*code = strtoul(at, &at, 10);
@@ -102,65 +78,24 @@ bool fsd_process_execs(pid_t tid)
 	return all && !code;
 }
 
-/* /proc/TID/stat: what follows the name, which may hold anything, is the 3rd field on. The 9th are its
- * flags, the 52nd is what it exits with, as of wait(2). */
 int fsd_process_ends(pid_t tid, int *status)
 {
-	const unsigned long exiting = 4; /* PF_EXITING */
-	unsigned long flags = 0, code = 0;
-	char path[64], text[1024], *at;
-	size_t len;
-	FILE *file;
+	struct fsd_process thread;
 
-	/* A read of that file waits for an exec, which may be waiting for the daemon to close a file. */
+	/* A read of /proc/TID/stat waits for an exec, which may be waiting for the daemon to close a file. */
 	*status = 0;
 	if (has_memory(tid))
 		return 0;
-	snprintf(path, sizeof(path), "/proc/%d/stat", tid);
-	file = fopen(path, "re");
-	if (!file)
-		return -ESRCH;
-	len = fread(text, 1, sizeof(text) - 1, file);
-	fclose(file);
-	text[len] = '\0';
-	at = strrchr(text, ')');
-	for (int field = 3; at && field <= 52; field++) {
-		at = strchr(at + 1, ' ');
-		if (at && field == 9)
-			flags = strtoul(at, NULL, 10);
-		else if (at && field == 52)
-			code = strtoul(at, NULL, 10);
-	}
-	*status = (int)code;
-	return at ? (flags & exiting) != 0 : -ESRCH;
-}
-
-/* When the process of /proc/NAME started, in clock ticks since the boot; 0 if that cannot be told. */
-static unsigned long long start_ticks(const char *name)
-{
-	char path[64], text[1024];
-	const char *at;
-	FILE *file;
-
-	snprintf(path, sizeof(path), "/proc/%s/stat", name);
-	file = fopen(path, "re");
-	if (!file)
-		return 0;
-	text[fread(text, 1, sizeof(text) - 1, file)] = '\0';
-	fclose(file);
-	at = strrchr(text, ')');
-	for (int field = 3; at && field <= 22; field++)
-		at = strchr(at + 1, ' ');
-	return at ? strtoull(at, NULL, 10) : 0;
+	thread = fsd_process_stat(tid);
+	*status = thread.exit_status;
+	return thread.pid ? thread.is_exiting : -ESRCH;
 }
 
 bool fsd_process_is_younger(pid_t tid)
 {
-	const unsigned long long own = start_ticks("self");
-	char name[16];
+	const uint64_t own = fsd_process_stat(getpid()).started_ticks;
 
-	snprintf(name, sizeof(name), "%d", (int)fsd_process_of(tid));
-	return tid && own && start_ticks(name) > own;
+	return tid && own && fsd_process_stat(fsd_process_of(tid)).started_ticks > own;
 }
 
 bool fsd_process_is_killed(pid_t tid)
@@ -177,28 +112,23 @@ struct signals {
 	unsigned long long survived; /* they do not end the process */
 };
 
+/* A set of signals or capabilities. */
+static unsigned long long mask_of(const char *status, const char *label)
+{
+	return strtoull(fsd_process_field(status, label), NULL, 16);
+}
+
 /* A signal to the process is due only in a thread that the kernel has woken for one. In a FUSE request that thread goes from
- * state S to D. All is zero where /proc does not tell. */
+ * state S to D. None is due where /proc does not tell. */
 static struct signals signals_of(pid_t tid)
 {
-	unsigned long long own = 0, shared = 0, blocked = 0, caught = 0, ignored = 0;
-	char path[64], line[256], state = '\0';
-	FILE *file;
+	AUTO_FREE char *status = NULL;
 
-	snprintf(path, sizeof(path), "/proc/%d/status", tid);
-	file = tid ? fopen(path, "re") : NULL;
-	if (!file)
-		return (struct signals){0};
-	while (fgets(line, sizeof(line), file)) {
-		sscanf(line, "State: %c", &state);
-		sscanf(line, "SigPnd: %llx", &own);
-		sscanf(line, "ShdPnd: %llx", &shared);
-		sscanf(line, "SigBlk: %llx", &blocked);
-		sscanf(line, "SigIgn: %llx", &ignored);
-		sscanf(line, "SigCgt: %llx", &caught);
-	}
-	fclose(file);
-	return (struct signals){.due = (own | (state == 'D' ? shared : 0)) & ~blocked,
+	fsd_process_read_all(tid, "status", &status);
+	const unsigned long long shared = *fsd_process_field(status, "State") == 'D' ? mask_of(status, "ShdPnd") : 0;
+	const unsigned long long caught = mask_of(status, "SigCgt"), ignored = mask_of(status, "SigIgn");
+
+	return (struct signals){.due = (mask_of(status, "SigPnd") | shared) & ~mask_of(status, "SigBlk"),
 				.survived = caught | ignored | SIGNAL_BIT(SIGCHLD) |
 					    SIGNAL_BIT(SIGURG) | SIGNAL_BIT(SIGWINCH) |
 					    SIGNAL_BIT(SIGCONT) | SIGNAL_BIT(SIGSTOP) |
@@ -219,23 +149,9 @@ bool fsd_process_has_fatal_signal(pid_t tid)
 	return (signals.due & ~signals.survived) != 0;
 }
 
-/* The main thread has ended, but the process has not. */
 char fsd_process_state(pid_t pid)
 {
-	char path[64], text[512];
-	const char *after_name;
-	ssize_t got;
-	int fd;
-
-	snprintf(path, sizeof(path), "/proc/%d/stat", (int)pid);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return '\0';
-	got = read(fd, text, sizeof(text) - 1);
-	close(fd);
-	text[got > 0 ? got : 0] = '\0';
-	after_name = strrchr(text, ')');
-	return after_name && after_name[1] ? after_name[2] : '\0';
+	return fsd_process_stat(pid).state;
 }
 
 bool fsd_process_is_dying(pid_t pid)
@@ -273,28 +189,15 @@ static bool shares_user_namespace(pid_t tid)
 struct fsd_rights fsd_process_rights(pid_t tid, const struct stat *file)
 {
 	struct fsd_rights rights = {0};
-	unsigned long long capabilities = 0;
-	char path[64], *line = NULL;
-	size_t room = 0;
-	FILE *status;
+	AUTO_FREE char *status = NULL;
 
-	snprintf(path, sizeof(path), "/proc/%d/status", tid);
-	status = fopen(path, "re");
-	if (!status)
+	if (!fsd_process_read_all(tid, "status", &status))
 		return rights;
 	rights.is_complete = shares_user_namespace(tid);
-	while (getline(&line, &room, status) > 0) {
-		if (!strncmp(line, "Uid:", 4))
-			rights.is_owner = lists_id(line + 4, 3, file->st_uid);
-		else if (!strncmp(line, "Gid:", 4))
-			rights.is_in_group = lists_id(line + 4, 3, file->st_gid);
-		else if (!strncmp(line, "Groups:", 7))
-			rights.is_in_group |= lists_id(line + 7, 0, file->st_gid);
-		else if (!strncmp(line, "CapEff:", 7) && rights.is_complete)
-			capabilities = strtoull(line + 7, NULL, 16);
-	}
-	free(line);
-	fclose(status);
+	rights.is_owner = lists_id(fsd_process_field(status, "Uid"), 3, file->st_uid);
+	rights.is_in_group = lists_id(fsd_process_field(status, "Gid"), 3, file->st_gid) ||
+			     lists_id(fsd_process_field(status, "Groups"), 0, file->st_gid);
+	const unsigned long long capabilities = rights.is_complete ? mask_of(status, "CapEff") : 0;
 	const mode_t bit = rights.is_owner ? S_IWUSR : rights.is_in_group ? S_IWGRP : S_IWOTH;
 
 	rights.may_write = (file->st_mode & bit) || (capabilities & 1ULL << CAP_DAC_OVERRIDE);
@@ -328,12 +231,10 @@ static bool is_rename(long number)
  * kernel, such as a worker of io_uring, whose number means nothing. Returns the number, STILL_RUNNING or -1. */
 static long read_call(pid_t tid, int tries, char text[CALL_SIZE])
 {
-	char path[64], *last;
+	AUTO_CLOSE const int fd = fsd_process_open(tid, "syscall");
 	ssize_t len = 0;
-	int fd;
+	char *last;
 
-	snprintf(path, sizeof(path), "/proc/%d/syscall", tid);
-	fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return -1;
 	for (int i = 0; i < tries; i++) {
@@ -342,7 +243,6 @@ static long read_call(pid_t tid, int tries, char text[CALL_SIZE])
 			break;
 		usleep(200);
 	}
-	close(fd);
 	text[len > 0 ? len : 0] = '\0';
 	if (text[0] == 'r')
 		return STILL_RUNNING;
@@ -369,22 +269,15 @@ bool fsd_process_seeks_end(pid_t tid)
 /* Is the thread's descriptor one of that inode, with O_DIRECT? In doubt it is. "ino:" needs Linux 5.14. */
 static bool is_direct_descriptor(pid_t tid, unsigned fd, ino_t ino)
 {
-	char path[64], line[256];
-	bool matches = true;
-	FILE *file;
+	char name[32], text[256];
 
-	snprintf(path, sizeof(path), "/proc/%d/fdinfo/%u", tid, fd);
-	file = fopen(path, "re");
-	if (!file)
+	snprintf(name, sizeof(name), "fdinfo/%u", fd);
+	if (!fsd_process_read(tid, name, text, sizeof(text)))
 		return true;
-	while (matches && fgets(line, sizeof(line), file)) {
-		if (!strncmp(line, "flags:", 6))
-			matches = strtoul(line + 6, NULL, 8) & O_DIRECT;
-		else if (!strncmp(line, "ino:", 4))
-			matches = strtoull(line + 4, NULL, 10) == ino;
-	}
-	fclose(file);
-	return matches;
+	const char *its_ino = fsd_process_field(text, "ino");
+
+	return (strtoul(fsd_process_field(text, "flags"), NULL, 8) & O_DIRECT) &&
+	       (!*its_ino || strtoull(its_ino, NULL, 10) == ino);
 }
 
 int fsd_process_appends(pid_t tid, ino_t ino, int open_flags)

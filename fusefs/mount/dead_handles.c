@@ -1,7 +1,7 @@
 /* See dead_handles.h. */
 #include "mount/dead_handles.h"
 
-#include <fcntl.h>
+#include <ctype.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
@@ -22,18 +22,14 @@ uint64_t fsd_ticks_now(void)
 /* The process's ID in its own PID namespace, which is the same for every observer. It ends the line "NSpid". 0: not known. */
 static uint64_t innermost_pid(const struct fsd_process *process)
 {
-	AUTO_CLOSE int fd = openat(process->fd, "status", O_RDONLY | O_CLOEXEC);
-	char text[8192], *line;
-	const ssize_t len = fd < 0 ? -1 : read(fd, text, sizeof(text) - 1);
+	AUTO_FREE char *status = NULL;
+	uint64_t pid = 0;
 
-	if (len < 0)
-		return 0;
-	text[len] = '\0';
-	line = strstr(text, "\nNSpid:\t");
-	if (!line)
-		return 0;
-	*strchrnul(line + 1, '\n') = '\0';
-	return strtoull(strrchr(line, '\t'), NULL, 10);
+	fsd_process_read_all(process->pid, "status", &status);
+	for (char *at = (char *)fsd_process_field(status, "NSpid");
+	     isdigit((unsigned char)at[*at == '\t']);)
+		pid = strtoull(at, &at, 10);
+	return pid;
 }
 
 static int describe_user(const struct fsd_process *process, void *arg)

@@ -22,13 +22,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/log.h"
+#include "base/open_files.h"
 #include "mount/mountinfo.h"
 #include "mount/numbers.h"
 #include "scope.h"
 
 #define RECORDS "mounts"
 #define RECORDS_MAX 32 /* former mounts that are remembered */
-#define BOOT_SIZE 64
 #define LINE_SIZE 64
 #define FIRST_NUMBERS (1U << 20) /* a mount that began 0.1 s later has none of them */
 
@@ -50,21 +50,17 @@ struct fsd_former *fsd_former_new(void)
 
 /* ---- the file ---------------------------------------------------------------------------------- */
 
-static void read_boot(char out[BOOT_SIZE])
+static void read_boot(char out[FSD_BOOT_ID_SIZE])
 {
-	FILE *file = fopen("/proc/sys/kernel/random/boot_id", "re");
-
-	if (!file || !fgets(out, BOOT_SIZE, file))
+	if (!fsd_boot_id(out))
 		strcpy(out, "unknown\n");
-	if (file)
-		fclose(file);
 }
 
 static void read_records(struct fsd_former *f, int state_fd)
 {
 	int fd = openat(state_fd, RECORDS, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	FILE *file = fd < 0 ? NULL : fdopen(fd, "r");
-	char boot[BOOT_SIZE], line[BOOT_SIZE + 1];
+	char boot[FSD_BOOT_ID_SIZE], line[FSD_BOOT_ID_SIZE + 1];
 	struct record r = {0};
 
 	read_boot(boot);
@@ -105,7 +101,7 @@ void fsd_former_save(const struct fsd_former *f, int state_fd)
 {
 	AUTO_CLOSE const int fd =
 		openat(state_fd, RECORDS, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-	char text[BOOT_SIZE + (RECORDS_MAX + 1) * LINE_SIZE];
+	char text[FSD_BOOT_ID_SIZE + (RECORDS_MAX + 1) * LINE_SIZE];
 	size_t len;
 
 	read_boot(text);

@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <xxhash.h>
 #include "base/log.h"
+#include "base/open_files.h"
 #include "mount/former.h"
 #include "mount/kernel.h"
 #include "mount/mountinfo.h"
@@ -41,11 +42,9 @@ static bool lacks_records GUARDED_BY(lock);    /* of previous mounts */
 
 static uint64_t read_boot(void)
 {
-	AUTO_CLOSE const int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-	char text[64];
-	const ssize_t len = fd < 0 ? 0 : read(fd, text, sizeof(text));
+	char id[FSD_BOOT_ID_SIZE];
 
-	return len > 0 ? XXH3_64bits(text, (size_t)len) : 0;
+	return fsd_boot_id(id) ? XXH3_64bits(id, strlen(id)) : 0;
 }
 
 /* Returns a number that tells this mount from earlier ones on the same device, or -errno. It is the inode number of the

@@ -9,8 +9,10 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include "base/open_files.h"
 #include "base/process.h"
 
 static pid_t nobody(void)
@@ -123,6 +125,27 @@ static void signal_that_is_blocked_is_none(void **state)
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
 }
 
+static void name_cannot_pose_as_other_fields(void **state)
+{
+	static const char name[] = ") Z 1\nPPid:\t1";
+
+	assert_int_equal(prctl(PR_SET_NAME, name), 0);
+	assert_string_equal(fsd_process_stat(getpid()).name, name);
+	assert_int_equal(fsd_process_stat(getpid()).parent, getppid());
+	assert_int_equal(fsd_process_state(getpid()), 'R');
+	assert_int_equal(fsd_process_parent(getpid()), getppid());
+}
+
+static void field_is_found_by_its_whole_label(void **state)
+{
+	const char *text = "PPid:\t1\nPids: 2\nPid:\t3\n";
+
+	assert_int_equal(*fsd_process_field(text, "PPid"), '1');
+	assert_string_equal(fsd_process_field(text, "Pid"), "3\n");
+	assert_string_equal(fsd_process_field(text, "id"), "");
+	assert_string_equal(fsd_process_field(NULL, "Pid"), "");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -131,6 +154,8 @@ int main(void)
 		cmocka_unit_test(dying_is_whose_main_thread_has_ended),
 		cmocka_unit_test(signal_counts_only_for_the_thread_that_has_it),
 		cmocka_unit_test(signal_that_is_blocked_is_none),
+		cmocka_unit_test(name_cannot_pose_as_other_fields),
+		cmocka_unit_test(field_is_found_by_its_whole_label),
 	};
 
 	return cmocka_run_group_tests_name("fusefs_process", tests, NULL, NULL);

@@ -9,6 +9,7 @@
 #include <time.h>
 #include "backup/tree/tar.h"
 #include "base/json.h"
+#include "base/open_files.h"
 #include "base/values.h"
 #include "client/cli.h"
 #include "durable.h"
@@ -387,11 +388,9 @@ json_t *fsd_archive_read_json(int dir_fd, const char *name)
 /* Names this machine's monotonic clock. Returns a new string, or NULL without /proc. */
 static json_t *boot_json(void)
 {
-	AUTO_CLOSE const int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-	char id[36];
+	char id[FSD_BOOT_ID_SIZE];
 
-	return fd < 0 || rlog_read_exact(fd, id, sizeof(id), 0) ? NULL
-								: json_stringn(id, sizeof(id));
+	return fsd_boot_id(id) ? json_stringn(id, strcspn(id, "\n")) : NULL;
 }
 
 uint64_t fsd_stamp_seen_ms(int dir_fd, const struct fsd_stamp *stamp)

@@ -69,24 +69,11 @@ static const char *id_among_arguments(pid_t pid)
 	return NULL;
 }
 
-/* Has the process a controlling terminal? /proc/PID/stat is "PID (NAME) STATE PARENT GROUP SESSION TERMINAL ...". */
-static bool has_terminal(pid_t pid)
-{
-	char text[TEXT_SIZE];
-	const char *at;
-
-	fsd_process_read(pid, "stat", text, TEXT_SIZE);
-	at = strrchr(text, ')');
-	for (int field = 0; at && field < 5; field++)
-		at = strchr(at + 1, ' ');
-	return at && strtol(at, NULL, 10);
-}
-
 struct fsd_manager fsd_manager_of(pid_t pid)
 {
 	struct fsd_manager manager = {.pid = pid,
 				      .unit = unit_of(pid),
-				      .has_terminal = has_terminal(pid)};
+				      .has_terminal = fsd_process_stat(pid).has_terminal};
 
 	/* A container's processes descend from conmon or a shim, which has the ID as an argument. If containers nest, the
 	 * outermost counts. */

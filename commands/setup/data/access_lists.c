@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "backup/tree/acl.h"
+#include "base/open_files.h"
 #include "client/cli.h"
 #include "setup/base/files.h"
 #include "setup/data/processes.h"
@@ -39,12 +40,9 @@ static struct user *add_user(uid_t uid)
 /* Reads the numbers of a line of /proc/PID/status, and returns their count. */
 static size_t read_ids(const char *status, const char *label, unsigned *ids, size_t max)
 {
-	const char *at = status ? strstr(status, label) : NULL;
+	const char *at = fsd_process_field(status, label);
 	size_t count = 0;
 
-	if (!at)
-		return 0;
-	at += strlen(label);
 	for (char *end; count < max; at = end) {
 		at += strspn(at, " \t");
 		if (*at < '0' || *at > '9')
@@ -60,13 +58,13 @@ static void add_process(const char *process)
 	unsigned uids[4], gids[4]; /* the last is the one for files */
 	struct user *user;
 
-	if (read_ids(status, "\nUid:", uids, 4) < 4 || read_ids(status, "\nGid:", gids, 4) < 4)
+	if (read_ids(status, "Uid", uids, 4) < 4 || read_ids(status, "Gid", gids, 4) < 4)
 		return;
 	user = add_user(uids[3]);
 	if (!user)
 		return;
 	user->groups[0] = gids[3];
-	user->ids.group_count = 1 + read_ids(status, "\nGroups:", user->groups + 1, GROUPS_MAX - 1);
+	user->ids.group_count = 1 + read_ids(status, "Groups", user->groups + 1, GROUPS_MAX - 1);
 }
 
 static void add_account(uid_t uid)

@@ -8,7 +8,7 @@
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <xxhash.h>
-#include "base/text.h"
+#include "base/open_files.h"
 #include "base/values.h"
 #include "client/facts.h"
 #include "conditions/inquiry.h"
@@ -21,7 +21,6 @@
 #include "supervise/systemd/unit_proof.h"
 
 #define PATIENCE_MS 2000
-#define BOOT_ID_BYTES 64
 #define TAKEN_MAX 3
 #define PORTS_BYTES 800
 #define ABSENT_BYTES 380
@@ -100,11 +99,10 @@ static void observe_ports(const struct fsd_observation *o, json_t *numbers, json
 /* A new string that is equal for all processes that share their ports. */
 static json_t *network_json(void)
 {
-	AUTO_FREE char *boot = NULL;
+	char boot[FSD_BOOT_ID_SIZE];
 	struct stat space;
 
-	if (fsd_text_read_file("/proc/sys/kernel/random/boot_id", BOOT_ID_BYTES, &boot) ||
-	    stat("/proc/self/ns/net", &space))
+	if (!fsd_boot_id(boot) || stat("/proc/self/ns/net", &space))
 		return NULL;
 	return fsd_hex_json(16, XXH64(boot, strlen(boot), space.st_ino));
 }

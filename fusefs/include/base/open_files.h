@@ -22,8 +22,10 @@ struct fsd_process {
 	/* Its directory in /proc. It is a pidfd too: it never refers to a later process with the same pid. */
 	int fd;
 	pid_t pid, parent, group;
-	uint64_t started_ticks;		  /* with `pid`, identifies the process */
-	char state;			  /* as in proc_pid_stat(5) */
+	uint64_t started_ticks; /* with `pid`, identifies the process */
+	char state;		/* as in proc_pid_stat(5) */
+	bool has_terminal, is_exiting;
+	int exit_status;		  /* as of wait(2), once it is exiting */
 	char name[FSD_PROCESS_NAME_SIZE]; /* any bytes */
 };
 
@@ -44,8 +46,25 @@ struct fsd_open_file {
 /* Returns the next process in the open directory /proc, or 0 after the last. `proc` may be NULL. It never blocks. */
 pid_t fsd_process_next(DIR *proc);
 
+/* Opens /proc/PID/NAME for reading. Returns as open(2). */
+int fsd_process_open(pid_t pid, const char *name);
+
 /* Reads the start of /proc/PID/NAME into `text`, and ends it with NUL. Returns its length, which is 0 if it cannot be read. */
 size_t fsd_process_read(pid_t pid, const char *name, char *text, size_t size);
+
+/* Reads all of /proc/PID/NAME, and returns its length. The caller frees `*text`, which stays NULL if the file cannot be read. */
+size_t fsd_process_read_all(pid_t pid, const char *name, char **text);
+
+/* In the text of a file like /proc/PID/status, returns what follows "LABEL:" and its blanks, up to the end of the text; or "". `text`
+ * may be NULL. */
+const char *fsd_process_field(const char *text, const char *label);
+
+/* Reads /proc/PID/stat, which waits while the process is in exec. `fd` is -1. If it is gone, all other fields are 0. */
+struct fsd_process fsd_process_stat(pid_t pid);
+
+/* Sets `out` to the ID of this boot and a newline, or to "". Returns its length. */
+#define FSD_BOOT_ID_SIZE 64
+size_t fsd_boot_id(char out[FSD_BOOT_ID_SIZE]);
 
 /* `process` is valid during the call. Returns 0, or -errno to end the walk. */
 typedef int fsd_process_visitor(const struct fsd_process *process, void *arg);
