@@ -398,7 +398,9 @@ static bool parse_token(char *text, struct rlog_token *out)
 	}
 	token = content ? first_word(content) : fsd_text_trim(text);
 	is_token = rlog_token_parse(token, out);
-	if (!is_token)
+	if (strstr(token, FSD_NO_BREAK_SPACE))
+		fsd_complain("--token has a no-break space (U+00A0): remove it");
+	else if (!is_token)
 		fsd_complain("--token: not a token (%zu characters; a token is %d digits of 0-9 "
 			     "and a-f): give the token that 'dqlitefs member token' printed, or "
 			     "the path of a file that holds it, with a slash",

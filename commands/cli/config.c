@@ -8,7 +8,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/escape.h"
-#include "base/paths.h"
 #include "base/text.h"
 #include "cli/command.h"
 #include "cli/duplicates.h"
@@ -225,10 +224,22 @@ static bool take_flag(const struct fsd_config *config, const struct option *opti
 	return !option || take(config, option->val, NULL);
 }
 
-static bool take_option(const struct fsd_config *config, const char *name, char *value)
+static bool take_option(const struct fsd_config *config, const char *name, char *value,
+			bool is_bare)
 {
 	const struct option *option = find(config->command->options, name);
+	const bool is_doubtful = is_bare && strstr(value, FSD_NO_BREAK_SPACE);
 
+	if (option && option->has_arg != no_argument && value)
+		value = fsd_command_value(option->val, value);
+	/* That has dropped a no-break space beside a path. */
+	if (strstr(name, FSD_NO_BREAK_SPACE) ||
+	    (is_doubtful && access(value, F_OK) &&
+	     (value[0] != '/' || strstr(value, FSD_NO_BREAK_SPACE)))) {
+		fsd_complain(
+			"this line has a no-break space (U+00A0): type a plain space, or put a value that needs it in quotes");
+		return false;
+	}
 	if (!option && value && isalpha((unsigned char)name[0]) && !name[1] &&
 	    strchr(config->command->short_options, tolower((unsigned char)name[0])))
 		return take(config, tolower((unsigned char)name[0]), value);
@@ -255,32 +266,9 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 	if (option->has_arg == no_argument)
 		return take_flag(config, option, value);
 	if (value)
-		return take(config, option->val, fsd_command_value(option->val, value));
+		return take(config, option->val, value);
 	fsd_complain("'%s' needs a value: write %s = VALUE", name, name);
 	return false;
-}
-
-/* Returns the value `text` with the no-break spaces around it, in a static buffer, if only that spelling names something
- * with content; otherwise NULL. Release 0.1.0 kept those spaces, and may have created a data directory of that name. */
-static char *as_first_release_read_it(const char *text)
-{
-	static char kept[PATH_MAX];
-	char value[PATH_MAX], trimmed[PATH_MAX];
-	const char *meant;
-	size_t len;
-
-	snprintf(value, sizeof(value), "%s", text + strspn(text, " \t"));
-	for (len = 0;
-	     value[len] && (value[len] != '#' || (len && !isblank((unsigned char)value[len - 1])));)
-		len++;
-	while (len && isspace((unsigned char)value[len - 1]))
-		len--;
-	value[len] = '\0';
-	meant = fsd_text_trim(memcpy(trimmed, value, len + 1));
-	if (!strcmp(meant, value) || access(value, F_OK) || fsd_path_is_empty(value) ||
-	    (!access(meant, F_OK) && !fsd_path_is_empty(meant)))
-		return NULL;
-	return memcpy(kept, value, len + 1);
 }
 
 static bool take_line(const struct fsd_config *config, char *line)
@@ -291,8 +279,6 @@ static bool take_line(const struct fsd_config *config, char *line)
 	if (*value)
 		*value++ = '\0';
 	name = fsd_text_trim(line);
-	if (has_value && spells(name, "data") && as_first_release_read_it(value))
-		return take_option(config, name, as_first_release_read_it(value));
 	value = fsd_text_trim(value);
 	if (!name[0] && !has_value)
 		return true;
@@ -300,14 +286,14 @@ static bool take_line(const struct fsd_config *config, char *line)
 	if (has_value && spells(name, "options"))
 		return take_words(config, is_quoted(value) ? quoted_value(value) : value);
 	if (!has_value)
-		return take_option(config, name, NULL);
+		return take_option(config, name, NULL, false);
 	if (value[0] != '"' && value[0] != '\'') {
 		value = bare_value(name, value);
-		return value && take_option(config, name, value);
+		return value && take_option(config, name, value, true);
 	}
 	value = quoted_value(value);
 	if (value)
-		return take_option(config, name, value);
+		return take_option(config, name, value, false);
 	fsd_complain("the quotes of '%s' are not closed, or text follows them", name);
 	return false;
 }

@@ -8,6 +8,7 @@
 #include "setup/steps.h"
 
 #include <string.h>
+#include "base/text.h"
 #include "daemon/data_disk.h"
 #include "setup/base/files.h"
 #include "setup/base/interrupt.h"
@@ -45,7 +46,7 @@ static bool write_secret(struct fsd_job *job)
 	if (!present && errno != ENOENT)
 		return fsd_setup_fail(
 			"cannot read the cluster's secret %s (%s): if it is damaged, move it away",
-			path, strerror(errno));
+			path, fsd_text_strerror(-errno));
 	if (present && (invited ? fsd_data_disk_has_node(fsd_job_data(job)) && is_moved(job)
 				: job->stage != FSD_STAGE_PLANNED))
 		return true;

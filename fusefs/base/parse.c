@@ -172,6 +172,16 @@ static void translate(char *text)
 	}
 }
 
+/* Does a no-break space stand where a blank would be skipped, and so become part of an item? */
+static bool has_false_blank(const char *text)
+{
+	for (const char *at = text; (at = strstr(at, FSD_NO_BREAK_SPACE)); at++)
+		if (at == text || strchr(" \t,;{", at[-1]) ||
+		    strchr(" \t,;}", at[strlen(FSD_NO_BREAK_SPACE)]))
+			return true;
+	return false;
+}
+
 int fsd_list_parse(char *text, enum fsd_list_kind kind, const char **items, size_t max,
 		   const char **why)
 {
@@ -182,7 +192,8 @@ int fsd_list_parse(char *text, enum fsd_list_kind kind, const char **items, size
 	if (kind == FSD_LIST_PATTERNS)
 		translate(text);
 	is_single = kind == FSD_LIST_PATTERNS && is_one_pattern(text);
-	*why = NULL;
+	*why = has_false_blank(text) ? "it has a no-break space (U+00A0): type a plain space"
+				     : NULL;
 	if (!text[is_single ? 0 : separator_len(text)])
 		*why = "it is empty";
 	if (*why)

@@ -30,7 +30,7 @@ static const char *flaw_of(const char *line, unsigned earlier_count)
 
 	for (const unsigned char *c = (const unsigned char *)line; *c; c++) {
 		if (*c < ' ' || *c > '~')
-			return "has a character that is not printable ASCII: " REMEDY;
+			return "has a character that is not printable ASCII, such as a no-break space: remove it, or " REMEDY;
 		different += !seen[*c];
 		seen[*c] = true;
 	}
@@ -87,8 +87,8 @@ int fsd_secret_read(int fd, const char *path, struct rlog_secret_list *out,
 	}
 	rv = fsd_text_read(fd, FILE_MAX_BYTES, &text);
 	if (rv) {
-		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot read %.100s: %s; " REMEDY, path,
-			 rv == -EILSEQ ? "it is not text" : fsd_text_strerror(rv));
+		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot read %.100s: %s%s " REMEDY, path,
+			 fsd_text_strerror(rv), rv == -EILSEQ ? ", or" : ";");
 		return rv;
 	}
 	len = strlen(text);

@@ -3,29 +3,17 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <iconv.h>
-#include <stdbool.h>
-#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "whole.h"
 
-#define NO_BREAK_SPACE "\xc2\xa0"
 #define UTF8_MARK "\xef\xbb\xbf"
-
-/* The length of the blank at `at`, in bytes; 0 if it is none. */
-static size_t blank_len(const char *at)
-{
-	if (isspace((unsigned char)*at))
-		return 1;
-	return strncmp(at, NO_BREAK_SPACE, 2) ? 0 : 2;
-}
 
 const char *fsd_text_skip_blanks(const char *text)
 {
-	while (blank_len(text))
-		text += blank_len(text);
+	while (isspace((unsigned char)*text))
+		text++;
 	return text;
 }
 
@@ -34,13 +22,9 @@ char *fsd_text_trim(char *text)
 	char *end;
 
 	text += fsd_text_skip_blanks(text) - text;
-	end = text;
-	for (char *at = text; *at;) {
-		if (blank_len(at))
-			at += blank_len(at);
-		else
-			end = ++at;
-	}
+	end = text + strlen(text);
+	while (end > text && isspace((unsigned char)end[-1]))
+		end--;
 	*end = '\0';
 	return text;
 }
@@ -50,7 +34,7 @@ static size_t invisible_len(const char *at)
 {
 	/* In UTF-8 the order of the bytes is that of the code points. */
 	static const char *const ranges[][2] = {
-		{"\x01", "\x1f"},     {"\x7f", "\x7f"},	    {"\xc2\x80", NO_BREAK_SPACE},
+		{"\x01", "\x1f"},     {"\x7f", "\x7f"},	    {"\xc2\x80", FSD_NO_BREAK_SPACE},
 		{"\u00ad", "\u00ad"}, {"\u2000", "\u200f"}, {"\u2028", "\xe2\x80\xaf"},
 		{"\u205f", "\u206f"}, {"\u3000", "\u3000"}, {UTF8_MARK, UTF8_MARK},
 	};
@@ -89,36 +73,13 @@ char *fsd_text_trim_invisible(char *text)
 	return text;
 }
 
-/* Replaces `*bytes`, which start with the byte order mark of UTF-16, by UTF-8 with a spare byte. */
-static int convert_utf16(char **bytes, size_t *len)
-{
-	const size_t size = 2 * *len;
-	iconv_t converter = iconv_open("UTF-8", "UTF-16");
-	char *from = *bytes, *converted, *to;
-	size_t room = size;
-	int rv = -ENOMEM;
-
-	if ((intptr_t)converter == -1)
-		return -EILSEQ;
-	converted = to = malloc(size + 1);
-	if (converted) {
-		rv = iconv(converter, &from, len, &to, &room) == (size_t)-1 ? -EILSEQ : 0;
-		free(*bytes);
-		*bytes = converted;
-		*len = size - room;
-	}
-	iconv_close(converter);
-	return rv;
-}
-
-/* Removes the byte order mark, and ends all lines with LF. `text` has a spare byte after its `len`. 0 or -EILSEQ. */
+/* Removes the byte order mark, and ends all lines with LF. 0 or -EILSEQ. */
 static int normalize(char *text, size_t len)
 {
 	const char *from = text;
 
 	if (memchr(text, '\0', len))
 		return -EILSEQ;
-	text[len] = '\0';
 	if (!strncmp(from, UTF8_MARK, strlen(UTF8_MARK)))
 		from += strlen(UTF8_MARK);
 	for (; *from; from++) {
@@ -134,14 +95,9 @@ static int normalize(char *text, size_t len)
 int fsd_text_read(int fd, size_t max_bytes, char **out)
 {
 	char *text = NULL;
-	const ssize_t got = rlog_stream_read_all(fd, max_bytes, &text);
-	size_t len = got < 0 ? 0 : (size_t)got;
-	int rv = got < 0 ? (int)got : 0;
+	const ssize_t len = rlog_stream_read_all(fd, max_bytes, &text);
+	const int rv = len < 0 ? (int)len : normalize(text, (size_t)len);
 
-	if (!rv && len >= 2 && (!memcmp(text, "\xff\xfe", 2) || !memcmp(text, "\xfe\xff", 2)))
-		rv = convert_utf16(&text, &len);
-	if (!rv)
-		rv = normalize(text, len);
 	if (rv)
 		free(text);
 	else
@@ -164,6 +120,6 @@ int fsd_text_read_file(const char *path, size_t max_bytes, char **out)
 const char *fsd_text_strerror(int rv)
 {
 	if (rv == -EILSEQ)
-		return "the file is not text: save it as UTF-8";
+		return "the file is UTF-16, or not text: save it as UTF-8";
 	return rv == -EFBIG ? "the file is too long" : strerror(-rv);
 }

@@ -39,7 +39,6 @@ static void size_in_any_spelling_is_read(void **state)
 		{"1GiB", 1 << 30},
 		{"1Gi", 1 << 30},
 		{" 1 gb\r\n", 1 << 30},
-		{"1\xc2\xa0G", 1 << 30},
 		{"1.5G", 3 << 29},
 		{".25M", 1 << 18},
 		{"4G", 4ull << 30},

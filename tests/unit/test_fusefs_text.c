@@ -30,7 +30,7 @@ static void expect(const char *bytes, size_t len, int rv, const char *expected)
 	close(fd);
 }
 
-static void every_encoding_and_line_end_gives_the_same_text(void **state)
+static void every_line_end_gives_the_same_text(void **state)
 {
 	(void)state;
 	EXPECT("", 0, "");
@@ -38,8 +38,6 @@ static void every_encoding_and_line_end_gives_the_same_text(void **state)
 	EXPECT("x\r\ny\r\n", 0, "x\ny\n");
 	EXPECT("x\ry\r", 0, "x\ny\n");
 	EXPECT("\xef\xbb\xbfx\ny\n", 0, "x\ny\n");
-	EXPECT("\xff\xfex\0\r\0\n\0\xe9\0", 0, "x\n\xc3\xa9");
-	EXPECT("\xfe\xff\0x\0\n\0\xe9", 0, "x\n\xc3\xa9");
 	EXPECT("x\xe9", 0, "x\xe9"); /* a path may hold any byte */
 }
 
@@ -49,7 +47,8 @@ static void binary_or_long_file_is_refused(void **state)
 
 	(void)state;
 	EXPECT("x\0y\0", -EILSEQ, NULL);
-	EXPECT("\xff\xfex", -EILSEQ, NULL);
+	EXPECT("\xff\xfex\0\r\0\n\0", -EILSEQ, NULL); /* UTF-16 */
+	EXPECT("\xfe\xff\0x", -EILSEQ, NULL);
 	EXPECT("01234567890123456789012345678901", 0, "01234567890123456789012345678901");
 	EXPECT("012345678901234567890123456789012", -EFBIG, NULL);
 	assert_int_equal(fsd_text_read_file("/", FILE_MAX, &text), -EISDIR);
@@ -57,7 +56,7 @@ static void binary_or_long_file_is_refused(void **state)
 
 static void blanks_are_trimmed_at_both_ends(void **state)
 {
-	char padded[] = "\t\xc2\xa0x y\xc3\xa0 \xc2\xa0\r\n", blank[] = "  ";
+	char padded[] = "\t x y\xc3\xa0 \r\n", blank[] = "  ";
 
 	(void)state;
 	assert_string_equal(fsd_text_trim(padded), "x y\xc3\xa0");
@@ -67,7 +66,7 @@ static void blanks_are_trimmed_at_both_ends(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(every_encoding_and_line_end_gives_the_same_text),
+		cmocka_unit_test(every_line_end_gives_the_same_text),
 		cmocka_unit_test(binary_or_long_file_is_refused),
 		cmocka_unit_test(blanks_are_trimmed_at_both_ends),
 	};

@@ -1,6 +1,7 @@
 /* See invitation.h. */
 #include "setup/base/invitation.h"
 
+#include <ctype.h>
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
@@ -46,13 +47,14 @@ const char *fsd_invitation_text(const struct fsd_invitation *invitation)
 			      lines);
 }
 
+/* Keeps the visible ASCII characters, but for a mail's quote marks. */
 static char *without_blanks(char *text)
 {
 	char *to = text;
 
-	for (const char *from = text; *(from = fsd_text_skip_blanks(from));)
-		if ((*to = *from++) != '>') /* a mail's quote */
-			to++;
+	for (const char *from = text; *from; from++)
+		if (isgraph((unsigned char)*from) && *from != '>')
+			*to++ = *from;
 	*to = '\0';
 	return text;
 }

@@ -1,11 +1,10 @@
-/* Text that people write or paste: blanks, line ends and byte order marks.
- *
- * A blank is ASCII white space or a no-break space (U+00A0), which text copied from a web page has.
- */
+/* Text that people write or paste: line ends, byte order marks, and blanks, which are ASCII white space. */
 #ifndef FUSEFS_TEXT_H
 #define FUSEFS_TEXT_H
 
 #include <stddef.h>
+
+#define FSD_NO_BREAK_SPACE "\u00a0" /* looks like a blank, and is none */
 
 /* Returns the first character of `text` that is no blank. */
 const char *fsd_text_skip_blanks(const char *text);
@@ -18,10 +17,9 @@ char *fsd_text_trim(char *text);
 char *fsd_text_trim_invisible(char *text);
 
 /* Reads all of a small text file, which may be a pipe. `*out` is the text, which the caller frees. It
- * has no byte order mark, and its lines end with LF, also where the file has CRLF or CR. A file that
- * starts with the byte order mark of UTF-16 is converted to UTF-8.
+ * has no byte order mark, and its lines end with LF, also where the file has CRLF or CR.
  *
- * Returns 0, -EFBIG if the file has more than `max_bytes`, -EILSEQ if it is no text, or -errno. */
+ * Returns 0, -EFBIG if the file has more than `max_bytes`, -EILSEQ if it has a NUL byte, or -errno. */
 int fsd_text_read(int fd, size_t max_bytes, char **out);
 
 /* As fsd_text_read(), for the file at `path`. */

@@ -48,13 +48,31 @@ def test_ambiguous_value_is_refused_with_its_cause(tmp_path, words, cause):
     assert result.code == 2 and cause in result.err and result.err.count("\n") == 1, result
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_token_file_is_read_in_every_form(shared_node, tmp_path, encoding):
     token = run([PROGRAM, "member", "token", str(shared_node.mnt), "--minutes", "2h"]).out.strip()
     path = tmp_path / "token"
     path.write_bytes(f"# for n2\r\n\r\n {token} \r\n".encode(encoding))
     result = mount_nowhere(tmp_path, "--join", shared_node.address, "--token", str(path))
     assert result.code == 1 and "does not exist" in result.err, result
+
+
+@pytest.mark.parametrize(
+    ("option", "content", "cause"),
+    [
+        ("--token", "0123\n".encode("utf-16"), "UTF-16, or not text: save it as UTF-8"),
+        ("--config", "xattrs\n".encode("utf-16-be"), "UTF-16, or not text: save it as UTF-8"),
+        ("--token", "\u00a00123\n".encode(), "no-break space"),
+        ("--config", "local = *.log,\u00a0*.tmp\n".encode(), "no-break space"),
+        ("--config", "OPTIONS=--local *.log\u00a0\n".encode(), "no-break space"),
+        ("--config", "local = '*.{log,\u00a0tmp}'\n".encode(), "no-break space"),
+    ],
+    ids=range(6),
+)
+def test_utf16_and_no_break_spaces_are_refused_with_their_cause(tmp_path, option, content, cause):
+    (tmp_path / "file").write_bytes(content)
+    result = mount_nowhere(tmp_path, option, str(tmp_path / "file"))
+    assert result.code == 2 and cause in result.err and result.err.count("\n") == 1, result
 
 
 def configured_node(workspace, text):

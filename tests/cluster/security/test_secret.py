@@ -80,8 +80,8 @@ def test_cluster_forms_from_one_list_whatever_editor_saved_the_secret(workspace,
     put(second.dir / "secret", f"\ufeff# cluster one\r\n {secret} \r\n\r\n\r\n".encode())
     (second.dir / "conf").write_text(f"secret = {second.dir / 'secret'}\n")
     second.options = ["--config", str(second.dir / "conf")]
-    # A systemd credential, and PowerShell.
-    put(third.dir / "dqlitefs.secret", f"{secret}\r\n".encode("utf-16"))
+    # A systemd credential.
+    put(third.dir / "dqlitefs.secret", f"{secret}\r\n".encode())
     third.prefix = ["env", f"CREDENTIALS_DIRECTORY={third.dir}"]
     for node in cluster.nodes:
         node.launch(join=",".join(node.address for node in cluster.nodes))
@@ -324,7 +324,7 @@ GOOD = b"0123456789abcdef" * 2
         (b"\r\n# nothing\n", "holds no secret"),
         (b"ab" * 32, "too easy to guess"),
         (GOOD + "\u00e9".encode(), "not printable ASCII"),
-        (GOOD + b"\0\1", "it is not text"),
+        (GOOD.decode().encode("utf-16"), "UTF-16, or not text: save it as UTF-8"),
         (GOOD * 40, "too long for a secret"),
         (GOOD * 4000, "the file is too long"),
         ((GOOD + b"\n") * 5, "line 5 of .* limit of 4 secrets"),

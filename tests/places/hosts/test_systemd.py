@@ -104,7 +104,7 @@ def test_node_waits_for_the_disk_of_its_data_directory_from_its_first_start(syst
     forms = {
         b"data = /d/a # text\n# data = /d/not\n": "/d/a",
         b"\xef\xbb\xbfdata='/d/a; b' ; text\r\n": '"/d/a; b"',
-        "data = /d/50%  \r\n".encode("utf-16"): "/d/50%",
+        "data = /d/50%  \r\n".encode(): "/d/50%",
         b'OPTIONS="--listen 127.0.0.1:7000 --data /d/old --xattrs"\n': "/d/old",
     }
     for number, text in enumerate(forms):
