@@ -54,7 +54,6 @@ walrepl_sources = files(
   'apply/salvage.c',
   'apply/witness.c',
   'base/alarm.c',
-  'base/array.c',
   'base/attr.c',
   'base/holes.c',
   'base/io.c',

@@ -17,7 +17,7 @@
 #include "apply/handover.h"
 #include "apply/opening.h"
 #include "apply/witness.h"
-#include "base/array.h"
+#include "array.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
@@ -654,7 +654,7 @@ int wrep_databases(struct wrep *w, struct wrep_db_status **out, size_t *count,
 				files->bytes +=
 				(uint64_t)db->state.sum.page_count * db->state.sum.page_size;
 		} else if (!rc && db->life == WREP_LIVE) {
-			rc = wrep_array_reserve(&list, &room, living + 1, sizeof *list);
+			rc = rlog_array_reserve(&list, &room, living + 1, sizeof *list);
 			if (!rc) {
 				list[living] = (struct wrep_db_status){0};
 				fill_status(db, &list[living++]);

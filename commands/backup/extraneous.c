@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include "array.h"
 #include "backup/backup.h"
 #include "backup/tree/sink.h"
 #include "backup/tree/tar.h"
@@ -135,16 +136,11 @@ static int keep(struct search *f, const struct fsd_entry *e, enum fsd_in_source 
 static void list(struct search *f, const struct fsd_entry *e, size_t blocked, bool is_side_file)
 {
 	struct fsd_extraneous *s = f->extraneous;
-	const size_t room = s->count < s->room ? s->room : 2 * s->room + 64;
-	struct fsd_extraneous_entry *more = reallocarray(s->entries, room, sizeof(*more));
-	char *path = more ? strdup(e->path) : NULL;
+	const int rv = rlog_array_reserve(&s->entries, &s->room, s->count + 1, sizeof(*s->entries));
+	char *path = rv ? NULL : strdup(e->path);
 
-	if (more) {
-		s->entries = more;
-		s->room = room;
-	}
 	if (path)
-		more[s->count++] =
+		s->entries[s->count++] =
 			(struct fsd_extraneous_entry){.path = path,
 						      .bytes = S_ISREG(e->st.st_mode)
 								       ? (uint64_t)e->st.st_size

@@ -17,6 +17,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
+#include "array.h"
 #include "base/log.h"
 #include "base/open_files.h"
 #include "core/admission.h"
@@ -40,7 +41,7 @@ struct job {
 	void (*next)(struct fsd_pend *pend, int result);
 	pid_t process;	   /* whose mappings an unlock commits */
 	uint64_t *numbers; /* owned: the files that a rename writes back */
-	size_t count;
+	size_t count, room;
 };
 
 static bool is_regular(const struct fsd_pend *pend, uint64_t number)
@@ -174,15 +175,11 @@ void fsd_mapped_commit(struct fsd_pend *pend, pid_t process,
 /* Adds the file if it may have a writable mapping. 0 or -ENOMEM. */
 static int add_file(struct job *job, struct fsd_inode *inode)
 {
-	uint64_t *numbers;
-
 	if (!inode->opens[true] || !fsd_cache_has_pages(inode) ||
 	    !wrep_file_is_ordinary(inode->file) || !fsd_handles_may_map(job->pend->fs, inode->id))
 		return 0;
-	numbers = reallocarray(job->numbers, job->count + 1, sizeof(*numbers));
-	if (!numbers)
+	if (rlog_array_reserve(&job->numbers, &job->room, job->count + 1, sizeof(*job->numbers)))
 		return -ENOMEM;
-	job->numbers = numbers;
 	job->numbers[job->count++] = inode->id;
 	return 0;
 }

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include "array.h"
 #include "base/fate.h"
 #include "base/log.h"
 #include "base/process.h"
@@ -157,7 +158,7 @@ static void bypass_in_openers(struct fsd *fs, uint64_t number, bool on)
 {
 	AUTO_FREE pid_t *pids = NULL;
 	struct fsd_open_handle handle;
-	size_t count = 0;
+	size_t count = 0, room = 0;
 
 	for (uint64_t cursor = 0; fsd_handles_next(fs, &cursor, &handle);) {
 		pid_t pid = handle.opener_process;
@@ -166,11 +167,8 @@ static void bypass_in_openers(struct fsd *fs, uint64_t number, bool on)
 			pid = fsd_process_of(handle.opener);
 		if (!pid || (count && lfind(&pid, pids, &count, sizeof(*pids), compare_pids)))
 			continue;
-		pid_t *larger = reallocarray(pids, count + 1, sizeof(*pids));
-
-		if (!larger)
+		if (rlog_array_reserve(&pids, &room, count + 1, sizeof(*pids)))
 			break;
-		pids = larger;
 		pids[count++] = pid;
 	}
 	if (count)

@@ -25,6 +25,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include "array.h"
 #include "base/log.h"
 #include "base/open_files.h"
 #include "base/stop.h"
@@ -77,7 +78,7 @@ struct handle {
 
 struct handles {
 	struct handle *all; /* by number */
-	size_t count;
+	size_t count, room;
 };
 
 struct holder {
@@ -92,7 +93,7 @@ struct holder {
 
 struct holders {
 	struct holder *all;
-	size_t count;
+	size_t count, room;
 	size_t unnamed_files; /* revoked and open, but in none of them */
 };
 
@@ -129,12 +130,6 @@ struct fsd_revoked *fsd_revoked_new(struct fsd *fs)
 	r->former = fsd_former_new();
 	pthread_mutex_init(&r->lock, NULL);
 	return r->former ? TAKE_POINTER(r) : NULL;
-}
-
-/* Makes room for one more element in an array that has `count`. Returns the array, or NULL if it stays as it is. */
-static void *grow(void *array, size_t count, size_t element_size)
-{
-	return count & (count - 1) ? array : reallocarray(array, 2 * count + 1, element_size);
 }
 
 /* ---- 1. revoked files and dead handles ---------------------------------------------------------- */
@@ -235,7 +230,7 @@ static int list_files(struct fsd_revoked *r, const struct handles *open)
 {
 	AUTO_FREE uint64_t *numbers = calloc(open->count + 1, sizeof(*numbers));
 	AUTO_FREE struct file *files = NULL;
-	size_t count = 0;
+	size_t count = 0, room = 0;
 
 	if (!numbers)
 		return -ENOMEM;
@@ -243,14 +238,12 @@ static int list_files(struct fsd_revoked *r, const struct handles *open)
 		numbers[i] = open->all[i].open.inode;
 	qsort(numbers, open->count, sizeof(*numbers), by_key);
 	for (size_t i = 0; i < open->count; i++) {
-		struct file file, *grown;
+		struct file file;
 
 		if ((i && numbers[i] == numbers[i - 1]) || !examine(r, numbers[i], &file))
 			continue;
-		grown = grow(files, count, sizeof(*files));
-		if (!grown)
+		if (rlog_array_reserve(&files, &room, count + 1, sizeof(*files)))
 			return -ENOMEM;
-		files = grown;
 		files[count++] = file;
 	}
 	free(r->files);
@@ -269,11 +262,9 @@ static struct handle *find_handle(const struct handles *handles, uint64_t number
 /* Appends a copy of `handle`. 0 or -ENOMEM. */
 static int add_handle(struct handles *handles, const struct handle *handle)
 {
-	struct handle *grown = grow(handles->all, handles->count, sizeof(*grown));
-
-	if (!grown)
+	if (rlog_array_reserve(&handles->all, &handles->room, handles->count + 1,
+			       sizeof(*handles->all)))
 		return -ENOMEM;
-	handles->all = grown;
 	handles->all[handles->count++] = *handle;
 	return 0;
 }
@@ -469,7 +460,6 @@ static int add_if_holder(const struct fsd_process *p, void *arg)
 	struct search *s = arg;
 	const struct holders *known = &s->r->holders;
 	const int rv = inspect(p, s);
-	struct holder *grown;
 
 	if (rv || !s->one.holds)
 		return rv;
@@ -484,10 +474,9 @@ static int add_if_holder(const struct fsd_process *p, void *arg)
 		s->one.signal = h->signal;
 		s->one.due_ms = h->due_ms;
 	}
-	grown = grow(s->found.all, s->found.count, sizeof(*grown));
-	if (!grown)
+	if (rlog_array_reserve(&s->found.all, &s->found.room, s->found.count + 1,
+			       sizeof(*s->found.all)))
 		return -ENOMEM;
-	s->found.all = grown;
 	s->found.all[s->found.count++] = s->one;
 	return 0;
 }

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <xxhash.h>
+#include "array.h"
 #include "core/admission.h"
 #include "core/catch_up.h"
 #include "core/handle.h"
@@ -51,15 +52,9 @@ static int listing_add(void *arg, const char *name, mode_t type)
 {
 	struct fsd_listing *listing = arg;
 
-	if (listing->count == listing->room) {
-		size_t room = listing->room ? listing->room * 2 : 16;
-		struct name *names = reallocarray(listing->names, room, sizeof(*names));
-
-		if (!names)
-			return -ENOMEM;
-		listing->names = names;
-		listing->room = room;
-	}
+	if (rlog_array_reserve(&listing->names, &listing->room, listing->count + 1,
+			       sizeof(*listing->names)))
+		return -ENOMEM;
 	listing->names[listing->count] = (struct name){.text = strdup(name), .type = type};
 	if (!listing->names[listing->count].text)
 		return -ENOMEM;

@@ -6,9 +6,10 @@
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
+#include "array.h"
 #include "scope.h"
 
-#define READ_MIN_BYTES 4096 /* a file in /proc is consistent only within one read */
+#define READ_MIN_BYTES 16384 /* a file in /proc is consistent only within one read */
 
 ssize_t rlog_read_some(int fd, void *buf, size_t len, uint64_t off)
 {
@@ -84,15 +85,8 @@ ssize_t rlog_stream_read_all(int fd, size_t max_bytes, char **out)
 	ssize_t n;
 
 	do {
-		if (room - len <= READ_MIN_BYTES) {
-			char *larger;
-
-			room = room ? 2 * room : 4 * READ_MIN_BYTES;
-			larger = realloc(text, room);
-			if (!larger)
-				return -ENOMEM;
-			text = larger;
-		}
+		if (rlog_array_reserve(&text, &room, len + READ_MIN_BYTES + 1, 1))
+			return -ENOMEM;
 		n = TEMP_FAILURE_RETRY(read(fd, text + len, room - 1 - len));
 		if (n < 0)
 			return -errno;

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include "array.h"
 #include "log/index.h"
 
 struct rlog_index_place {
@@ -25,33 +26,16 @@ void rlog_index_free(struct rlog_index *x)
 	*x = (struct rlog_index){0};
 }
 
-static int grow(void **at, size_t *room, size_t need, size_t size)
-{
-	size_t more = *room ? *room : 64;
-	void *bigger;
-
-	if (need <= *room)
-		return 0;
-	while (more < need)
-		more *= 2;
-	bigger = realloc(*at, more * size);
-	if (!bigger)
-		return -ENOMEM;
-	*at = bigger;
-	*room = more;
-	return 0;
-}
-
 static int runs_reserve(struct rlog_index_runs *runs, size_t count)
 {
-	return grow((void **)&runs->at, &runs->room, runs->count + count, sizeof(*runs->at));
+	return rlog_array_reserve(&runs->at, &runs->room, runs->count + count, sizeof(*runs->at));
 }
 
 int rlog_index_reserve(struct rlog_index *x, size_t count)
 {
 	size_t have = (size_t)(x->last + 1 - x->first);
 
-	if (grow((void **)&x->places, &x->room, have + count, sizeof(*x->places)) < 0 ||
+	if (rlog_array_reserve(&x->places, &x->room, have + count, sizeof(*x->places)) < 0 ||
 	    runs_reserve(&x->terms, count) < 0 || runs_reserve(&x->segments, 1) < 0)
 		return -ENOMEM;
 	return 0;

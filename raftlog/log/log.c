@@ -29,6 +29,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/random.h>
+#include "array.h"
 #include "log/index.h"
 #include "log/meta.h"
 #include "log/scan.h"
@@ -566,17 +567,8 @@ static int segment_install(struct rlog_disk *d, const char *from,
 /* Makes room for one more in l->segments. 0 or -ENOMEM. */
 static int segments_reserve(struct rlog_log *l)
 {
-	const size_t room = l->segment_room ? 2 * l->segment_room : 16;
-	struct rlog_log_segment *more;
-
-	if (l->segment_count < l->segment_room)
-		return 0;
-	more = reallocarray(l->segments, room, sizeof(*more));
-	if (!more)
-		return -ENOMEM;
-	l->segments = more;
-	l->segment_room = room;
-	return 0;
+	return rlog_array_reserve(&l->segments, &l->segment_room, l->segment_count + 1,
+				  sizeof(*l->segments));
 }
 
 /* Appends a segment to l->segments. Returns 0 or -ENOMEM. */

@@ -68,6 +68,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include "array.h"
 #include "log/scan.h"
 
 struct scan {
@@ -130,18 +131,10 @@ static void note_name(void *arg, const char *name)
 
 	if (!rlog_segment_name_parse(name, &seq))
 		return;
-	if (s->seq_count == s->seq_room) {
-		size_t room = s->seq_room ? 2 * s->seq_room : 16;
-		uint64_t *more = realloc(s->seqs, room * sizeof(*more));
-
-		if (!more) {
-			s->out_of_memory = true;
-			return;
-		}
-		s->seqs = more;
-		s->seq_room = room;
-	}
-	s->seqs[s->seq_count++] = seq;
+	if (rlog_array_reserve(&s->seqs, &s->seq_room, s->seq_count + 1, sizeof(*s->seqs)))
+		s->out_of_memory = true;
+	else
+		s->seqs[s->seq_count++] = seq;
 }
 
 static int by_number(const void *a, const void *b)

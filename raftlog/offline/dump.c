@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include "array.h"
 #include "base/configuration.h"
 #include "log/scan.h"
 #include "log/snapshot.h"
@@ -46,19 +47,6 @@ struct dump {
 	char file[RLOG_SEGMENT_NAME_SIZE];
 };
 
-/* The array with room for one more; NULL (it stays as it is) when out of memory. */
-static void *with_room(void *array, size_t count, size_t *room, size_t element_bytes)
-{
-	size_t wanted = *room ? 2 * *room : 64;
-
-	if (count < *room)
-		return array;
-	array = realloc(array, wanted * element_bytes);
-	if (array)
-		*room = wanted;
-	return array;
-}
-
 static int damaged(struct dump *w, const char *file, uint64_t offset, const char *why)
 {
 	snprintf(w->end->damage_file, sizeof(w->end->damage_file), "%s", file);
@@ -74,12 +62,8 @@ static int damaged(struct dump *w, const char *file, uint64_t offset, const char
 
 static int count_truncation(struct dump *w, uint64_t index)
 {
-	uint64_t *truncations = with_room(w->truncations, w->truncation_count, &w->truncation_room,
-					  sizeof(*truncations));
-
-	if (!truncations)
+	if (rlog_array_reserve(&w->truncations, &w->truncation_room, w->truncation_count + 1, sizeof(*w->truncations)))
 		return -ENOMEM;
-	w->truncations = truncations;
 	w->truncations[w->truncation_count++] = index;
 	return 0;
 }
@@ -87,12 +71,9 @@ static int count_truncation(struct dump *w, uint64_t index)
 static int count_segment(void *arg, const struct rlog_segment_header *h, bool void_before)
 {
 	struct dump *w = arg;
-	struct counted *segments =
-		with_room(w->segments, w->segment_count, &w->segment_room, sizeof(*segments));
 
-	if (!segments)
+	if (rlog_array_reserve(&w->segments, &w->segment_room, w->segment_count + 1, sizeof(*w->segments)))
 		return -ENOMEM;
-	w->segments = segments;
 	w->segments[w->segment_count++] = (struct counted){.seq = h->seq, .used_bytes = RLOG_BLOCK};
 	/* A log that begins anew drops all that was in front. */
 	if (!void_before || w->segment_count == 1)

@@ -12,7 +12,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/io.h"
 #include "bytes.h"
 #include "db/files.h"
@@ -422,7 +422,7 @@ static int list_run(struct wrep_difference *d, uint32_t first, uint32_t count, u
 	uint32_t known = size == d->base.page_size && first <= d->base.page_count
 				 ? d->base.page_count - first + 1
 				 : 0;
-	int rc = wrep_array_reserve(&d->pgnos, &d->pgno_capacity, d->pgno_count + count,
+	int rc = rlog_array_reserve(&d->pgnos, &d->pgno_capacity, d->pgno_count + count,
 				    sizeof *d->pgnos);
 
 	if (known > count)

@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/io.h"
 #include "db/db.h"
 #include "record/entry.h"
@@ -161,7 +161,7 @@ int wrep_spool_store_part(struct wrep_spool *s, int dir_fd, const struct wrep_en
 		written++;
 	/* For a few images, reading the entry again costs more than it saves. */
 	if (s->is_lent || written > e->image_count / 2 ||
-	    wrep_array_reserve(&s->runs, &s->run_capacity, s->run_count + 1, sizeof *s->runs))
+	    rlog_array_reserve(&s->runs, &s->run_capacity, s->run_count + 1, sizeof *s->runs))
 		return wrep_spool_store(s, dir_fd, e);
 	rc = write_images(s, dir_fd, e, written);
 	if (rc)

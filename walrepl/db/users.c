@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
@@ -50,7 +50,7 @@ void wrep_users_note_opener(struct wrep_db *db, struct wrep_handle *handle)
 {
 	struct wrep_openers *o = &wrep_db_extra(db)->openers;
 
-	if (wrep_array_reserve(&o->processes, &o->capacity, o->count + 1, sizeof *o->processes))
+	if (rlog_array_reserve(&o->processes, &o->capacity, o->count + 1, sizeof *o->processes))
 		return;
 	handle->opener_process = wrep_users_process_of(db, handle->opener);
 	if (handle->opener_process)

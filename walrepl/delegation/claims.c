@@ -7,7 +7,7 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 #include "hash.h"
 
 /* ---- turns -------------------------------------------------------------------------------------- */
@@ -313,7 +313,7 @@ static void remove_claim(struct wrep_claims *c, struct wrep_claim *claim)
 
 static void note_change(struct wrep_claims *c, const struct wrep_claim *claim)
 {
-	if (wrep_array_reserve(&c->changed, &c->changed_room, c->changed_count + 1,
+	if (rlog_array_reserve(&c->changed, &c->changed_room, c->changed_count + 1,
 			       sizeof *c->changed))
 		abort(); /* as wrep_work_make() */
 	c->changed[c->changed_count++] = claim->id;
@@ -760,7 +760,7 @@ static void check_renewal(struct wrep_claims *c, struct wrep_claim *claim)
 		c->now_ms + RENEW_MS - RLOG_TICK_MS / 5; /* a tick may come a little early */
 	if (claim->is_unrenewed || claim->state == WREP_CLAIM_GRANTED)
 		return;
-	if (wrep_array_reserve(&c->unrenewed, &c->unrenewed_room, c->unrenewed_count + 1,
+	if (rlog_array_reserve(&c->unrenewed, &c->unrenewed_room, c->unrenewed_count + 1,
 			       sizeof *c->unrenewed))
 		abort(); /* as wrep_work_make() */
 	c->unrenewed[c->unrenewed_count++] = claim->id;

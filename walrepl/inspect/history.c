@@ -9,7 +9,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 #include "inspect.h"
 #include "record/entry.h"
 #include "record/manifest.h"
@@ -83,7 +83,7 @@ static struct entry_db *append(struct wrep_history *h, uint64_t id)
 	size_t at = h->count;
 	struct entry_db *e;
 
-	if (wrep_array_reserve(&h->dbs, &h->room, h->count + 1, sizeof(*h->dbs)))
+	if (rlog_array_reserve(&h->dbs, &h->room, h->count + 1, sizeof(*h->dbs)))
 		return NULL;
 	e = calloc(1, sizeof(*e));
 	if (!e)
@@ -153,7 +153,7 @@ static int remember(struct wrep_history *h, uint64_t id, const char *name)
 {
 	char *copy;
 
-	if (wrep_array_reserve(&h->former, &h->former_room, h->former_count + 1,
+	if (rlog_array_reserve(&h->former, &h->former_room, h->former_count + 1,
 			       sizeof(*h->former)))
 		return -ENOMEM;
 	copy = strdup(name);

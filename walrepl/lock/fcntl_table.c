@@ -4,7 +4,7 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 
 /* ---- one holder's ranges ------------------------------------------------------------------------- */
 
@@ -87,7 +87,7 @@ static int set_range(struct wrep_lock_holder *h, const struct wrep_range *asked)
 		pieces[count++] = middle;
 	if (after.type != F_UNLCK)
 		pieces[count++] = after;
-	if (wrep_array_reserve(&h->ranges, &h->room, h->count - (to - from) + count,
+	if (rlog_array_reserve(&h->ranges, &h->room, h->count - (to - from) + count,
 			       sizeof *h->ranges))
 		return -ENOLCK;
 	memmove(h->ranges + from + count, h->ranges + to, (h->count - to) * sizeof *h->ranges);

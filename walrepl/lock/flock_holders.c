@@ -1,5 +1,5 @@
 /* Questions about the holders of flocks and range leases: who they are, and whether they may still read and write. */
-#include "base/array.h"
+#include "array.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "db/naming.h"
@@ -282,7 +282,7 @@ struct listing {
 static struct item *add_item(struct listing *list)
 {
 	if (!list->error)
-		list->error = wrep_array_reserve(&list->items, &list->room, list->count + 1,
+		list->error = rlog_array_reserve(&list->items, &list->room, list->count + 1,
 						 sizeof *list->items);
 	return list->error ? NULL : &list->items[list->count++];
 }

@@ -40,7 +40,7 @@
 #include <unistd.h>
 #include "apply/applier.h"
 #include "apply/idle.h"
-#include "base/array.h"
+#include "array.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -608,7 +608,7 @@ static void gather(struct dir_rename *r, uint64_t id)
 {
 	struct wrep_db *db = wrep_db_by_id(r->w, id);
 
-	if (wrep_array_reserve(&r->dbs, &r->room, r->count + 1, sizeof *r->dbs))
+	if (rlog_array_reserve(&r->dbs, &r->room, r->count + 1, sizeof *r->dbs))
 		abort(); /* as wrep_work_make() */
 	r->dbs[r->count++] = (struct moved){.db = db, .fd = -1};
 	pthread_mutex_lock(&db->lock);

@@ -34,7 +34,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/array.h"
+#include "array.h"
 #include "bytes.h"
 #include "pages/inside.h"
 #include "pages/pagesum.h"
@@ -150,7 +150,7 @@ static int build_txn(struct wrep_capture *c, uint32_t commits)
 	uint32_t lock_page = wrep_lock_page(c->chain.header.page_size);
 	bool ascending = true;
 	uint32_t count = 0, kept = 0;
-	int rc = wrep_array_reserve(&txn->images, &c->image_capacity, commits - c->chain.committed,
+	int rc = rlog_array_reserve(&txn->images, &c->image_capacity, commits - c->chain.committed,
 				    sizeof(*txn->images));
 
 	assert(c->chain.committed < commits && commits <= c->chain.scanned);
@@ -188,7 +188,7 @@ static int build_txn(struct wrep_capture *c, uint32_t commits)
 
 static int hold_back(struct wrep_capture *c, const struct wrep_wal_write *w, uint32_t commits)
 {
-	int rc = wrep_array_reserve(&c->held, &c->held_capacity, w->len, 1);
+	int rc = rlog_array_reserve(&c->held, &c->held_capacity, w->len, 1);
 
 	assert(!c->undecided);
 	if (rc != 0)

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include "base/array.h"
+#include "array.h"
 #include "pages/pagesum.h"
 #include "whole.h"
 
@@ -78,7 +78,7 @@ static void insert(struct wrep_extents *e, uint64_t off, size_t len, uint64_t ha
 	const uint32_t name = e->unused ? e->unused : (uint32_t)e->count + 1;
 
 	if (e->lacks_memory || !name ||
-	    wrep_array_reserve(&e->all, &e->capacity, MAX(name, 32), sizeof extent) ||
+	    rlog_array_reserve(&e->all, &e->capacity, MAX(name, 32), sizeof extent) ||
 	    wrep_numbers_set(&e->blocks, block_of(off), name, 1)) {
 		give_up(e);
 		return;

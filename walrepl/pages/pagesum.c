@@ -16,7 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <xxhash.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/io.h"
 #include "spare_inodes.h"
 #include "whole.h"
@@ -94,7 +94,7 @@ void wrep_pagesum_mark_all(struct wrep_pagesum *s)
 static int hash_reserve(struct wrep_pagesum *s, uint32_t page_count)
 {
 	if (s->hash || !page_count)
-		return wrep_array_reserve(&s->hash, &s->capacity, page_count, sizeof(*s->hash));
+		return rlog_array_reserve(&s->hash, &s->capacity, page_count, sizeof(*s->hash));
 	s->hash = calloc(page_count, sizeof(*s->hash));
 	if (!s->hash)
 		return -ENOMEM;

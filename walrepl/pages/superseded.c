@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 
 #define CUT_PAGES_MAX (1u << 18) /* noted for one commit, because the Raft log waits meanwhile */
 
@@ -20,7 +20,7 @@ static int add_size(struct wrep_superseded *s, uint64_t version, uint32_t page_c
 	while (s->size_count > s->first_size &&
 	       s->sizes[s->size_count - 1].page_count >= page_count)
 		s->size_count--;
-	if (wrep_array_reserve(&s->sizes, &s->size_capacity, s->size_count + 1, sizeof *s->sizes))
+	if (rlog_array_reserve(&s->sizes, &s->size_capacity, s->size_count + 1, sizeof *s->sizes))
 		return -ENOMEM;
 	s->sizes[s->size_count++] = (struct wrep_former_size){version, page_count};
 	return 0;

@@ -21,7 +21,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include "base/array.h"
+#include "array.h"
 #include "pages/pagesum.h"
 #include "whole.h"
 
@@ -65,7 +65,7 @@ int wrep_wal_chain_absorb(struct wrep_wal_chain *c, const struct wrep_wal_write 
 
 	if (wrep_wal_write_end(w) <= start || w->off > start + c->cached || w->off >= start + bytes)
 		return 0;
-	rc = wrep_array_reserve(&c->cache, &c->cache_capacity, bytes, 1);
+	rc = rlog_array_reserve(&c->cache, &c->cache_capacity, bytes, 1);
 	if (rc != 0)
 		return rc;
 	wrep_wal_write_overlay(w, c->cache, start, bytes);
@@ -95,7 +95,7 @@ static int view_frame(struct wrep_wal_chain *c, const struct wrep_wal_write *w,
 		*page = w->data;
 		return 0;
 	}
-	rc = wrep_array_reserve(&c->cache, &c->cache_capacity, bytes, 1);
+	rc = rlog_array_reserve(&c->cache, &c->cache_capacity, bytes, 1);
 	if (rc == 0)
 		rc = wrep_wal_chain_absorb(c, w);
 	if (rc != 0)
@@ -134,7 +134,7 @@ int wrep_wal_chain_advance(struct wrep_wal_chain *c, const struct wrep_wal_write
 			return rc;
 		if (!wrep_wal_frame_parse(&c->header, before, header, page, &parsed))
 			return 0;
-		rc = wrep_array_reserve(&c->frames, &c->capacity, (size_t)c->scanned + 1,
+		rc = rlog_array_reserve(&c->frames, &c->capacity, (size_t)c->scanned + 1,
 					sizeof(*c->frames));
 		if (rc != 0)
 			return rc;
@@ -193,7 +193,7 @@ static bool committed_frames_remain(struct wrep_wal_chain *c, const uint8_t *hea
 		return false;
 	last = &c->frames[c->committed - 1];
 	c->cached = 0;
-	if (wrep_array_reserve(&c->cache, &c->cache_capacity, bytes, 1) != 0 ||
+	if (rlog_array_reserve(&c->cache, &c->cache_capacity, bytes, 1) != 0 ||
 	    rlog_read_exact(c->fd, c->cache, bytes, wrep_wal_chain_offset(c, c->committed - 1)) !=
 		    0)
 		return false;

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
-#include "base/array.h"
+#include "array.h"
 #include "bytes.h"
 #include "whole.h"
 
@@ -79,7 +79,7 @@ static int add_piece(struct wrep_wal_writes *ws, struct wrep_wal_piece part,
 		return 1;
 	if (end == first && ws->piece_count == PIECES_MAX)
 		return -EFBIG;
-	if (wrep_array_reserve(&ws->pieces, &ws->piece_capacity, ws->piece_count + 1,
+	if (rlog_array_reserve(&ws->pieces, &ws->piece_capacity, ws->piece_count + 1,
 			       sizeof(piece)))
 		return -ENOMEM;
 	memmove(ws->pieces + first + kept, ws->pieces + end,
@@ -329,7 +329,7 @@ int wrep_wal_writes_add(struct wrep_wal_writes *ws, const struct wrep_wal_chain 
 	if (end >= UINT32_MAX)
 		return -EFBIG;
 	if (end - ws->base > ws->count) {
-		if (wrep_array_reserve(&ws->frames, &ws->capacity, end - ws->base, 1))
+		if (rlog_array_reserve(&ws->frames, &ws->capacity, end - ws->base, 1))
 			return -ENOMEM;
 		memset(ws->frames + ws->count, 0, end - ws->base - ws->count);
 		ws->count = end - ws->base;

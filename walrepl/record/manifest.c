@@ -48,7 +48,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 #include "bytes.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
@@ -144,7 +144,7 @@ int wrep_manifest_set_groups(struct wrep_manifest *m, uint64_t judged_until,
 
 struct wrep_manifest_db *wrep_manifest_add(struct wrep_manifest *m)
 {
-	if (wrep_array_reserve(&m->dbs, &m->capacity, m->count + 1, sizeof *m->dbs))
+	if (rlog_array_reserve(&m->dbs, &m->capacity, m->count + 1, sizeof *m->dbs))
 		return NULL;
 	memset(&m->dbs[m->count], 0, sizeof m->dbs[0]);
 	return &m->dbs[m->count++];
@@ -169,7 +169,7 @@ void wrep_manifest_sort(struct wrep_manifest *m)
 
 struct wrep_manifest_dir *wrep_manifest_add_dir(struct wrep_manifest *m)
 {
-	if (wrep_array_reserve(&m->dirs, &m->dir_capacity, m->dir_count + 1, sizeof *m->dirs))
+	if (rlog_array_reserve(&m->dirs, &m->dir_capacity, m->dir_count + 1, sizeof *m->dirs))
 		return NULL;
 	memset(&m->dirs[m->dir_count], 0, sizeof m->dirs[0]);
 	return &m->dirs[m->dir_count++];
@@ -221,7 +221,7 @@ int wrep_manifest_add_link(struct wrep_manifest *m, uint64_t id, const char *tar
 	char *copy = strndup(target, len);
 
 	if (!copy ||
-	    wrep_array_reserve(&m->links, &m->link_capacity, m->link_count + 1, sizeof *m->links)) {
+	    rlog_array_reserve(&m->links, &m->link_capacity, m->link_count + 1, sizeof *m->links)) {
 		free(copy);
 		return -ENOMEM;
 	}
@@ -231,7 +231,7 @@ int wrep_manifest_add_link(struct wrep_manifest *m, uint64_t id, const char *tar
 
 static int add_xattr(struct wrep_manifest *m, uint64_t id, struct wrep_xattr *x)
 {
-	if (!x || wrep_array_reserve(&m->xattrs, &m->xattr_capacity, m->xattr_count + 1,
+	if (!x || rlog_array_reserve(&m->xattrs, &m->xattr_capacity, m->xattr_count + 1,
 				     sizeof *m->xattrs)) {
 		free(x);
 		return -ENOMEM;

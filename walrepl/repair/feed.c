@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/attr.h"
 #include "bytes.h"
 #include "pages/pagesum.h"
@@ -225,7 +225,7 @@ int wrep_feed_would_omit(struct wrep_feed *f, uint64_t id)
 /* Adds the file that is read to the omitted ones. Returns -EUCLEAN, or -ENOMEM. */
 static int omit(struct wrep_feed *f)
 {
-	if (wrep_array_reserve(&f->omitted, &f->omitted_room, f->base->omitted_count + 1,
+	if (rlog_array_reserve(&f->omitted, &f->omitted_room, f->base->omitted_count + 1,
 			       sizeof *f->omitted))
 		return -ENOMEM;
 	f->omitted[f->base->omitted_count++] = (struct wrep_feed_omission){f->d->id, f->d->name};

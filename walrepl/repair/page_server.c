@@ -24,7 +24,7 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -64,7 +64,7 @@ struct answer {
 
 static int make_room(struct answer *a, size_t len)
 {
-	return wrep_array_reserve(&a->bytes, &a->room, a->len + len, 1);
+	return rlog_array_reserve(&a->bytes, &a->room, a->len + len, 1);
 }
 
 static int put_entry(void *ctx, const struct rlog_kept *entry)

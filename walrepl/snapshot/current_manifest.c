@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include <xxhash.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
@@ -142,7 +142,7 @@ static int undo_all(int data_fd, int state_fd, const uint8_t *bytes, size_t len,
 	int rc = 0;
 
 	for (size_t at = 0; !rc && (one = parse(bytes + at, len - at, &note)); at += one) {
-		rc = wrep_array_reserve(&all, &room, count + 1, sizeof *all);
+		rc = rlog_array_reserve(&all, &room, count + 1, sizeof *all);
 		if (!rc && note.index > names_index)
 			all[count++] = note;
 	}

@@ -9,7 +9,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/io.h"
 #include "base/report.h"
 #include "db/directory.h"
@@ -29,7 +29,7 @@ struct paths {
 static int add_path(struct paths *paths, char *path)
 {
 	if (!path ||
-	    wrep_array_reserve(&paths->all, &paths->room, paths->count + 1, sizeof(char *))) {
+	    rlog_array_reserve(&paths->all, &paths->room, paths->count + 1, sizeof(char *))) {
 		free(path);
 		return -ENOMEM;
 	}

@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/path.h"
 
 struct wrep_past_name *wrep_name_history_find(const struct wrep_name_history *h, const char *path,
@@ -126,7 +126,7 @@ static void vacate(const struct wrep_past_owner *owner)
 
 static int add_mover(struct movers *movers, struct wrep_past_owner *owner)
 {
-	if (wrep_array_reserve(&movers->all, &movers->room, movers->count + 1,
+	if (rlog_array_reserve(&movers->all, &movers->room, movers->count + 1,
 			       sizeof(struct wrep_past_owner *)))
 		return -ENOMEM;
 	movers->all[movers->count++] = owner;

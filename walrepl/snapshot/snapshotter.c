@@ -46,7 +46,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -238,7 +238,7 @@ static int fill_in(struct point *p, size_t i, struct wrep_synced *s)
 	if (old && db->sync.noted == WREP_NOTED_CURRENT) {
 		*d = *old;
 		d->name = name;
-	} else if (wrep_array_reserve(&p->changed, &p->changed_capacity, p->changed_count + 1,
+	} else if (rlog_array_reserve(&p->changed, &p->changed_capacity, p->changed_count + 1,
 				      sizeof *p->changed)) {
 		rc = -ENOMEM;
 	} else {

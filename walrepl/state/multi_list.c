@@ -23,7 +23,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 #include "record/manifest.h"
 
 void wrep_multi_list_clear(struct wrep_multi_list *l)
@@ -36,7 +36,7 @@ int wrep_multi_list_add(struct wrep_multi_list *l, uint64_t index)
 {
 	if (l->count && index <= l->indices[l->count - 1])
 		return 0; /* applied again */
-	if (wrep_array_reserve(&l->indices, &l->room, l->count + 1, sizeof *l->indices))
+	if (rlog_array_reserve(&l->indices, &l->room, l->count + 1, sizeof *l->indices))
 		return -ENOMEM;
 	l->indices[l->count++] = index;
 	return 0;

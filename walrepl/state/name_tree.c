@@ -8,7 +8,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/path.h"
 #include "links.h"
 #include "map.h"
@@ -277,7 +277,7 @@ static int enter_renamed(struct wrep_tree *t, struct renaming *r, struct wrep_tr
 {
 	char *copy = strdup(path);
 
-	if (!copy || wrep_array_reserve(&r->all, &r->capacity, r->count + 1, sizeof(*r->all)) ||
+	if (!copy || rlog_array_reserve(&r->all, &r->capacity, r->count + 1, sizeof(*r->all)) ||
 	    wrep_map_add(&t->by_path, path, strlen(path), n)) {
 		free(copy);
 		return -ENOMEM;

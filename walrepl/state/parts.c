@@ -16,7 +16,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 #include "pages/pagesum.h"
 #include "record/entry.h"
 #include "sqlite/formats.h"
@@ -56,7 +56,7 @@ static int reserve(struct wrep_parts *p, uint32_t count)
 
 	if (wanted > UINT32_MAX)
 		return -ENOMEM;
-	return wrep_array_reserve(&p->changes, &p->capacity, wanted, sizeof *p->changes);
+	return rlog_array_reserve(&p->changes, &p->capacity, wanted, sizeof *p->changes);
 }
 
 int wrep_parts_add(struct wrep_parts *p, const struct wrep_entry *e)

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/report.h"
 #include "db/db.h"
 #include "pages/overlay.h"
@@ -248,7 +248,7 @@ int wrep_overlay_changes(struct wrep_db *db, uint32_t page_size, uint32_t page_c
 		if (pgno != lock_page &&
 		    (!is_counted(db, page_size, pgno) || (pgno == 1 && changes_kind(db)) ||
 		     db->state.sum.hash[pgno - 1] != hash)) {
-			rc = wrep_array_reserve(&changes, &capacity, (size_t)n + 1,
+			rc = rlog_array_reserve(&changes, &capacity, (size_t)n + 1,
 						sizeof *changes);
 			if (rc)
 				break;

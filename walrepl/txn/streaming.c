@@ -32,7 +32,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include "base/array.h"
+#include "array.h"
 #include "base/io.h"
 #include "base/wrep.h"
 #include "db/db.h"
@@ -197,7 +197,7 @@ void wrep_streaming_wrote_overlay(struct wrep_db *db, size_t len, uint64_t off)
 	pgno = (off + a->page_size - 1) / a->page_size + 1;
 	end = (off + len) / a->page_size;
 	if (pgno > end || end > UINT32_MAX ||
-	    wrep_array_reserve(&a->written, &a->written_room, a->written_count + (end - pgno + 1),
+	    rlog_array_reserve(&a->written, &a->written_room, a->written_count + (end - pgno + 1),
 			       sizeof *a->written) < 0)
 		return;
 	while (pgno <= end)
@@ -283,7 +283,7 @@ static int encode(struct wrep_db *db, const uint8_t *frames, const struct pick *
 	};
 	struct rlog_buf *buf;
 	int rc =
-		wrep_array_reserve(&a->sent, &a->sent_room, a->sent_count + count, sizeof *a->sent);
+		rlog_array_reserve(&a->sent, &a->sent_room, a->sent_count + count, sizeof *a->sent);
 
 	if (rc < 0)
 		return rc;

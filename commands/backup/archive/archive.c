@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include "array.h"
 #include "backup/tree/tar.h"
 #include "base/json.h"
 #include "base/open_files.h"
@@ -207,16 +208,9 @@ int fsd_log_part_add_mark(struct fsd_log_part *part, const struct fsd_mark *mark
 
 int fsd_log_part_append_mark(struct fsd_log_part *part, const struct fsd_mark *mark)
 {
-	struct fsd_mark *more;
-
-	assert(part->mark_count <= part->mark_room);
-	if (!part->marks || part->mark_count == part->mark_room) {
-		more = reallocarray(part->marks, 2 * part->mark_room + 64, sizeof(*more));
-		if (!more)
-			return -ENOMEM;
-		part->mark_room = 2 * part->mark_room + 64;
-		part->marks = more;
-	}
+	if (rlog_array_reserve(&part->marks, &part->mark_room, part->mark_count + 1,
+			       sizeof(*part->marks)))
+		return -ENOMEM;
 	part->marks[part->mark_count++] = *mark;
 	return 0;
 }
@@ -325,18 +319,15 @@ static int read_entries(void *part, struct fsd_entry *e)
 static int read_marks(const json_t *marks, struct fsd_log_part *part)
 {
 	const size_t count = json_array_size(marks);
-	struct fsd_mark *more = realloc(part->marks, (count + 1) * sizeof(*more));
 	json_t *mark;
 	size_t i;
 
-	if (!more)
+	if (rlog_array_reserve(&part->marks, &part->mark_room, count + 1, sizeof(*part->marks)))
 		return -ENOMEM;
-	part->marks = more;
-	part->mark_room = count + 1;
 	part->mark_count = count;
 	json_array_foreach(marks, i, mark)
 	{
-		if (!read_mark(mark, &more[i]))
+		if (!read_mark(mark, &part->marks[i]))
 			return -EBADMSG;
 	}
 	return 0;

@@ -4,20 +4,15 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
+#include "array.h"
 #include "backup/tree/walk.h"
 
 #define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
 
 int fsd_catalog_add_stamp(struct fsd_catalog *c, const struct fsd_stamp *stamp)
 {
-	if (!(c->stamp_count & (c->stamp_count + 1))) { /* there is room for 0, 1, 3, 7, ... */
-		struct fsd_stamp *more =
-			reallocarray(c->stamps, 2 * c->stamp_count + 1, sizeof(*more));
-
-		if (!more)
-			return -ENOMEM;
-		c->stamps = more;
-	}
+	if (rlog_array_reserve(&c->stamps, &c->stamp_room, c->stamp_count + 1, sizeof(*c->stamps)))
+		return -ENOMEM;
 	c->stamps[c->stamp_count++] = *stamp;
 	return 0;
 }

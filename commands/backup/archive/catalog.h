@@ -8,7 +8,7 @@
 struct fsd_catalog {
 	struct fsd_archived *files; /* by their last entries */
 	struct fsd_stamp *stamps;   /* by kind, index and serial */
-	size_t file_count, stamp_count;
+	size_t file_count, stamp_count, stamp_room;
 };
 
 /* Add a name, a stamp, or all names of a directory to the catalog. 0 or -errno. A name that does not belong to an archive is

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include "array.h"
 #include "base/log.h"
 #include "scope.h"
 
@@ -24,15 +25,8 @@ struct fsd_ledger_entry {
 
 static int add(struct fsd_ledger *l, const struct fsd_ledger_entry *entry)
 {
-	if (l->count == l->room) {
-		struct fsd_ledger_entry *more =
-			reallocarray(l->entries, 2 * l->room + 64, sizeof(*more));
-
-		if (!more)
-			return -ENOMEM;
-		l->entries = more;
-		l->room = 2 * l->room + 64;
-	}
+	if (rlog_array_reserve(&l->entries, &l->room, l->count + 1, sizeof(*l->entries)))
+		return -ENOMEM;
 	l->entries[l->count++] = *entry;
 	return 0;
 }

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
+#include "array.h"
 #include "backup/backup.h"
 #include "backup/point_in_time.h"
 #include "backup/restore/members.h"
@@ -134,7 +135,6 @@ static int read_content(const struct fsd_restore *r, struct fsd_member *m, struc
 static int note_member(void *restore, struct fsd_entry *e)
 {
 	struct fsd_restore *r = restore;
-	struct fsd_member *more = r->members;
 	const void *bytes = NULL;
 	ssize_t got = fsd_entry_open(e);
 	const char *first = r->tar ? e->first_name : fsd_hard_links_first(r->firsts, &e->st);
@@ -144,12 +144,9 @@ static int note_member(void *restore, struct fsd_entry *e)
 		got = e->read(e, &bytes);
 	if (got < 0)
 		return (int)got;
-	if (r->count == r->room) {
-		r->room = 2 * r->room + 64;
-		more = reallocarray(r->members, r->room, sizeof(*more));
-	}
-	path = more ? strdup(e->path) : NULL;
-	r->members = more ? more : r->members;
+	path = rlog_array_reserve(&r->members, &r->room, r->count + 1, sizeof(*r->members))
+		       ? NULL
+		       : strdup(e->path);
 	first_name = first ? strdup(first) : NULL;
 	if (!path || (first ? !first_name : fsd_hard_links_note(&r->firsts, path, &e->st))) {
 		free(path);
@@ -157,7 +154,7 @@ static int note_member(void *restore, struct fsd_entry *e)
 		fsd_complain("out of memory");
 		return FSD_WALK_STOP;
 	}
-	more[r->count] = (struct fsd_member){
+	r->members[r->count] = (struct fsd_member){
 		.path = path,
 		.first_name = first_name,
 		.position = (uint32_t)r->count,
@@ -174,7 +171,7 @@ static int note_member(void *restore, struct fsd_entry *e)
 		.lacks_target = S_ISLNK(e->st.st_mode) && (!e->target || !e->target[0]),
 	};
 	r->count++;
-	return read_content(r, &more[r->count - 1], e, bytes, got);
+	return read_content(r, &r->members[r->count - 1], e, bytes, got);
 }
 
 /* Takes the backup's time and its true names from its list. 0 or -errno. */

@@ -7,6 +7,7 @@
 #include <openssl/evp.h>
 #include <openssl/sha.h>
 #include <string.h>
+#include "array.h"
 #include "backup/tree/libarchive.h"
 #include "backup/tree/pax.h"
 #include "base/values.h"
@@ -658,17 +659,14 @@ static int read_list(struct fsd_tar *t, struct fsd_entry *e, json_t **list)
 	struct list_reader r = {.sums = t->digest};
 	AUTO_FREE char *text = NULL;
 	const void *bytes;
-	size_t size = 0;
+	size_t size = 0, room = 0;
 	ssize_t len;
 
 	if (!EVP_DigestInit_ex(r.sums, EVP_sha256(), NULL))
 		return out_of_memory();
 	while ((len = read_member(e, &bytes)) > 0 && size + (size_t)len < LIST_MAX) {
-		char *longer = realloc(text, size + (size_t)len);
-
-		if (!longer)
+		if (rlog_array_reserve(&text, &room, size + (size_t)len, 1))
 			return out_of_memory();
-		text = longer;
 		for (const char *at = bytes; len--; at++) {
 			if (r.is_in_sums && digest_listed(&r, *at))
 				continue;

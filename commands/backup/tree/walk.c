@@ -10,6 +10,7 @@
 #include <sys/resource.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
+#include "array.h"
 #include "client/cli.h"
 #include "copies.h"
 #include "scope.h"
@@ -125,6 +126,7 @@ bool fsd_is_side_of(const char *path, const char *database)
 struct listing {
 	int fd; /* -1: no directory is open */
 	struct dirent64 **entries;
+	size_t room;
 	int count;
 };
 
@@ -151,14 +153,8 @@ static void listing_close(struct listing *l)
 
 static bool listing_add(struct listing *l, const struct dirent64 *d)
 {
-	if (!(l->count & (l->count - 1))) { /* it is full at 0, 1, 2, 4, ... */
-		void *more =
-			reallocarray((void *)l->entries, 2 * (size_t)l->count + 1, sizeof(void *));
-
-		if (!more)
-			return false;
-		l->entries = (struct dirent64 **)more;
-	}
+	if (rlog_array_reserve(&l->entries, &l->room, (size_t)l->count + 1, sizeof(void *)))
+		return false;
 	l->entries[l->count] = malloc(d->d_reclen);
 	return l->entries[l->count] && memcpy(l->entries[l->count++], d, d->d_reclen);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
+#include "array.h"
 #include "base/open_files.h"
 #include "mount/mountinfo.h"
 #include "scope.h"
@@ -29,12 +30,8 @@ struct files {
 
 static void add(struct files *files, struct file file)
 {
-	if (files->count == files->room) {
-		files->room = 2 * files->room + 64;
-		files->all = reallocarray(files->all, files->room, sizeof(file));
-		if (!files->all)
-			abort(); /* as fsd_setup_text() */
-	}
+	if (rlog_array_reserve(&files->all, &files->room, files->count + 1, sizeof(*files->all)))
+		abort(); /* as fsd_setup_text() */
 	files->all[files->count++] = file;
 }
 
