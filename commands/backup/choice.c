@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
+#include "base/text.h"
 
 #define LINES_SHOWN 6
 
@@ -15,11 +16,10 @@
 __attribute__((format(printf, 2, 3))) static int refuse(struct fsd_choice *c, const char *format,
 							...)
 {
-	const size_t len = strlen(c->refusal);
 	va_list args;
 
 	va_start(args, format);
-	vsnprintf(c->refusal + len, sizeof(c->refusal) - len, format, args);
+	fsd_text_vappend(c->refusal, sizeof(c->refusal), format, args);
 	va_end(args);
 	return -ENOENT;
 }

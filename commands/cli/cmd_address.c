@@ -3,6 +3,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "address/address.h"
+#include "base/text.h"
 #include "cli/cmd_address.h"
 #include "cli/command.h"
 #include "cli/config.h"
@@ -155,18 +156,16 @@ bool fsd_addresses_of_mount(const char *mountpoint, struct fsd_floating out[FSD_
 
 void fsd_addresses_advise(const char *mountpoint, const char *machine, char why[FSD_SHOWN_SIZE])
 {
-	const size_t used = strlen(why);
-
 	/* This machine's addresses may be the outdated ones, so the command names none. */
 	if (fsd_units_is_set_up(mountpoint))
-		snprintf(
-			why + used, FSD_SHOWN_SIZE - used,
+		fsd_text_append(
+			why, FSD_SHOWN_SIZE,
 			"if you gave --address on only one machine, repeat 'setup --join' on the "
 			"others with its invitation; otherwise, on %s, run: dqlitefs setup %.4000s",
 			machine, FSD_DIRECTORY_WORD(mountpoint));
 	else
-		snprintf(why + used, FSD_SHOWN_SIZE - used,
-			 "on %s, configure and start the unit dqlitefs-address@", machine);
+		fsd_text_append(why, FSD_SHOWN_SIZE,
+				"on %s, configure and start the unit dqlitefs-address@", machine);
 }
 
 static bool parse(int argc, char **argv, struct given *g)

@@ -53,11 +53,9 @@ static int parse_choice(const char *option, const char *text, const char *const 
 	char list[64] = "";
 
 	for (int i = 0; i < count; i++) {
-		const size_t len = strlen(list);
-
 		if (!strcasecmp(text, names[i]))
 			return i;
-		snprintf(list + len, sizeof(list) - len, "%s%s", i ? ", " : "", names[i]);
+		FSD_APPEND(list, "%s%s", i ? ", " : "", names[i]);
 	}
 	fsd_complain("--%s=%s is not one of %s", option, text, list);
 	return -1;

@@ -126,10 +126,8 @@ const char *fsd_command_similar_option(const struct fsd_command *command, const 
 /* Appends the first word of `item` to a list with commas. */
 static void append(char list[LIST_SIZE], const char *prefix, const char *item)
 {
-	const size_t len = strlen(list);
-
-	snprintf(list + len, LIST_SIZE - len, "%s%s%.*s", len ? ", " : "", prefix,
-		 (int)strcspn(item, " "), item);
+	fsd_text_append(list, LIST_SIZE, "%s%s%.*s", list[0] ? ", " : "", prefix,
+			(int)strcspn(item, " "), item);
 }
 
 /* Lists the options that the long option `word` abbreviates, and returns their number. */

@@ -7,6 +7,7 @@
 #include "base/child.h"
 #include "base/instance.h"
 #include "base/json.h"
+#include "base/text.h"
 #include "cli/status.h"
 #include "client/clusters.h"
 #include "client/conditions.h"
@@ -77,25 +78,21 @@ static void summarize(json_t *status, const char *mountpoint, char line[FSD_SHOW
 {
 	const json_t *conditions = fsd_conditions_of(status, mountpoint);
 	char verdict[FSD_SHOWN_SIZE], text[FSD_SHOWN_SIZE];
-	size_t len;
 
-	len = (size_t)snprintf(line, FSD_SHOWN_SIZE, "%.20s: %.20s",
-			       fsd_client_text(status, "verdict", verdict),
-			       fsd_flag_at(status, "tiebreaker")
-				       ? "tiebreaker"
-				       : fsd_client_text(status, "role", text));
+	snprintf(line, FSD_SHOWN_SIZE, "%.20s: %.20s", fsd_client_text(status, "verdict", verdict),
+		 fsd_flag_at(status, "tiebreaker") ? "tiebreaker"
+						   : fsd_client_text(status, "role", text));
 	if (fsd_says_at(status, "application_state", "running"))
-		len += (size_t)snprintf(line + len, FSD_SHOWN_SIZE - len, "; the application runs");
+		fsd_text_append(line, FSD_SHOWN_SIZE, "; the application runs");
 	if (json_array_size(conditions))
-		len += (size_t)snprintf(line + len, FSD_SHOWN_SIZE - len, "; %.2000s",
-					fsd_condition_line(status, json_array_get(conditions, 0),
-							   text));
+		fsd_text_append(line, FSD_SHOWN_SIZE, "; %.2000s",
+				fsd_condition_line(status, json_array_get(conditions, 0), text));
 	else if (fsd_text_at(status, "unknown_because")[0])
-		snprintf(line + len, FSD_SHOWN_SIZE - len, "; %.2000s",
-			 fsd_client_text(status, "unknown_because", text));
+		fsd_text_append(line, FSD_SHOWN_SIZE, "; %.2000s",
+				fsd_client_text(status, "unknown_because", text));
 	if (json_array_size(conditions) > 1)
-		snprintf(line + len, FSD_SHOWN_SIZE - len, " (and %zu more)",
-			 json_array_size(conditions) - 1);
+		fsd_text_append(line, FSD_SHOWN_SIZE, " (and %zu more)",
+				json_array_size(conditions) - 1);
 }
 
 static void finish(struct result *r, const char *scope)

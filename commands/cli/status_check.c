@@ -3,6 +3,7 @@
 #include <time.h>
 #include <unistd.h>
 #include "base/parse.h"
+#include "base/text.h"
 #include "cli/status.h"
 #include "client/health.h"
 
@@ -131,28 +132,18 @@ json_t *fsd_status_settle(struct fsd_query *q, enum fsd_check check)
 
 /* ---- the line ----------------------------------------------------------------------------------- */
 
-__attribute__((format(printf, 2, 3))) static void append(char line[LINE_SIZE], const char *format,
-							 ...)
-{
-	const size_t length = strlen(line);
-	va_list arguments;
-
-	va_start(arguments, format);
-	vsnprintf(line + length, LINE_SIZE - length, format, arguments);
-	va_end(arguments);
-}
-
 static void append_voters(char line[LINE_SIZE], const json_t *status, const json_t *failure)
 {
 	const struct fsd_voters v = fsd_voters_of(status);
 	char address[FSD_SHOWN_SIZE], why[FSD_SHOWN_SIZE];
 
 	if (!fsd_says_at(failure, "name", "majority-at-risk"))
-		append(line, "; %zu of %zu voters healthy, %zu needed", v.healthy, v.count,
-		       v.needed);
+		fsd_text_append(line, LINE_SIZE, "; %zu of %zu voters healthy, %zu needed",
+				v.healthy, v.count, v.needed);
 	FSD_EACH(member, fsd_at(status, "quorum.unhealthy"))
-		append(line, "; %s %s", fsd_client_text(member, "address", address),
-		       fsd_client_text(member, "why", why));
+		fsd_text_append(line, LINE_SIZE, "; %s %s",
+				fsd_client_text(member, "address", address),
+				fsd_client_text(member, "why", why));
 }
 
 /* Does `check` warn of the entry? Narrow checks only warn of the application, or one that waits for them could never start. */
@@ -177,14 +168,16 @@ static int describe(json_t *status, enum fsd_check check, char line[LINE_SIZE])
 
 	if (check == FSD_CHECK_APPLICATION && is_mild(failure) && lacks_application(status)) {
 		code = FSD_APPLICATION_DOWN;
-		append(line, "%s", fsd_client_text(status, "unknown_because", text));
+		fsd_text_append(line, LINE_SIZE, "%s",
+				fsd_client_text(status, "unknown_because", text));
 	} else if (fsd_says_at(failure, "name", "majority-at-risk")) {
-		append(line, "at risk: %s", fsd_client_text(failure, "message", text));
+		fsd_text_append(line, LINE_SIZE, "at risk: %s",
+				fsd_client_text(failure, "message", text));
 	} else if (failure) {
-		append(line, "%s%s", code == FSD_AT_RISK ? "at risk: " : "",
-		       fsd_condition_line(status, failure, text));
+		fsd_text_append(line, LINE_SIZE, "%s%s", code == FSD_AT_RISK ? "at risk: " : "",
+				fsd_condition_line(status, failure, text));
 	} else {
-		append(line, "ok: %s", fsd_client_text(status, "role", text));
+		fsd_text_append(line, LINE_SIZE, "ok: %s", fsd_client_text(status, "role", text));
 	}
 	if (!is_node_sound(status))
 		return code;
@@ -192,7 +185,8 @@ static int describe(json_t *status, enum fsd_check check, char line[LINE_SIZE])
 		append_voters(line, status, failure);
 	FSD_EACH(entry, fsd_at(status, "conditions"))
 		if (entry != failure && warns_of(status, check, entry))
-			append(line, "; WARNING: %s", fsd_condition_line(status, entry, text));
+			fsd_text_append(line, LINE_SIZE, "; WARNING: %s",
+					fsd_condition_line(status, entry, text));
 	return code;
 }
 

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "base/parse.h"
+#include "base/text.h"
 #include "cli/status.h"
 
 #define DEADLINE_S 9 /* Nagios' plugins get ten by default */
@@ -34,7 +35,7 @@ static void append(char text[FSD_SHOWN_SIZE], const char *more, size_t limit)
 {
 	size_t end = limit - strlen("...");
 
-	snprintf(text + strlen(text), FSD_SHOWN_SIZE - strlen(text), "%s", more);
+	fsd_text_append(text, FSD_SHOWN_SIZE, "%s", more);
 	if (strlen(text) <= limit)
 		return;
 	while ((text[end] & 0xc0) == 0x80)

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include "base/text.h"
 #include "base/version.h"
 #include "client/client.h"
 #include "client/members.h"
@@ -84,11 +85,11 @@ const char *fsd_condition_message(const json_t *status, const json_t *entry,
 
 const char *fsd_condition_line(const json_t *status, const json_t *entry, char line[FSD_SHOWN_SIZE])
 {
-	const size_t length = strlen(fsd_condition_message(status, entry, line));
 	char remedy[FSD_SHOWN_SIZE];
 
-	snprintf(line + length, FSD_SHOWN_SIZE - length, ": %s",
-		 fsd_client_text((json_t *)entry, "remedy", remedy));
+	fsd_condition_message(status, entry, line);
+	fsd_text_append(line, FSD_SHOWN_SIZE, ": %s",
+			fsd_client_text((json_t *)entry, "remedy", remedy));
 	return line;
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "base/strv.h"
+#include "base/text.h"
 #include "client/client.h"
 #include "client/conditions.h"
 
@@ -75,14 +76,10 @@ static void complain_of_majority(const json_t *status, const struct fsd_voters *
 	FSD_EACH(member, fsd_at(status, "members"))
 		counts_drained |=
 			!fsd_is_same_node(status, member) && is_drained(status, member, "drained");
-	FSD_EACH(entry, fsd_at(status, "conditions")) {
-		const size_t len = strlen(causes);
-
+	FSD_EACH(entry, fsd_at(status, "conditions"))
 		if (fsd_strv_contains(names, fsd_text_at(entry, "name")) &&
 		    !fsd_condition_is_own(status, entry))
-			snprintf(causes + len, sizeof(causes) - len, "%s; ",
-				 fsd_text_at(entry, "message"));
-	}
+			FSD_APPEND(causes, "%s; ", fsd_text_at(entry, "message"));
 	fsd_complain("without this node the cluster has %zu of %zu voters, and %zu are needed: "
 		     "no application could write any more%s; %s%s first, or use --force",
 		     v->healthy, v->count, v->needed,

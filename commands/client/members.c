@@ -6,6 +6,7 @@
 #include <string.h>
 #include <strings.h>
 #include "base/addr.h"
+#include "base/text.h"
 #include "client/client.h"
 #include "conditions/inquiry.h"
 #include "conditions/labels.h"
@@ -124,10 +125,8 @@ static void append_choices(const json_t *status, const json_t *choices, char err
 	const char *separator = ": give one of ";
 
 	FSD_EACH(member, choices) {
-		const size_t used = strlen(error);
-
-		snprintf(error + used, FSD_ERRMSG_SIZE - used, "%s%.600s", separator,
-			 FSD_MEMBER_LABEL(status, member));
+		fsd_text_append(error, FSD_ERRMSG_SIZE, "%s%.600s", separator,
+				FSD_MEMBER_LABEL(status, member));
 		separator = ", ";
 	}
 }

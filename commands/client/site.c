@@ -10,6 +10,7 @@
 #include "base/child.h"
 #include "base/json.h"
 #include "base/strv.h"
+#include "base/text.h"
 #include "base/values.h"
 #include "client/cli.h"
 #include "client/units.h"
@@ -117,9 +118,8 @@ json_t *fsd_site_request_within(const struct fsd_url *url, const char *host, uns
 	snprintf(config, sizeof(config), "url = \"%s\"\nconnect-timeout = %d\nmax-time = %u\n",
 		 url->text, REQUEST_S, seconds);
 	if (host)
-		snprintf(config + strlen(config), sizeof(config) - strlen(config),
-			 "connect-to = \"%s::%s%s%s:\"\n", url->host, is_ipv6 ? "[" : "", host,
-			 is_ipv6 ? "]" : "");
+		FSD_APPEND(config, "connect-to = \"%s::%s%s%s:\"\n", url->host, is_ipv6 ? "[" : "",
+			   host, is_ipv6 ? "]" : "");
 	if (!fsd_child_run(&curl))
 		return NULL;
 	if (!curl.errors[0])

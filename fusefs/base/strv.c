@@ -8,6 +8,7 @@
 #include <string.h>
 #include "base/escape.h"
 #include "base/json.h"
+#include "base/text.h"
 
 size_t fsd_strv_length(const char *const *list)
 {
@@ -59,12 +60,10 @@ char *fsd_strv_join(const char *const *list, const char *separator)
 
 const char *fsd_strv_line(const char *const *list, char out[FSD_STRV_LINE_SIZE])
 {
-	size_t len = 0;
-
 	out[0] = '\0';
-	for (size_t i = 0; list && list[i] && len < FSD_STRV_LINE_SIZE; i++)
-		len += (size_t)snprintf(out + len, FSD_STRV_LINE_SIZE - len, "%s%s", i ? " " : "",
-					FSD_SHELL_WORD(list[i]));
+	for (size_t i = 0; list && list[i]; i++)
+		fsd_text_append(out, FSD_STRV_LINE_SIZE, "%s%s", i ? " " : "",
+				FSD_SHELL_WORD(list[i]));
 	return out;
 }
 

@@ -3,12 +3,29 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 #include "whole.h"
 
 #define UTF8_MARK "\xef\xbb\xbf"
+
+void fsd_text_vappend(char *text, size_t size, const char *format, va_list args)
+{
+	const size_t len = strlen(text);
+
+	(void)vsnprintf(text + len, size - len, format, args);
+}
+
+void fsd_text_append(char *text, size_t size, const char *format, ...)
+{
+	va_list args;
+
+	va_start(args, format);
+	fsd_text_vappend(text, size, format, args);
+	va_end(args);
+}
 
 const char *fsd_text_skip_blanks(const char *text)
 {

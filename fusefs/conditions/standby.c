@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/outdated.h"
+#include "base/text.h"
 #include "conditions/predicates.h"
 #include "conditions/uses.h"
 
@@ -178,10 +179,8 @@ void fsd_find_unit_disabled(struct fsd_inquiry *q)
 		for (const char *const *kind = kinds; *kind; kind++) {
 			if (!fsd_flag_at(fsd_at(proof_of(q, member), "disabled"), *kind))
 				continue;
-			snprintf(command + strlen(command), sizeof(command) - strlen(command),
-				 " %s@{instance}", *kind);
-			snprintf(names + strlen(names), sizeof(names) - strlen(names), "%s%s@",
-				 names[0] ? ", " : "", *kind);
+			FSD_APPEND(command, " %s@{instance}", *kind);
+			FSD_APPEND(names, "%s%s@", names[0] ? ", " : "", *kind);
 		}
 		if (names[0])
 			fsd_found_remedy(q,

@@ -1,6 +1,7 @@
 /* The predicate about the application's data outside of the cluster: supervise/base/state.h. */
 #include <stdio.h>
 #include <string.h>
+#include "base/text.h"
 #include "conditions/predicates.h"
 
 /* Adds an entry if the member's proof names undecided data. Returns whether it did. */
@@ -15,8 +16,7 @@ static bool find_on(struct fsd_inquiry *q, const json_t *member)
 		const size_t used = strlen(names);
 
 		if (name && used + strlen(", ") + strlen(name) < sizeof(names))
-			snprintf(names + used, sizeof(names) - used, "%s%s", used ? ", " : "",
-				 name);
+			FSD_APPEND(names, "%s%s", used ? ", " : "", name);
 		else
 			has_more = true;
 	}

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include "base/outdated.h"
+#include "base/text.h"
 #include "conditions/predicates.h"
 
 #define NAMES_SIZE 400
@@ -85,8 +86,7 @@ static void add_name(char names[NAMES_SIZE], const char *name)
 		if ((at == names || at[-1] == ' ') && (!at[len] || at[len] == ','))
 			return;
 	if (len && (used < strlen("...") || strcmp(names + used - strlen("..."), "...") != 0))
-		snprintf(names + used, NAMES_SIZE - used, "%s%s", used ? ", " : "",
-			 fits ? name : "...");
+		fsd_text_append(names, NAMES_SIZE, "%s%s", used ? ", " : "", fits ? name : "...");
 }
 
 void fsd_find_standby_port_taken(struct fsd_inquiry *q)

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/paths.h"
 #include "base/split.h"
+#include "base/text.h"
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/encryption.h"
@@ -529,13 +530,11 @@ static bool is_stopped(void)
 static void name_peers(const struct fsd_start *st, bool silent, char out[NAMES_SIZE])
 {
 	char errmsg[FSD_ERRMSG_SIZE];
-	size_t len = 0;
 
 	out[0] = '\0';
-	for (unsigned i = 0; st->peers[i] && len < NAMES_SIZE; i++)
+	for (unsigned i = 0; st->peers[i]; i++)
 		if (!silent || fsd_addr_probe(st->peers[i], SILENT_MS, errmsg))
-			len += (size_t)snprintf(out + len, NAMES_SIZE - len, "%s%s",
-						len ? ", " : "", st->peers[i]);
+			fsd_text_append(out, NAMES_SIZE, "%s%s", out[0] ? ", " : "", st->peers[i]);
 }
 
 static int gather(struct fsd_start *st, const struct rlog_gathering *gathering)

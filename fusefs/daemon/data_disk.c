@@ -21,6 +21,7 @@
 #include "base/escape.h"
 #include "base/log.h"
 #include "base/paths.h"
+#include "base/text.h"
 #include "daemon/daemon.h"
 #include "daemon/last_mount.h"
 #include "daemon/notice.h"
@@ -244,9 +245,8 @@ static char *join_word(const char *const *peers)
 	char list[FSD_PEERS_MAX * FSD_ADDRESS_SIZE] = "", *word;
 	json_t *words = json_array();
 
-	for (size_t len = 0; *peers && len < sizeof(list); peers++)
-		len += (size_t)snprintf(list + len, sizeof(list) - len, "%s%s", len ? "," : "",
-					*peers);
+	for (; *peers; peers++)
+		FSD_APPEND(list, "%s%s", list[0] ? "," : "", *peers);
 	if (list[0])
 		fsd_words_add(words, "--join=", list);
 	word = fsd_words_quoted(words);

@@ -15,6 +15,7 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 #include "base/space.h"
+#include "base/text.h"
 #include "daemon/daemon.h"
 #include "daemon/wish.h"
 #include "mount/kernel.h"
@@ -263,7 +264,6 @@ void fsd_probe_tiebreaker_needs(struct fsd_findings *f)
 	struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
 	struct __user_cap_data_struct own[2] = {0};
 	char names[80] = "", remedy[192];
-	size_t len = 0;
 
 	probe_system(f);
 	if (geteuid() != 0)
@@ -272,10 +272,9 @@ void fsd_probe_tiebreaker_needs(struct fsd_findings *f)
 	for (size_t i = 0; i < sizeof(needed) / sizeof(needed[0]); i++)
 		if (!(own[CAP_TO_INDEX(needed[i].number)].effective &
 		      CAP_TO_MASK(needed[i].number)))
-			len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s",
-						len ? ", " : "", needed[i].name);
+			FSD_APPEND(names, "%s%s", names[0] ? ", " : "", needed[i].name);
 	snprintf(remedy, sizeof(remedy), GRANT("%s"), names);
-	if (len)
+	if (names[0])
 		fsd_findings_add(
 			f, "capabilities", missing(remedy),
 			"without %s a tiebreaker cannot keep the owners and modes of files, "

@@ -30,6 +30,7 @@
 #include "base/open_files.h"
 #include "base/stop.h"
 #include "base/task.h"
+#include "base/text.h"
 #include "base/values.h"
 #include "core/admission.h"
 #include "core/handle.h"
@@ -640,18 +641,17 @@ static void tell_held(struct fsd_revoked *r, const struct fsd_options *options, 
 static void tell_new(struct fsd_revoked *r, const struct fsd_options *options, bool of_revoked)
 {
 	char who[NAMED_MAX * (FSD_PROCESS_NAME_SIZE + 16) + 32] = "";
-	size_t count = 0, len = 0;
+	size_t count = 0;
 
 	for (size_t i = 0; i < r->holders.count; i++) {
 		const struct holder *h = &r->holders.all[i];
 
 		if (h->is_new && (of_revoked ? h->holds == HOLDS_REVOKED : holds_previous(h)) &&
 		    count++ < NAMED_MAX)
-			len += (size_t)snprintf(who + len, sizeof(who) - len, "%s%d (%s)",
-						len ? ", " : "", h->pid, h->name);
+			FSD_APPEND(who, "%s%d (%s)", who[0] ? ", " : "", h->pid, h->name);
 	}
 	if (count > NAMED_MAX)
-		snprintf(who + len, sizeof(who) - len, " and %zu more", count - NAMED_MAX);
+		FSD_APPEND(who, " and %zu more", count - NAMED_MAX);
 	if (count)
 		tell_held(
 			r, options,

@@ -30,6 +30,7 @@
 #include "base/stop.h"
 #include "base/systemd.h"
 #include "base/task.h"
+#include "base/text.h"
 #include "base/version.h"
 #include "daemon/bare.h"
 #include "daemon/checks.h"
@@ -390,12 +391,10 @@ static unsigned replace_after(const struct fsd_options *options)
 /* Adds advice for a node without peers to raftlog's message, whose own advice would cost such a node the only copy. */
 static void spare_only_copy(const struct fsd_start *st)
 {
-	const size_t len = strlen(st->errmsg);
-
-	snprintf(st->errmsg + len, FSD_ERRMSG_SIZE - len,
-		 "; if it has no peers, keep that directory, mount a new node with another, "
-		 "and 'dqlitefs import %s MOUNTPOINT'",
-		 st->data);
+	fsd_text_append(st->errmsg, FSD_ERRMSG_SIZE,
+			"; if it has no peers, keep that directory, mount a new node with another, "
+			"and 'dqlitefs import %s MOUNTPOINT'",
+			st->data);
 }
 
 static enum rlog_backend log_backend(const struct fsd_options *options)

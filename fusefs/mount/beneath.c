@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
+#include "base/text.h"
 #include "mount/mountinfo.h"
 #include "mount/syscalls.h"
 
@@ -63,7 +64,6 @@ int fsd_beneath_names(int fd, char *out, size_t size)
 	int count = 0, again = openat(fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	DIR *dir = again < 0 ? NULL : fdopendir(again);
 	struct dirent *entry;
-	size_t len = 0;
 
 	out[0] = '\0';
 	if (!dir) {
@@ -75,14 +75,11 @@ int fsd_beneath_names(int fd, char *out, size_t size)
 	while ((entry = readdir(dir))) {
 		if (!counts(entry->d_name) || count++ >= NAMES_SHOWN)
 			continue;
-		len += (size_t)snprintf(out + len, len < size ? size - len : 0, "%s%s",
-					len ? ", " : "", entry->d_name);
-		if (len >= size)
-			len = size - 1;
+		fsd_text_append(out, size, "%s%s", out[0] ? ", " : "", entry->d_name);
 	}
 	closedir(dir);
 	if (count > NAMES_SHOWN)
-		snprintf(out + len, size - len, " and %d more", count - NAMES_SHOWN);
+		fsd_text_append(out, size, " and %d more", count - NAMES_SHOWN);
 	return count;
 }
 

@@ -13,6 +13,7 @@
 #include "base/log.h"
 #include "base/selinux.h"
 #include "base/stop.h"
+#include "base/text.h"
 #include "guarded.h"
 #include "mount/numbers.h"
 
@@ -104,11 +105,8 @@ static void log_libfuse(enum fuse_log_level level, const char *format, va_list a
 	vsnprintf(line, sizeof(line), format, args);
 	if (atomic_load(&is_starting)) {
 		/* The first line is the cause; it may come in pieces. */
-		const size_t len = strlen(complaint);
-
 		if (!strchr(complaint, '\n') && level <= FUSE_LOG_WARNING)
-			snprintf(complaint + len, sizeof(complaint) - len, "%.*s",
-				 (int)(sizeof(complaint) - len - 1), line);
+			FSD_APPEND(complaint, "%s", line);
 		return;
 	}
 	line[strcspn(line, "\n")] = '\0';

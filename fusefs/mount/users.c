@@ -10,6 +10,7 @@
 #include "base/marks.h"
 #include "base/open_files.h"
 #include "base/process.h"
+#include "base/text.h"
 #include "mount/clone.h"
 #include "mount/guard.h"
 
@@ -82,21 +83,15 @@ static bool is_supervised(const struct fsd_process *process)
 
 static void add(struct fsd_user_list *list, const struct fsd_process *process, bool is_contained)
 {
-	const size_t len = strlen(list->names);
-
 	if (++list->count <= NAMED_MAX)
-		snprintf(list->names + len, sizeof(list->names) - len, "%s%s (pid %d%s)",
-			 len ? ", " : "", process->name, process->pid,
-			 is_contained ? ", in a container" : "");
+		FSD_APPEND(list->names, "%s%s (pid %d%s)", list->names[0] ? ", " : "",
+			   process->name, process->pid, is_contained ? ", in a container" : "");
 }
 
 static void finish(struct fsd_user_list *list)
 {
-	const size_t len = strlen(list->names);
-
 	if (list->count > NAMED_MAX)
-		snprintf(list->names + len, sizeof(list->names) - len, " and %u more",
-			 list->count - NAMED_MAX);
+		FSD_APPEND(list->names, " and %u more", list->count - NAMED_MAX);
 }
 
 static int sort_process(const struct fsd_process *process, void *arg)

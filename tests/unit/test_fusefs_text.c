@@ -63,11 +63,24 @@ static void blanks_are_trimmed_at_both_ends(void **state)
 	assert_string_equal(fsd_text_trim(blank), "");
 }
 
+static void append_stops_at_the_end_of_the_buffer(void **state)
+{
+	char text[6] = "a";
+
+	(void)state;
+	FSD_APPEND(text, "%d", 12);
+	assert_string_equal(text, "a12");
+	FSD_APPEND(text, "%s", "345");
+	FSD_APPEND(text, "6");
+	assert_string_equal(text, "a1234");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(every_line_end_gives_the_same_text),
 		cmocka_unit_test(binary_or_long_file_is_refused),
+		cmocka_unit_test(append_stops_at_the_end_of_the_buffer),
 		cmocka_unit_test(blanks_are_trimmed_at_both_ends),
 	};
 

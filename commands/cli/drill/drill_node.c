@@ -6,6 +6,7 @@
 #include <unistd.h>
 #include "base/identity.h"
 #include "base/reach.h"
+#include "base/text.h"
 #include "cli/drill/drill.h"
 #include "client/tours.h"
 #include "client/units.h"
@@ -50,11 +51,10 @@ uint64_t fsd_drill_new_failures(const struct fsd_drill *d)
 
 void fsd_drill_explain(struct fsd_drill *d, const char *format, ...)
 {
-	const size_t used = strlen(d->move.reason);
 	va_list args;
 
 	va_start(args, format);
-	vsnprintf(d->move.reason + used, sizeof(d->move.reason) - used, format, args);
+	fsd_text_vappend(d->move.reason, sizeof(d->move.reason), format, args);
 	va_end(args);
 }
 

@@ -1,6 +1,7 @@
 /* The output of a drill and of a tour, as text or JSON. See drill.h. */
 #include <stdarg.h>
 #include <stdio.h>
+#include "base/text.h"
 #include "cli/drill/drill.h"
 #include "conditions/labels.h"
 #include "scope.h"
@@ -95,29 +96,25 @@ static void say_arrival(const struct fsd_drill *d, const char *verdict)
 /* Prints what a successful move or tour has checked, and what it has not. */
 static void say_checks(const struct fsd_drill *d, bool is_reached)
 {
-	char ports[FSD_SHOWN_SIZE];
-	size_t used = 0;
+	char ports[FSD_SHOWN_SIZE] = "";
 
 	fsd_drill_say(
 		d,
 		"checked: that it has started, and that its --health command passes, if it has one");
 	FSD_EACH(target, d->targets)
-		if (used < sizeof(ports))
-			used += (size_t)snprintf(ports + used, sizeof(ports) - used,
-						 "%s%sport %" PRIu64 "%s%s", used ? ", " : "",
-						 fsd_flag_at(target, "is_proxy") ? "a proxy's "
-										 : "",
-						 fsd_number_at(target, "port"),
-						 fsd_text_at(target, "floating")[0] ? " of " : "",
-						 fsd_text_at(target, "floating"));
-	if (is_reached && used) {
+		FSD_APPEND(ports, "%s%sport %" PRIu64 "%s%s", ports[0] ? ", " : "",
+			   fsd_flag_at(target, "is_proxy") ? "a proxy's " : "",
+			   fsd_number_at(target, "port"),
+			   fsd_text_at(target, "floating")[0] ? " of " : "",
+			   fsd_text_at(target, "floating"));
+	if (is_reached && ports[0]) {
 		fsd_drill_say(d, "checked: that another machine reaches it at %s", ports);
 		fsd_drill_say(
 			d, "%s",
 			d->url.port
 				? "checked: that it answers the URL"
 				: "not checked: that clients get an answer, through any proxy and with a valid certificate: give --url");
-	} else if (d->targets && !used && d->name != FSD_NAME_ONLY) {
+	} else if (d->targets && !ports[0] && d->name != FSD_NAME_ONLY) {
 		fsd_drill_say(
 			d,
 			"not checked: that clients reach it, as no other machine could reach any TCP port of it before");

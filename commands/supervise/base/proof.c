@@ -9,6 +9,7 @@
 #include <xxhash.h>
 #include "base/json.h"
 #include "base/paths.h"
+#include "base/text.h"
 #include "base/values.h"
 #include "client/layout.h"
 #include "scope.h"
@@ -73,7 +74,7 @@ void fsd_fingerprint_add_json(struct fsd_fingerprint *f, const char *part, const
 
 	snprintf(line, sizeof(line), "%s", json_is_string(value) ? json_string_value(value) : "");
 	FSD_EACH_TEXT(word, value)
-		snprintf(line + strlen(line), sizeof(line) - strlen(line), "%s ", word);
+		FSD_APPEND(line, "%s ", word);
 	fsd_fingerprint_add(f, part, line);
 }
 

@@ -462,14 +462,12 @@ const char *fsd_unit_release_command(const struct fsd_workload *w,
 	strcpy(out, "rm");
 	FSD_EACH_MEMBER(member, w) {
 		for (size_t i = 0; i <= count_held(member); i++)
-			snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out), " %s",
-				 FSD_SHELL_WORD(drop_in(member, i, path)));
+			fsd_text_append(out, FSD_RELEASE_COMMAND_SIZE, " %s",
+					FSD_SHELL_WORD(drop_in(member, i, path)));
 		if (quadlet_drop_in(member, path))
-			snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out), " %s",
-				 FSD_SHELL_WORD(path));
+			fsd_text_append(out, FSD_RELEASE_COMMAND_SIZE, " %s", FSD_SHELL_WORD(path));
 	}
-	snprintf(out + strlen(out), FSD_RELEASE_COMMAND_SIZE - strlen(out),
-		 " && systemctl daemon-reload");
+	fsd_text_append(out, FSD_RELEASE_COMMAND_SIZE, " && systemctl daemon-reload");
 	return out;
 }
 

@@ -10,6 +10,7 @@
 #include "base/escape.h"
 #include "base/instance.h"
 #include "base/log.h"
+#include "base/text.h"
 #include "base/values.h"
 #include "conditions/inquiry.h"
 #include "conditions/takeover.h"
@@ -84,12 +85,11 @@ static json_t *refusal_of_all(const struct fsd *fs, const struct rlog_status *st
 					       json_array_get(fsd_at(candidates, "members"), i));
 
 		if (is_other_server(m))
-			snprintf(why + strlen(why), sizeof(why) - strlen(why), "; %s %s",
-				 m->address,
-				 !c.is_connected		     ? "is not connected"
-				 : c.report.is_drained		     ? "is drained"
-				 : c.report.state == FSD_APP_STOPPED ? "has no 'dqlitefs run'"
-								     : "cannot serve now");
+			FSD_APPEND(why, "; %s %s", m->address,
+				   !c.is_connected		       ? "is not connected"
+				   : c.report.is_drained	       ? "is drained"
+				   : c.report.state == FSD_APP_STOPPED ? "has no 'dqlitefs run'"
+								       : "cannot serve now");
 	}
 	return refusal(fs, NULL, why, true);
 }

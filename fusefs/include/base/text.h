@@ -1,10 +1,18 @@
-/* Text that people write or paste: line ends, byte order marks, and blanks, which are ASCII white space. */
+/* Text that people read, write or paste: line ends, byte order marks, and blanks, which are ASCII white space. */
 #ifndef FUSEFS_TEXT_H
 #define FUSEFS_TEXT_H
 
+#include <stdarg.h>
 #include <stddef.h>
 
 #define FSD_NO_BREAK_SPACE "\u00a0" /* looks like a blank, and is none */
+
+/* Append to the string in the `size` bytes at `text`, and cut off what does not fit. No argument may point into `text`. */
+void fsd_text_append(char *text, size_t size, const char *format, ...)
+	__attribute__((format(printf, 3, 4)));
+void fsd_text_vappend(char *text, size_t size, const char *format, va_list args)
+	__attribute__((format(printf, 3, 0)));
+#define FSD_APPEND(array, ...) fsd_text_append(array, sizeof(array), __VA_ARGS__)
 
 /* Returns the first character of `text` that is no blank. */
 const char *fsd_text_skip_blanks(const char *text);
