@@ -28,9 +28,6 @@ bool fsd_address_is_floating(const char *text);
 /* Does a route without a router lead to this numeric address, even if the machine has it? Prints nothing. */
 bool fsd_address_is_on_link(const char *text);
 
-/* Does this process belong to an ssh login at a floating address that the machine has? `host` then gets it. Prints nothing. */
-bool fsd_address_has_login(char host[INET6_ADDRSTRLEN]);
-
 /* For a command that may take the floating addresses from this machine. If its operator is logged in at one, it warns them, and
  * makes the process ignore the loss of that connection. */
 void fsd_address_outlast_login(void);

@@ -26,7 +26,8 @@ static bool read_connection(pid_t pid, char host[INET6_ADDRSTRLEN])
 	return false;
 }
 
-bool fsd_address_has_login(char host[INET6_ADDRSTRLEN])
+/* Does this process belong to an ssh login at a floating address that the machine has? `host` then gets it. */
+static bool has_login(char host[INET6_ADDRSTRLEN])
 {
 	struct in6_addr bytes;
 	pid_t pid = getpid();
@@ -43,7 +44,7 @@ void fsd_address_outlast_login(void)
 {
 	char host[INET6_ADDRSTRLEN], machine[HOST_NAME_MAX + 1] = "";
 
-	if (!fsd_address_has_login(host))
+	if (!has_login(host))
 		return;
 	(void)signal(SIGHUP, SIG_IGN);
 	(void)signal(SIGPIPE, SIG_IGN);

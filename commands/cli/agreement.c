@@ -12,11 +12,6 @@ bool fsd_agreement_was_heard(const json_t *member)
 	return json_string_length(json_object_get(member, "version")) > 0;
 }
 
-bool fsd_agreement_ignores(const json_t *member)
-{
-	return fsd_agreement_was_heard(member) && !fsd_flag_at(member, "knows_policy");
-}
-
 static bool is_settled(const json_t *member)
 {
 	return fsd_flag_at(member, "has_policy");

@@ -15,9 +15,6 @@ json_t *fsd_agreement_survey(const char *data);
 
 /* Has this member of an answer told its version since the daemon was started? */
 bool fsd_agreement_was_heard(const json_t *member);
-/* Does the member run a release that knows no policy? */
-bool fsd_agreement_ignores(const json_t *member);
-
 /* Complains of each member that has not stored the policy. Returns false if there is one. */
 bool fsd_agreement_is_complete(json_t *answer);
 

@@ -250,7 +250,7 @@ static bool send_request(int fd, const json_t *request)
 static bool is_of_old_daemon(const json_t *status)
 {
 	if (fsd_at(status, "members"))
-		return fsd_number_at(status, "format.reads") < FSD_PREVIOUS_LEVEL;
+		return fsd_number_at(status, "format.reads") < RLOG_FORMAT_OLDEST;
 	return status && !fsd_at(status, "conditions") && !fsd_at(status, "error");
 }
 

@@ -9,12 +9,11 @@
 #include "client/cli.h"
 #include "mount/mountinfo.h"
 
-/* The previous release, and its format level. The commands work with no older daemon, and run no older program through ssh.
+/* The previous release. The commands work with no older daemon, and run no older program through ssh.
  *
  * The status of an older daemon counts as no answer, because it would look sound for lack of fields. Its other answers pass, so that
  * `umount` can stop it. */
 #define FSD_PREVIOUS_VERSION "0.10.0"
-#define FSD_PREVIOUS_LEVEL 10u
 
 /* For a command that would take a missing status for a stopped node. True after a line: the daemon of `data` is too old. */
 bool fsd_client_refuses_old_daemon(const char *data);

@@ -37,17 +37,4 @@
 	"run 'dqlitefs upgrade finalize' on that cluster under 0.10.0, or 'dqlitefs upgrade " \
 	"finalize --data DIR' on each stopped node"
 
-#define RLOG_FORMAT_DELEGATIONS 6u
-#define RLOG_FORMAT_PRECONDITIONS 7u
-#define RLOG_FORMAT_NAMES 8u
-#define RLOG_FORMAT_SETTINGS 9u
-#define RLOG_FORMAT_CONTENT 9u
-#define RLOG_FORMAT_TIMES 10u
-
-/* What 0 stands for: a node that says nothing, or a field that nobody set. */
-static inline unsigned rlog_format_or_first(unsigned level)
-{
-	return level > 1 ? level : 1;
-}
-
 #endif

@@ -395,7 +395,6 @@ struct rlog_profile {
 	char version[RLOG_VERSION_SIZE]; /* of its program, such as "0.10.0" */
 	unsigned format_reads;		 /* the level that it reads */
 	unsigned format_needed;		 /* the level that its log needed when it told this */
-	bool knows_policy;		 /* true in every profile */
 	bool has_policy;		 /* it has stored the same policy as this node */
 	bool always_open;		 /* it admits anybody, whatever the policy says */
 	bool is_tiebreaker;		 /* as in struct rlog_config */
@@ -454,9 +453,6 @@ struct rlog_status {
 	bool removed;	/* this node is no member any more */
 	bool disk_full; /* its log cannot grow: what comes is not stored */
 	bool behind;	/* its owner's files have lagged for a second or more */
-	/* A member is to go, perhaps in favour of a new one, as soon as this node has led for an election timeout: it does
-	 * not know earlier who answers. */
-	bool awaits_change;
 	/* Messages of members, and connections of others, that were refused, since this node was started. */
 	uint64_t refused_messages, refused_connections;
 	bool is_refused; /* `refuses` is true of some member */

@@ -214,7 +214,6 @@ static void describe(const struct rlog_net *net, const struct rlog_heard *heard,
 	*out = (struct rlog_profile){
 		.format_reads = heard->reads,
 		.format_needed = heard->needs,
-		.knows_policy = true,
 		.has_policy = heard->told.policy_is_stored &&
 			      rlog_policy_equal(heard->told.policy, net->policy),
 		.always_open = heard->told.always_open,

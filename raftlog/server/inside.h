@@ -249,7 +249,6 @@ struct rlog_server {
 		bool is_tiebreaker;	   /* it does not keep the lead */
 		uint16_t zone;		   /* of this node; 0: unknown */
 		uint64_t replace_after_ms; /* 0: a silent voter is never replaced */
-		uint64_t put_off_ms;	   /* when a removal was last deferred; 0: never */
 		struct {
 			uint64_t id,
 				term; /* the member that was removed to be added again; 0: none */
@@ -528,8 +527,6 @@ void rlog_server_sync_end(struct rlog_server *s);
 int rlog_server_role_due(const struct rlog_server *s, const struct raft_server *member);
 /* Gives a member the role that is due, or follows its new address. */
 void rlog_server_members_tick(struct rlog_server *s);
-/* Was a removal deferred a moment ago, which this node can make once it has led for long enough? */
-bool rlog_server_awaits_change(const struct rlog_server *s);
 /* On the leader: notes where the log of member `p` ends, from its answer. */
 void rlog_server_note_end(struct rlog_server *s, struct peer *p,
 			  const struct raft_append_entries_result *result);

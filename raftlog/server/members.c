@@ -403,10 +403,8 @@ int rlog_server_remove(struct rlog_server *s, uint64_t id, struct rlog_quorum *l
 		return -ENOENT;
 	if (id == s->raft.id)
 		return -EBUSY;
-	if (!can_change(s) || !rlog_server_knows_who_answers(s)) {
-		s->members.put_off_ms = s->now;
+	if (!can_change(s) || !rlog_server_knows_who_answers(s))
 		return -EAGAIN;
-	}
 	if (!majority_stays(s, id, left))
 		return -EHOSTUNREACH;
 	rlog_server_log(s, 'I', "removing node=%08llx address=%s", (unsigned long long)id,
@@ -449,14 +447,6 @@ static int free_place(struct rlog_server *s)
 		return -EAGAIN;
 	}
 	return -ENFILE;
-}
-
-/* The joining node, or the command that asked for the removal, retries more often than this. */
-#define TRIED_AGAIN_MS 500
-
-bool rlog_server_awaits_change(const struct rlog_server *s)
-{
-	return s->members.put_off_ms != 0 && s->now - s->members.put_off_ms < TRIED_AGAIN_MS;
 }
 
 int rlog_server_add(struct rlog_server *s, uint64_t id, const char *address, uint64_t *index,

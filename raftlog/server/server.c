@@ -312,7 +312,6 @@ void rlog_server_status(struct rlog_server *s, struct rlog_status *out)
 	for (unsigned i = s->peer_count; out->is_contradicted && i-- > 0;)
 		if (s->peers[i].contradicts != CONTRADICTS_NOTHING)
 			strcpy(out->contradicted_by, s->peers[i].address);
-	out->awaits_change = rlog_server_awaits_change(s);
 	out->voters_wanted = s->members.voters;
 	out->member_count = rlog_server_members(s, out->members);
 	rlog_server_progress(s, out);

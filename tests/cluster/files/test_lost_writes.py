@@ -71,25 +71,6 @@ def test_writes_behind_a_truncation_on_a_full_disk_bar_the_rename_too(node, tmp_
     assert writer.value(f"rename('{node.path('file')}', '{node.path('final')}')") == ("EIO" if is_lost else None)
 
 
-def test_renamed_side_file_outlasts_a_crash_after_the_clock_went_back(workspace):
-    node = Cluster(workspace, 1, ["--local=*-wal"]).start().nodes[0]
-    for name in ("source", "target"):
-        sql(node, name, "CREATE TABLE t(x)")
-    node.path("target-wal").write_text("target")
-    files = list((node.data / ".dqlitefs").glob("stray-*"))
-    assert len(files) == 2, "its content and its note"
-    for file in files:
-        os.utime(file, 2 * (time.time() + 86400,))
-        os.link(file, workspace.base / file.name)
-    node.path("source-wal").write_text("source")
-    node.path("source-wal").rename(node.path("target-wal"))
-    node.kill9()
-    for file in files:  # the crash came before their removal
-        os.link(workspace.base / file.name, file)
-    node.start()
-    assert node.path("target-wal").read_text() == "source"
-
-
 @pytest.mark.parametrize("locks", ["node", "cluster"])
 def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, locks):
     """The lease outlasts the commits' timeout. One commit is the unlock's own, and two have failed before it.

@@ -44,15 +44,6 @@ def test_renames_of_old_files_share_a_manifest_and_survive(workspace: Workspace)
     assert "damaged" not in node.log_text()
 
 
-def test_rename_leaves_no_note_that_an_earlier_release_would_miss(workspace: Workspace) -> None:
-    node = lead(Node(workspace, "n1").hold_level(5))
-    node.path("old").write_text("text")
-    put_all_into_the_manifest(node)
-    node.path("old").rename(node.path("new"))
-    assert node.status()["format"]["needed"] < 6
-    assert not (node.data / ".dqlitefs" / "renamed").exists()
-
-
 @pytest.mark.limit(600)
 def test_power_cut_in_every_operation_of_noted_renames(workspace: Workspace, soak: bool) -> None:
     node = Node(workspace, "n1", options=("--log-size", "16M"), disk=LossyDisk(workspace, "disk"))

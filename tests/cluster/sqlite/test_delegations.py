@@ -22,7 +22,6 @@ from counters import (
     stop_counting,
     strike,
     wait_closed,
-    wait_delegating,
 )
 from harness import (
     LEADER_ONLY,
@@ -55,7 +54,6 @@ def shared():
 
 @pytest.fixture
 def cluster(shared):
-    wait_delegating(shared)
     return shared
 
 
@@ -270,7 +268,6 @@ def test_writers_on_all_nodes_lose_no_update_under_faults(cluster):
     for fault in ("kill", "pause", "end", "cut"):
         stop_counting(processes)
         strike(cluster, fault)
-        wait_delegating(cluster)
     until("each has written", lambda: stop_counting(processes), 30)
     check_counters(cluster, [(db, node, acknowledged(process)) for db, node, process in counters])
 
@@ -301,7 +298,6 @@ def test_node_without_lock_tracing_writes_when_it_is_alone_or_leads(cluster, db)
     usual = blind.prefix
     blind.prefix = [*usual, PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
     restart(cluster, blind)
-    wait_delegating(cluster)
     sql(blind, db, f"BEGIN; {VALUE}; {INCREMENT}; COMMIT")
     wait_closed(cluster, db)
     with alone(other, db) as first, Connection(blind, db) as second:

@@ -78,11 +78,6 @@ def strike(cluster, fault):
         leader.start()
 
 
-def wait_delegating(cluster):
-    cluster.wait_voters()
-    until("all nodes delegate", lambda: all(node.status()["delegations"]["on"] for node in cluster.running))
-
-
 def make(cluster, db, mode="WAL"):
     sql(cluster.nodes[0], db, f"PRAGMA journal_mode={mode}; {SCHEMA}")
     wait_closed(cluster, db)

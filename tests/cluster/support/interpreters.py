@@ -66,11 +66,6 @@ def together(programs, code):
     return [program.receive() for program in programs]
 
 
-def wait_delegating(cluster):
-    for node in cluster.running:
-        until(f"{node} delegates", lambda: node.status()["format"]["needed"] >= 6)
-
-
 @pytest.fixture(scope="module")
 def nodes():
     with Workspace() as workspace:

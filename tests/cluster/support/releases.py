@@ -77,8 +77,3 @@ def release():
 
 def levels(cluster):
     return {node.status()["format"]["needed"] for node in cluster.nodes}
-
-
-def at_level_7(cluster):
-    until("level 7", lambda: all(node.status()["format"]["needed"] >= 7 for node in cluster.nodes))
-    return cluster
