@@ -62,6 +62,7 @@ raftlog_sources = files(
   'server/contradiction.c',
   'server/deliver.c',
   'server/format.c',
+  'server/format_check.c',
   'server/forward.c',
   'server/leadership.c',
   'server/members.c',

@@ -338,6 +338,9 @@ bool rlog_server_format_is_due(const struct rlog_server *s);
 void rlog_server_format_stamp(const struct rlog_server *s, struct rlog_message *m);
 /* Can this peer read the log's entries? */
 bool rlog_server_format_may_send(const struct rlog_server *s, const struct peer *p);
+
+/* ---- format_check.c ---- */
+
 /* Notes the levels in a message of `p`. Returns false if this node must ignore the message. */
 bool rlog_server_format_receive(struct rlog_server *s, struct peer *p,
 				const struct rlog_message *m);
