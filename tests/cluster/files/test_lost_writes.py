@@ -1,7 +1,5 @@
 """No rename or truncation of a regular file reports success for what a fault has undone."""
 
-import os
-import time
 
 import pytest
 

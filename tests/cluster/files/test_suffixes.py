@@ -7,7 +7,7 @@ import os
 import sqlite3
 
 import pytest
-from harness import PROGRAM, Cluster, run, sql
+from harness import PROGRAM, run, sql
 
 SUFFIXES = ["-wal", "-shm", "-journal", "-mj0A1B2C93D"]
 COUNT = "SELECT count(*) FROM t"

@@ -7,7 +7,7 @@ import textwrap
 
 import pytest
 
-from harness import PYTHON, Cluster, Hang, Workspace, until
+from harness import PYTHON, Cluster, Hang, Workspace
 
 # Runs each line of its input, and prints the value, or the name of the error.
 INTERPRETER = """

@@ -4,7 +4,7 @@ import pytest
 
 import former
 from fetching import LARGE_PAGES
-from harness import Connection, run, sql, until
+from harness import Connection, run, sql
 
 OLDEST = 10  # RLOG_FORMAT_OLDEST, the format level of the previous release
 STREAMED_ROWS = 5000  # beyond START_BYTES of walrepl/txn/streaming.c
