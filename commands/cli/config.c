@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/escape.h"
+#include "base/paths.h"
 #include "base/text.h"
 #include "cli/command.h"
 #include "cli/duplicates.h"
@@ -224,6 +225,17 @@ static bool take_flag(const struct fsd_config *config, const struct option *opti
 	return !option || take(config, option->val, NULL);
 }
 
+/* Does the path have content under another spelling, without the invisible characters beside it? */
+static bool has_plain_twin(const char *path)
+{
+	char copy[PATH_MAX];
+	const char *visible;
+
+	snprintf(copy, sizeof(copy), "%s", path);
+	visible = fsd_text_trim_invisible(copy);
+	return strcmp(visible, path) && !access(visible, F_OK) && !fsd_path_is_empty(visible);
+}
+
 static bool take_option(const struct fsd_config *config, const char *name, char *value,
 			bool is_bare)
 {
@@ -233,7 +245,7 @@ static bool take_option(const struct fsd_config *config, const char *name, char 
 	if (option && option->has_arg != no_argument && value)
 		value = fsd_command_value(option->val, value);
 	/* That has dropped a no-break space beside a path. */
-	if (strstr(name, FSD_NO_BREAK_SPACE) ||
+	if (strstr(name, FSD_NO_BREAK_SPACE) || (is_doubtful && has_plain_twin(value)) ||
 	    (is_doubtful && access(value, F_OK) &&
 	     (value[0] != '/' || strstr(value, FSD_NO_BREAK_SPACE)))) {
 		fsd_complain(
@@ -282,6 +294,11 @@ static bool take_line(const struct fsd_config *config, char *line)
 	value = fsd_text_trim(value);
 	if (!name[0] && !has_value)
 		return true;
+	if (spells(name, "options") && strstr(value, FSD_NO_BREAK_SPACE)) {
+		fsd_complain(
+			"this line has a no-break space (U+00A0): type a plain space, or write NAME = \"VALUE\" for a value that needs it");
+		return false;
+	}
 	/* systemd's EnvironmentFile allows quotes around the whole value. */
 	if (has_value && spells(name, "options"))
 		return take_words(config, is_quoted(value) ? quoted_value(value) : value);

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include "cli/config.h"
 
@@ -137,6 +138,8 @@ static void what_is_wrong_is_refused_with_its_line(void **state)
 		{"data = /srv\u00a0;why", ":1: this line has a no-break space"},
 		{"match = *.a\u00a0", ":1: this line has a no-break space"},
 		{"insecure = yes\u00a0", ":1: this line has a no-break space"},
+		{"OPTIONS=\"--data=/srv --insecure\"\u00a0", ":1: this line has a no-break space"},
+		{"OPTIONS=--data=/srv\u00a0--insecure", ":1: this line has a no-break space"},
 		{"\u00a0# why", ":1: this line has a no-break space"},
 		{": = a", "no option ':'"},
 		{"colour = red", "no option 'colour': see"},
@@ -173,12 +176,30 @@ static void a_file_may_be_missing_where_that_is_said(void **state)
 	assert_false(fsd_config_read(&config, "-/dev/zero"));
 }
 
+static void a_path_with_a_no_break_space_never_hides_the_plain_one(void **state)
+{
+	char plain[] = "/tmp/dqlitefs-data-XXXXXX", odd[64], content[64], line[80];
+
+	(void)state;
+	assert_non_null(mkdtemp(plain));
+	sprintf(odd, "%s\u00a0", plain);
+	sprintf(content, "%s/content", plain);
+	sprintf(line, "data = %s", odd);
+	assert_int_equal(mkdir(odd, 0700), 0);
+	assert_non_null(read_it(line, NULL));
+	assert_non_null(strstr(taken, odd));
+	assert_int_equal(mkdir(content, 0700), 0);
+	assert_null(read_it(line, "no-break space"));
+	assert_false(rmdir(content) || rmdir(plain) || rmdir(odd));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(lines_are_options),
 		cmocka_unit_test(what_is_wrong_is_refused_with_its_line),
 		cmocka_unit_test(a_file_may_be_missing_where_that_is_said),
+		cmocka_unit_test(a_path_with_a_no_break_space_never_hides_the_plain_one),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
