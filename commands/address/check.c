@@ -117,9 +117,11 @@ bool fsd_address_is_floating(const char *text)
 
 bool fsd_address_is_on_link(const char *text)
 {
+	char copy[TEXT_SIZE];
 	struct fsd_floating a;
 
-	return read_ip(text, &a) && fsd_netlink_is_on_link(&a);
+	(void)snprintf(copy, sizeof(copy), "%s", text);
+	return read_ip(strip(copy), &a) && fsd_netlink_is_on_link(&a);
 }
 
 /* Asks the segment who has the address. 1 if another machine answers, 0, or -errno after an error message. */

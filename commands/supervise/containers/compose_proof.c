@@ -248,7 +248,7 @@ static void add_settings(const struct project *p, const char *name, struct fsd_f
 		fsd_fingerprint_add(f, "port", fsd_strv_get(parts, fsd_strv_length(parts) - 2));
 		fsd_fingerprint_add(f, "port", fsd_text_at(json_array_get(ports, i), "published"));
 	}
-	if (json_is_array(json_object_get(service, "environment")))
+	if (json_array_size(json_object_get(service, "environment")))
 		add_setting(f, "environment", json_object_get(service, "environment"));
 	json_object_foreach(json_object_get(service, "environment"), variable, value)
 	{
