@@ -144,7 +144,8 @@ static bool may_go(const char *data, bool forced)
 						    : "unmounting anyway");
 
 	json_decref(status);
-	return !(stops && asks);
+	/* A daemon that is too old cannot tell whether the others need it. */
+	return !asks || !(stops || fsd_client_refuses_old_daemon(data));
 }
 
 /* What keeps the mount in use. */

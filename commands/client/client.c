@@ -257,7 +257,7 @@ static bool is_of_old_daemon(const json_t *status)
 static void complain_of_old_daemon(const char *data)
 {
 	fsd_complain(
-		"the daemon is older than dqlitefs %s, so this program can only unmount it: stop all nodes, run 'dqlitefs upgrade finalize --data %s' for each, and start them again",
+		"the daemon is older than dqlitefs %s, so this program can only unmount it: stop all nodes with 'dqlitefs umount --force', run 'dqlitefs upgrade finalize --data %s' for each, and start them again",
 		FSD_PREVIOUS_VERSION, FSD_SHELL_WORD(data));
 }
 

@@ -17,6 +17,7 @@
 #include <unistd.h>
 #include "base/log.h"
 #include "conditions/conditions.h"
+#include "daemon/app/application.h"
 #include "daemon/app/runs.h"
 #include "daemon/daemon.h"
 #include "guarded.h"
@@ -434,6 +435,7 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state)
 		(has_leader ? 0 : FSD_HAS_NO_LEADER) | (runs.has_run ? FSD_HAS_RUN : 0) |
 		(runs.runs_unawaited_command ? FSD_HAS_RUN | FSD_RUNS_UNAWAITED : 0) |
 		(runs.runs_application ? FSD_RUNS_COMMAND : 0) |
+		(fsd_application_runs_here() ? FSD_HAS_RUN | FSD_RUNS_COMMAND : 0) |
 		(fs->cluster_locks ? FSD_HAS_CLUSTER_LOCKS : 0) |
 		(reached <= fsd_majority_of(voters) ? FSD_REACHES_FEW : 0);
 }

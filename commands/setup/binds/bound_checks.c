@@ -142,6 +142,24 @@ static bool check_left_folder(const struct fsd_job *job, const struct fsd_bindin
 
 /* ---- where the data comes from ------------------------------------------------------------------ */
 
+/* Refuses unless every member reports its options. */
+static bool check_members(const struct fsd_job *job, const json_t *status)
+{
+	const json_t *members = json_object_get(status, "members");
+	char text[FSD_SHOWN_SIZE];
+
+	FSD_EACH(member, members) {
+		if (!json_object_get(json_object_get(json_object_get(status, "facts"),
+						     fsd_client_text(member, "node", text)),
+				     "options"))
+			return fsd_setup_fail(
+				"%s does not answer, so it could start the application without the new directory: start it, and see '%s'",
+				fsd_client_text(member, "address", text),
+				fsd_job_command(job, "status"));
+	}
+	return true;
+}
+
 static bool check_cluster(const struct fsd_job *job, const struct fsd_binding *b)
 {
 	json_auto_t *status =
@@ -152,7 +170,7 @@ static bool check_cluster(const struct fsd_job *job, const struct fsd_binding *b
 		return fsd_setup_fail(
 			"the node does not answer: start it, and repeat this command");
 	if (!fsd_job_is_single(job) || fsd_says_at(status, "role", "leader"))
-		return true;
+		return b->is_left || check_members(job, status);
 	if (!fsd_places_aside(job, b->path) && !(b->is_left && fsd_setup_exists(b->source)))
 		return fsd_setup_fail(
 			"all machines get the leader's files of %s: if this machine has the right ones, run '%s --to %s', and repeat this command here; otherwise repeat it on the leader",

@@ -121,6 +121,17 @@ static bool own_report(const struct fsd *fs, struct fsd_application_report *own)
 	       !fs->daemon->identity.is_tiebreaker;
 }
 
+bool fsd_application_runs_here(void)
+{
+	LOCK_SCOPE(lock);
+
+	for (const struct source *s = supervisors; s < supervisors + SOURCES_MAX; s++)
+		if (is_valid(s) && s->report.state != FSD_APP_STANDBY &&
+		    s->report.state != FSD_APP_FAILED)
+			return true;
+	return false;
+}
+
 void fsd_application_disconnected(uint64_t id)
 {
 	const uint64_t until_ms = rlog_clock_ms() + FSD_APP_VALID_MS;

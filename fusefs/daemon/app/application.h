@@ -57,6 +57,10 @@ json_t *fsd_application_forget(struct fsd *fs);
  * [under any lock] */
 void fsd_application_review(void);
 
+/* Does a valid report of a `run` of this node name a command that has not ended? The command of a killed `run` may still be
+ * stopping. */
+bool fsd_application_runs_here(void);
+
 /* The `run` with this ID is gone, so the "busy_ms" of its last report no longer counts. [under any lock] */
 void fsd_application_disconnected(uint64_t id);
 
