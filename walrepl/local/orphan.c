@@ -214,7 +214,8 @@ int wrep_orphans_admit_name(struct wrep *w, const char *db)
 	struct wrep_db *existing;
 
 	/* Where an option keeps such a file local, its own copy has failed, and the remedy is to copy the database first. */
-	if (!w->config.replicates_files || !wrep_names_path_valid(db, strlen(db)) ||
+	if (!wrep_names_path_valid(db, strlen(db)) ||
+	    !(w->config.replicates_files || wrep_name_is_for_database(w->config.match, db)) ||
 	    !(is_stranded(w->locals, db, WREP_WAL, name) ||
 	      is_stranded(w->locals, db, WREP_JOURNAL, name)) ||
 	    wrep_name_is_for_local(w, name) || wrep_name_is_for_local(w, db))

@@ -23,7 +23,9 @@ def leave_copy(node, note, content):
 
 
 @both_kinds
-def test_waiting_side_file_bars_its_database_until_it_is_replicated(node, workspace, mode, suffix):
+@pytest.mark.parametrize("files", ["replicate", "local", "refuse"])
+def test_waiting_side_file_bars_its_database_until_it_is_replicated(workspace, mode, suffix, files):
+    (node,) = Cluster(workspace, 1, [f"--files={files}"]).start().nodes
     pair, here, name = make_pair(workspace, mode), node.path("d"), f"x.db{suffix}"
     here.mkdir()
     saved = leave_copy(node, f"copied 3 d/{name}", pair[name]) / "d" / name
