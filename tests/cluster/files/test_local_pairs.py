@@ -39,8 +39,12 @@ def test_waiting_side_file_bars_its_database_until_it_is_replicated(workspace, m
     for command in (["cp", source], ["rsync", source], ["mv", here / "y.db"], ["ln", here / "y.db"]):
         assert "busy" in run([*command, here / "x.db"]).err, command
     assert "rename that file and rename it back" in node.log_text()
-    ok("mv", here / name, here / "aside")
-    ok("mv", here / "aside", here / name)
+    if files == "refuse":  # which lets no regular file stand aside
+        ok("rm", here / name)
+        ok("cp", saved, here)
+    else:
+        ok("mv", here / name, here / "aside")
+        ok("mv", here / "aside", here / name)
     ok("cp", source, here)
     assert rows(here) == "1,2"
     assert saved.read_bytes() == pair[name]
