@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/paths.h"
 #include "base/split.h"
+#include "base/systemd.h"
 #include "base/text.h"
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
@@ -310,6 +311,14 @@ static void read_rejoin(struct fsd_start *st)
 	close(fd);
 }
 
+/* It may read the whole Raft log. */
+static int check_migration(void *start)
+{
+	struct fsd_start *st = start;
+
+	return fsd_migration_check_start(st->data, &st->fs->daemon->identity, st->errmsg);
+}
+
 static int check_identity(struct fsd_start *st)
 {
 	const struct fsd_options *options = st->options;
@@ -342,7 +351,7 @@ static int check_identity(struct fsd_start *st)
 		identity->state = FSD_JOINING;
 		identity->cluster = 0;
 	}
-	return fsd_migration_check_start(st->data, identity, st->errmsg);
+	return fsd_systemd_extend_during(check_migration, st);
 }
 
 /* A forgotten option must not open the node to hosts without the secret. */

@@ -297,8 +297,9 @@ static void warn_of_migration(void *arg, const char *line)
 }
 
 /* The checks have refused an old node that may not migrate itself. */
-static int migrate(struct fsd_start *st)
+static int migrate(void *start)
 {
+	struct fsd_start *st = start;
 	struct fsd_migration m = {.data = st->data,
 				  .identity = &st->fs->daemon->identity,
 				  .state_fd = st->fs->daemon->state_fd,
@@ -636,7 +637,8 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	rlog_buf_recycle();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
-	    (rv = migrate(&st)) || (rv = make_node(&st)) || (rv = top_open(fs, errmsg)) ||
+	    (rv = fsd_systemd_extend_during(migrate, &st)) || (rv = make_node(&st)) ||
+	    (rv = top_open(fs, errmsg)) ||
 	    (fs->daemon->identity.is_tiebreaker && (rv = open_own_shm(&st))))
 		return rv;
 	rv = fsd_lost_commits_open(fs->daemon->state_fd);
