@@ -32,6 +32,8 @@ struct wrep_migration {
 	bool only_side_files;  /* does not read the tree of local files, which may be large */
 	/* Gets a line for the operator, which names a file and what to do with it. */
 	void (*report)(void *arg, const char *line);
+	/* Does an option keep this file local? Then it is not reported. NULL: the options are unknown. */
+	bool (*stays_local)(void *arg, const char *path);
 	void *arg;
 };
 

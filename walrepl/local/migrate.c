@@ -268,7 +268,8 @@ static void report_file(const struct wrep_migration *m, const char *top, int dir
 			       : "saved a side file that was copied into the mount, because its "
 				 "database may lack its rows: if so, copy this file into the mount, "
 				 "and then its database; in the end, remove the saved files";
-	} else if (!wrep_names_is_side(path) && !wrep_name_is_content_lock(path)) {
+	} else if ((!wrep_names_is_side(path) && !wrep_name_is_content_lock(path)) ||
+		   (m->stays_local && m->stays_local(m->arg, path))) {
 		return;
 	}
 	(void)snprintf(line, sizeof line, "%s name=%s saved=" WREP_STATE_DIR "/%s/%s", text, path,

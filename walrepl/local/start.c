@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include "base/io.h"
 #include "base/report.h"
+#include "db/naming.h"
 #include "local/inside.h"
 #include "local/lock_file.h"
 #include "local/tree.h"
@@ -150,12 +151,19 @@ static void warn(void *w, const char *line)
 	wrep_logf(w, 'W', "%s", line);
 }
 
-/* The previous release can leave copied side files at the current format level too, where no migration runs. */
+static bool stays_local(void *w, const char *path)
+{
+	return wrep_name_is_for_local(w, path);
+}
+
+/* The previous release can leave copied side files at the current format level too, where no migration runs. A former --local can
+ * leave files that look replicated. */
 static int save_copied(struct wrep *w)
 {
 	const struct wrep_migration m = {.data_fd = w->config.data_fd,
 					 .state_fd = w->config.state_fd,
-					 .only_side_files = true,
+					 .only_side_files = !w->config.replicates_files,
+					 .stays_local = stays_local,
 					 .report = warn,
 					 .arg = w};
 	char errmsg[RLOG_ERRMSG_SIZE];

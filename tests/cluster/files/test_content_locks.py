@@ -43,7 +43,7 @@ def test_local_one_stays_visible_and_is_reported_with_a_remedy(workspace):
     node.options = NODE_LOCKS
     assert node.start().path("Cargo.lock").read_text() == "old"
     assert os.listdir(node.mnt) == ["Cargo.lock"] and not other.path("Cargo.lock").exists()
-    assert "rename it and rename it back name=Cargo.lock" in node.log_text()
+    assert "rename it back; ignore this if an option keeps it local name=Cargo.lock" in node.log_text()
     node.path("Cargo.lock").rename(node.path("aside"))
     node.path("aside").rename(node.path("Cargo.lock"))
     assert other.path("Cargo.lock").read_text() == "old"
