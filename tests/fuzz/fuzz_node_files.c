@@ -4,12 +4,12 @@
 #include <dirent.h>
 #include <limits.h>
 #include <stdlib.h>
+#include "base/identity.h"
+#include "base/origin.h"
 #include "base/policy_file.h"
 #include "daemon/policy_request.h"
 #include "fuzz.h"
 // NOLINTNEXTLINE(bugprone-suspicious-include): a process reads that file only once
-#include "base/identity.h"
-#include "base/origin.h"
 #include "monitor/archives.c"
 #include "mount/former.h"
 

@@ -13,6 +13,7 @@
 
 #include "supervise/base/proof.h"
 #include "supervise/containers/compose.h"
+#include "supervise/workload.h"
 
 /* Stands in for Docker and Compose. The project has one service, and no container. */
 static const char client[] =
