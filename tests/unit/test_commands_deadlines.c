@@ -98,11 +98,12 @@ static void hung_stop_of_an_operator_is_no_stalled_start(void **state)
 static json_t *status_with(const char *state, const char *failure, bool has_timed_out)
 {
 	return json_pack(
-		"{s:s, s:{s:s}, s:[{s:s, s:s, s:b}, {s:s, s:s, s:b}], s:[{s:s, s:s}, {s:s, s:s, s:s?}], s:{s:{s:{s:b}}}}",
+		"{s:s, s:{s:s}, s:[{s:s, s:s, s:b}, {s:s, s:s, s:b}], s:[{s:s, s:s}, {s:s, s:s, s:s?, s:s, s:s}], s:{s:{s:{s:b}}}}",
 		"node", "1", "leader", "node", "1", "members", "node", "1", "role", "voter",
 		"connected", 1, "node", "2", "role", "voter", "connected", 1, "application", "node",
 		"1", "state", "starting", "node", "2", "state", state, "last_failure", failure,
-		"facts", "2", "application", "has_timed_out", (int)has_timed_out);
+		"hindrance", "none", "failover", "accepts", "facts", "2", "application",
+		"has_timed_out", (int)has_timed_out);
 }
 
 /* How often a start that keeps stalling is extended. It takes `status`. */
