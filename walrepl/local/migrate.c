@@ -340,8 +340,12 @@ int wrep_locals_migrate(const struct wrep_migration *m, char errmsg[RLOG_ERRMSG_
 		path[0] = '\0';
 		if (rest ? !*rest : !m->only_side_files && !strcmp(name, LOCAL_TREE))
 			rc = report_tree(m, name, m->state_fd, name, path);
-		if (rc)
-			return fail(name, rc, errmsg);
+		if (!rc)
+			continue;
+		fail(name, rc, errmsg);
+		if (m->only_checks)
+			return rc;
+		m->report(m->arg, errmsg); /* an incomplete report must not keep a node down */
 	}
 	return 0;
 }
