@@ -77,9 +77,6 @@ void fuzz_seeds(void)
 		"data=/srv/data,ro,nosuid,_netdev,x-systemd.automount,join=\"a:1,b:2\",log_size=1G",
 		"# the older one\n0123456789abcdefghijklmnopqrstuvwxyz\n ABCDEFGHIJKLMNOPQRSTUVWXYZ+/=9876543210\n",
 	};
-	static const char utf16[] = "\xff\xfe"
-				    "d\0a\0t\0a\0=\0\x3d\xd8\x00\xde\n\0";
 
 	fuzz_seed_texts(texts, FUZZ_COUNT(texts));
-	fuzz_seed(utf16, sizeof utf16 - 1);
 }

@@ -50,7 +50,7 @@ static void prepare(void)
 	put(dir_fd, "d/notes", "text", 4);
 }
 
-/* An orphaned side file keeps its name, which is all that follows the number and one space. */
+/* An orphaned side file keeps its name, which is all that follows the number and one space. A copied one is saved. */
 static bool load_stray(const uint8_t *content, size_t len)
 {
 	char *text = fuzz_text(content, len);
@@ -59,7 +59,7 @@ static bool load_stray(const uint8_t *content, size_t len)
 	const struct wrep_local *loaded;
 	bool is_loaded;
 
-	put(state_fd, "stray-1", "", 0);
+	put(state_fd, "stray-1", "frames", 6);
 	MUST(wrep_locals_open(&restarted) == 0);
 	pthread_mutex_lock(&restarted.locals->lock);
 	loaded = LIST_FIRST(&restarted.locals->held);
@@ -69,7 +69,7 @@ static bool load_stray(const uint8_t *content, size_t len)
 	pthread_mutex_unlock(&restarted.locals->lock);
 	wrep_locals_close(&restarted);
 	free(text);
-	return is_loaded;
+	return is_loaded || exists(state_fd, "overwritten-1");
 }
 
 bool fuzz_one(const uint8_t *input, size_t len)

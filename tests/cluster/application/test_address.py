@@ -293,6 +293,8 @@ def test_check_passes_while_a_holder_adds_the_address(segment, hold, tmp_path, a
     check = segment.start(0, *strace, PROGRAM, "address", address, "--check")
     until("the check stands before its second question", lambda: "stopped by SIGSTOP" in trace.read_text())
     hold(0)
+    # A worker of the kernel adds the route of an IPv6 address.
+    until("the route is a local one", lambda: segment.run(0, "ip", "route", "get", address).out.startswith("local "))
     check.send_signal(signal.SIGCONT)
     assert check.wait(60) == 0 and "RTN_LOCAL" in trace.read_text()
 
