@@ -540,7 +540,7 @@ def test_machines_join_and_leave_with_one_live_copy(machines, app):
     m2.sh("ip route del prohibit 10.0.0.1")
     refused(result, "firewall")
     pasted = "\ufeff$ cat invitation\r\n" + "".join(f">\u00a0  {line} \r\n\r\n" for line in invitation.splitlines())
-    said = m2.sh("dqlitefs setup --join -", pasted)
+    said = m2.sh("dqlitefs setup --join - --verbose", pasted)
     assert "can take over on this machine" in said
     assert "stops if either fails" in said and "--role=tiebreaker" in said
     assert "stops if either fails" in m1.sh(f"dqlitefs status {app.quoted}")
