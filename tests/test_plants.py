@@ -172,6 +172,12 @@ def test_power_may_fail_while_a_log_stores_its_format_level(seed):
     assert result.returncode == 0, result
 
 
+@pytest.mark.parametrize("seed, nodes", [(6000000029, 3), (6000000568, 5)])
+def test_checks_of_a_leader_get_the_writes_and_the_steady_disks_that_they_assume(seed, nodes):
+    result = subprocess.run([LOG_SIMULATOR, "--seed", str(seed), "--nodes", str(nodes)], capture_output=True, text=True)
+    assert result.returncode == 0, result
+
+
 def test_cluster_is_not_healthy_before_each_node_has_heard_its_leader():
     result = subprocess.run([LOG_SIMULATOR, "--seed", "6847876417"], capture_output=True, text=True)
     assert result.returncode == 0, result

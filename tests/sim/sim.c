@@ -821,9 +821,15 @@ static void check_told_wrongly(struct sim *sim)
 	const struct node *leader = any_leader(sim);
 	const uint64_t term = leader->server->raft.current_term;
 	struct node *n = &sim->nodes[(leader->number + 1) % sim->count];
+	const bool was_steady = sim->steady;
 
 	for (unsigned i = 0; i < sim->count; i++) /* what comes late is wrong, too */
 		memset(sim->nodes[i].gone_round, 0, sizeof sim->nodes[i].gone_round);
+	/* A leader whose write stalls is not healthy, and rightly hands over. */
+	sim->steady = true;
+	for (unsigned i = 0; i < sim->count; i++)
+		if (sim->nodes[i].writing)
+			sim->nodes[i].write_round = sim->round + 1;
 	simnet_slow(sim->net, 1);
 	for (unsigned i = 0; i < 1000 * ROUNDS_PER_MS; i++) {
 		if (i % (100 * ROUNDS_PER_MS) == 0)
@@ -835,6 +841,7 @@ static void check_told_wrongly(struct sim *sim)
 			      "node %u, told wrongly that node %u had gone, ends its term %llu",
 			      n->number + 1, leader->number + 1, (unsigned long long)term);
 	simnet_slow(sim->net, 4);
+	sim->steady = was_steady;
 }
 
 /* In a healthy cluster no submission and no sync fails, although connections break and leadership moves. */

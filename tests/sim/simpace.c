@@ -13,6 +13,7 @@
 #define SLOW_LINK_MS 80 /* in each direction */
 #define LOSS_PERCENT 20
 #define SUBMIT_EVERY_MS 400
+#define RETRY_MS 10
 #define SHARED_MS 5000		/* longer than the periods after which a slow leader yields */
 #define HANDOVER_MS 15000	/* at most */
 #define LOSSY_HANDOVER_MS 60000 /* the stalls have to add up */
@@ -76,14 +77,18 @@ void simpace_logged(struct sim *sim, const char *line)
 	sim->counts->lossy_links += strstr(line, "its network loses many packets") != NULL;
 }
 
-/* Submits entries to the leader for `ms`. Returns false as soon as it no longer leads its term. */
+/* Submits entries to the leader for `ms`. An attempt may yield no entry, and is then repeated, because only writes show a disk's
+ * pace. Returns false as soon as it no longer leads its term. */
 static bool keeps_leading(struct node *leader, unsigned ms)
 {
 	struct sim *sim = leader->sim;
 	const uint64_t term = leader->server->raft.current_term;
+	uint64_t last = 0;
 
 	for (unsigned i = 0; i < ms * ROUNDS_PER_MS; i++) {
 		if (i % (SUBMIT_EVERY_MS * ROUNDS_PER_MS) == 0)
+			last = rlog_log_last(leader->log);
+		if (i % (RETRY_MS * ROUNDS_PER_MS) == 0 && rlog_log_last(leader->log) == last)
 			sim_submit(sim, leader);
 		sim_round(sim);
 		if (leader->server->raft.current_term != term)
