@@ -12,6 +12,7 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/escape.h"
 #include "base/paths.h"
 #include "base/text.h"
 #include "cli/agreement.h"
@@ -314,6 +315,14 @@ static bool parse_level(char *text, unsigned *level)
 	return false;
 }
 
+/* Only root can tell, and the request tells other users so. */
+static bool may_be_running(const char *data)
+{
+	json_auto_t *answer = fsd_client_ask(data, json_pack("{s:s}", "command", "policy"));
+
+	return answer || geteuid();
+}
+
 int fsd_cmd_upgrade(int argc, char **argv)
 {
 	struct arguments a = {0};
@@ -337,7 +346,16 @@ int fsd_cmd_upgrade(int argc, char **argv)
 		return fsd_subcommand_misused("upgrade", argv[0]);
 	if (a.data)
 		return holds ? hold_stopped(&a) : finalize_stopped(a.data);
-	if (fsd_client_find_node(argv[1], path, &mount))
-		return FSD_EXIT_FAILED;
-	return holds ? hold(mount.source, a.level) : finalize(mount.source, a.force);
+	const bool is_found = !fsd_client_find_node(argv[1], path, &mount);
+
+	if (is_found && (holds || may_be_running(mount.source)))
+		return holds ? hold(mount.source, a.level) : finalize(mount.source, a.force);
+	if (is_found)
+		fsd_complain(
+			"the node does not answer: start it, or migrate it with 'dqlitefs upgrade "
+			"finalize --data %s'",
+			FSD_SHELL_WORD(mount.source));
+	else if (!holds)
+		fsd_complain("to migrate a stopped node, name its data directory with --data");
+	return FSD_EXIT_FAILED;
 }

@@ -61,7 +61,9 @@ int fsd_stopped_open(const char *given, struct fsd_stopped *node)
 	if (node->state_fd < 0) {
 		err = -errno;
 		fsd_complain("cannot open %s: %s%s", path, strerror(-err),
-			     err == -EACCES ? " (run it as root)" : "");
+			     err == -EACCES	      ? " (run it as root)"
+			     : err == -ENOTCONN ? " (that is a mount point: give its data directory)"
+						: "");
 		return err;
 	}
 	node->lock_fd = fsd_identity_lock(node->state_fd, false, &owner);

@@ -165,11 +165,12 @@ int fsd_migration_require(const char *data, char errmsg[FSD_ERRMSG_SIZE])
 {
 	if (!fsd_migration_is_due(data))
 		return 0;
-	return fsd_fail(errmsg, -ENOTSUP,
-			"this node is below format level %u: stop all members that are below it, "
-			"and migrate each, this one with 'dqlitefs upgrade finalize --data %s'; "
-			"releases before 0.10.0 cannot open a migrated node",
-			RLOG_FORMAT_OLDEST, FSD_SHELL_WORD(data));
+	return fsd_fail(
+		errmsg, -ENOTSUP,
+		"this node is below format level %u: migrate it with 'dqlitefs upgrade "
+		"finalize --data %s'; other members that run a release before 0.10.0 have to "
+		"stop and be migrated too, and those releases cannot open a migrated node",
+		RLOG_FORMAT_OLDEST, FSD_SHELL_WORD(data));
 }
 
 int fsd_migration_check_start(const char *data, struct fsd_identity *identity,

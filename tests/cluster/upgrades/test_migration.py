@@ -84,6 +84,9 @@ def test_members_are_refused_until_the_operator_migrates_them(workspace, release
         check_refused(node)
 
     before = tree(first.data)
+    for place in first.mnt, first.data:
+        result = dqlitefs("upgrade", "finalize", place)
+        assert result.code == 1 and "migrate" in result.err and "--data" in result.err, result
     for words in ["recover"], ["recover", "--yes"], ["upgrade", "hold"]:
         fails(f"upgrade finalize --data {first.data}", *words, "--data", first.data)
     assert "app.db" in succeeds("log", "--data", first.data).out
