@@ -161,6 +161,11 @@ def test_read_beside_a_waiting_truncation_may_go_on_with_zeros():
     assert status == 0, output
 
 
+def test_refused_close_discards_other_content_that_was_to_replace_a_database():
+    status, output = simulate("--seed", 9000000579)
+    assert status == 0, output
+
+
 def test_node_that_catches_up_counts_as_a_second_sick_one():
     status, output = simulate("--seed", 4294967953)
     assert status == 0, output

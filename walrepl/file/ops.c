@@ -186,6 +186,7 @@ int wrep_file_flush(struct wrep_file *f, struct wrep_op *op)
 	struct wrep_file *now = wrep_file_now(f);
 	const struct wrep_file_ops *ops = wrep_file_ops_of(now);
 
+	op->notes.closes = true;
 	return ops->flush ? ops->flush(now, op) : 0;
 }
 

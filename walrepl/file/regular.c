@@ -63,7 +63,6 @@ static int regular_flush(struct wrep_db *db, struct wrep_file *f, struct wrep_op
 		return 0;
 	if (!wrep_txn_is_plain(db)) /* nothing is written, or the file is changing its kind */
 		return wrep_unjournaled_flush(db, op);
-	op->notes.closes = true;
 	return may_write ? wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op) : 0;
 }
 
