@@ -132,6 +132,7 @@ commands_sources = files(
   'cli/status_strict.c',
   'cli/status_text.c',
   'cli/stopped.c',
+  'cli/token_option.c',
   'client/arrival.c',
   'client/bindings.c',
   'client/cli.c',

@@ -39,7 +39,6 @@ raftlog_sources = files(
   'net/links.c',
   'net/machine.c',
   'net/net.c',
-  'net/origin.c',
   'net/profiles.c',
   'net/relay.c',
   'net/secrets.c',

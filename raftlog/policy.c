@@ -1,11 +1,13 @@
-/* The public functions of policy.h. net/profiles.c spreads the policy, and base/policy_file.c stores it. */
+/* The public functions of policy.h, and rlog_token_make(). net/profiles.c spreads the policy, and base/policy_file.c stores it. */
 #include "policy.h"
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/random.h>
 #include "log/disk.h"
 #include "log/meta.h"
 #include "loop/loop.h"
+#include "net/session.h"
 
 struct policy_call {
 	struct rlog_call call;
@@ -14,7 +16,7 @@ struct policy_call {
 	int result;
 };
 
-/* Changes the policy on the loop's thread: ends open joining, or sets the hold. The call ends late in the same turn, so that
+/* Changes the policy on the loop's thread: voids the tokens, or sets the hold. The call ends late in the same turn, so that
  * the caller finds the new policy in the status. */
 static int begin_call(struct rlog *l, struct rlog_call *call)
 {
@@ -43,6 +45,50 @@ int rlog_close_joining(struct rlog *log)
 	struct policy_call c = {.call = {.turn = begin_call, .late = end_call}, .closes = true};
 
 	return rlog_calls_wait(log->calls, &c.call);
+}
+
+struct ticket_call {
+	struct rlog_call call;
+	struct rlog_ticket *ticket;
+};
+
+static int date_ticket(struct rlog *l, struct rlog_call *call)
+{
+	rlog_net_date_ticket(l->net, ((struct ticket_call *)call)->ticket);
+	return 0;
+}
+
+/* Lists this node, and then members that answer. */
+static void list_addresses(const struct rlog *log, const struct rlog_status *status,
+			   struct rlog_token *out)
+{
+	memcpy(out->addresses[out->address_count++], log->self.address, RLOG_ADDRESS_MAX);
+	for (unsigned i = 0; i < status->member_count; i++) {
+		const struct rlog_member *m = &status->members[i];
+
+		if (m->id != log->self.id && m->connected &&
+		    out->address_count < RLOG_TOKEN_ADDRESSES_MAX)
+			memcpy(out->addresses[out->address_count++], m->address, RLOG_ADDRESS_MAX);
+	}
+}
+
+int rlog_token_make(struct rlog *log, uint32_t expires, struct rlog_token *out)
+{
+	struct ticket_call c = {.call.turn = date_ticket, .ticket = &out->ticket};
+	struct rlog_status status;
+	uint32_t random;
+
+	*out = (struct rlog_token){.ticket.expires = expires};
+	/* The leader's policy arrives before its entries. */
+	rlog_status(log, &status);
+	if (status.member_count == 0)
+		return -EAGAIN;
+	list_addresses(log, &status, out);
+	if (getrandom(&random, sizeof random, 0) != sizeof random ||
+	    rlog_calls_wait(log->calls, &c.call) != 0)
+		return -EIO;
+	out->ticket.serial |= random;
+	return rlog_tls_sign(log->self.tls, log->self.cluster_id, out);
 }
 
 static int begin_to_continue(struct rlog *l, struct rlog_call *call)

@@ -166,8 +166,8 @@ static int read_profile(struct rlog *l, const struct rlog_config *config,
 	if (rv != -EBADMSG)
 		return rv != 0 ? fail(errmsg, rv, "cannot read", config->policy_file) : 0;
 	snprintf(errmsg, RLOG_ERRMSG_SIZE,
-		 "%.120s is damaged: remove it; the node then learns a format hold and the end of "
-		 "open joining from the other members",
+		 "%.120s is damaged: remove it; the node then learns a format hold and the used "
+		 "tokens from the other members",
 		 config->policy_file);
 	return -EINVAL;
 }
@@ -202,7 +202,6 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 	l->ctx = config->ctx;
 	l->listen_fd = config->listen_fd;
 	l->start.peers = config->peers;
-	l->start.open_until = config->open_until;
 	l->start.backend = config->backend;
 	pthread_mutex_init(&l->lock, NULL);
 	pthread_cond_init(&l->has_started, NULL);

@@ -14,7 +14,6 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "tests" / "cluster/support"))
 from harness import (  # noqa: E402
-    PROGRAM,
     Cluster,
     Workspace,
     Writer,
@@ -100,11 +99,7 @@ class Demo:
         self.say(f"{victim} is back, and caught up within {time.monotonic() - begun:.2f} s")
 
     def run(self):
-        secret = self.workspace.base / "secret"
-        created = run([PROGRAM, "secret", secret])
-        assert created.code == 0, created
-        options = [*over_io_uring(), "--secret", str(secret)]
-        self.cluster = Cluster(self.workspace, options=options)
+        self.cluster = Cluster(self.workspace, options=over_io_uring())
         self.say("starting three nodes on 127.0.0.1, encrypted with one shared secret")
         self.cluster.start()
         for node in self.cluster.nodes:

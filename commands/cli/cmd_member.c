@@ -1,4 +1,5 @@
 /* dqlitefs member list|remove|promote|demote|voters|token|close|rejoin|secede: who belongs to the cluster. */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +11,7 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/members.h"
+#include "token.h"
 
 #define ROLE_S 5
 #define DEFAULT_MINUTES 60
@@ -209,18 +211,23 @@ static int make_token(const char *data, int minutes)
 {
 	json_t *answer = fsd_client_call(data, json_pack("{s:s, s:i}", "command", "token",
 							 "minutes", minutes));
-	char token[FSD_SHOWN_SIZE];
+	const char *token = json_string_value(json_object_get(answer, "token"));
+	char shown[FSD_ESCAPED_SIZE(RLOG_TOKEN_TEXT)];
 
 	if (!answer)
 		return FSD_EXIT_FAILED;
-	printf("%s\n", fsd_client_text(answer, "token", token));
-	fflush(stdout);
-	if (isatty(STDERR_FILENO))
-		fprintf(stderr,
-			"for one node, within %d minutes: dqlitefs mount ... --join HOST:PORT "
-			"--token TOKEN\n",
-			minutes);
+	fsd_escape(FSD_FOR_PEOPLE, token ? token : "", shown, sizeof(shown));
+	puts(shown);
 	json_decref(answer);
+	if (fflush(stdout)) {
+		fsd_complain("cannot write the token: %s", strerror(errno));
+		return FSD_EXIT_FAILED;
+	}
+	if (isatty(STDOUT_FILENO))
+		fprintf(stderr,
+			"this admits one node within %d minutes: paste it into 'dqlitefs mount "
+			"MOUNTPOINT --token -' there\n",
+			minutes);
 	return 0;
 }
 
@@ -246,8 +253,7 @@ static int close_joining(const char *data)
 	for (size_t i = 0; i < json_array_size(members); i++)
 		good = obeys_close(json_array_get(members, i)) && good;
 	if (good)
-		puts("the open hour is over on all members: over plain TCP, a node on another "
-		     "machine needs a token to join");
+		puts("all tokens that were made until now are void on all members");
 	json_decref(answer);
 	return good ? 0 : FSD_EXIT_FAILED;
 }

@@ -32,6 +32,7 @@
 #include "cli/command.h"
 #include "cli/config.h"
 #include "cli/repeat.h"
+#include "cli/token_option.h"
 #include "client/bindings.h"
 #include "client/cli.h"
 #include "client/client.h"
@@ -42,7 +43,6 @@
 #include "daemon/tiebreaker.h"
 
 #define DEFAULT_PORT "7000"
-#define TOKEN_FILE_MAX 4096
 #define REVOKED_GRACE_MS 10000
 #define SETUP_COMMIT_INTERVAL_MS 500 /* writes to an open file are replicated within a second */
 #define SIZE_MAX_BYTES (UINT64_C(1) << 40)
@@ -373,50 +373,15 @@ static bool parse_period(const char *option, const char *text, uint64_t *out_ms)
 	return true;
 }
 
-/* The first word of `text` that is not in a comment; `text` is cut after it. */
-static const char *first_word(char *text)
-{
-	for (text = fsd_text_trim(text); *text == '#' || *text == ';'; text = fsd_text_trim(text))
-		text += strcspn(text, "\n");
-	text[strcspn(text, " \t\n")] = '\0';
-	return fsd_text_trim(text);
-}
-
-/* A token, or the file that one is in: others can read a command line. */
-static bool parse_token(char *text, struct rlog_token *out)
-{
-	char *content = NULL;
-	const int rv = strchr(text, '/') ? fsd_text_read_file(text, TOKEN_FILE_MAX, &content) : 0;
-	const char *token;
-	bool is_token;
-
-	if (rv) {
-		fsd_complain("--token %s: %s", text, fsd_text_strerror(rv));
-		return false;
-	}
-	token = content ? first_word(content) : fsd_text_trim(text);
-	is_token = rlog_token_parse(token, out);
-	if (strstr(token, FSD_NO_BREAK_SPACE))
-		fsd_complain("--token has a no-break space (U+00A0): remove it");
-	else if (!is_token)
-		fsd_complain("--token: not a token (%zu characters; a token is %d digits of 0-9 "
-			     "and a-f): give the token that 'dqlitefs member token' printed, or "
-			     "the path of a file that holds it, with a slash",
-			     strlen(token), (int)RLOG_TOKEN_TEXT - 1);
-	free(content);
-	return is_token;
-}
-
 /* What one option says of another. */
 static bool fit_together(const struct fsd_options *o)
 {
-	if (o->encryption.tls_also_plain && !o->encryption.tls && !o->encryption.secret) {
-		fsd_complain("--tls-also-plain needs --secret FILE or --tls DIR: give one of them");
-		return false;
-	}
-	if (o->encryption.insecure && (o->encryption.tls || o->encryption.secret)) {
+	if (o->encryption.insecure &&
+	    (o->encryption.tls || o->encryption.secret || o->encryption.tls_also_plain)) {
 		fsd_complain("--insecure and %s are opposites: give one of them",
-			     o->encryption.tls ? "--tls" : "--secret");
+			     o->encryption.tls      ? "--tls"
+			     : o->encryption.secret ? "--secret"
+						    : "--tls-also-plain");
 		return false;
 	}
 	if (o->member.advertise && !o->member.listen) {
@@ -434,10 +399,6 @@ static bool fit_together(const struct fsd_options *o)
 		fsd_complain(
 			"--reads=strict needs an --election-timeout of at least 400 ms, because "
 			"a read lease lasts that long");
-		return false;
-	}
-	if (o->member.token.expires && !o->member.join[0]) {
-		fsd_complain("--token needs --join HOST:PORT, the cluster to join");
 		return false;
 	}
 	return true;
@@ -503,7 +464,7 @@ static bool take_network(int option, const char *name, char *text, struct fsd_op
 	case FSD_OPT_JOIN:
 		return parse_peers(text, o->member.join);
 	case FSD_OPT_TOKEN:
-		return parse_token(text, &o->member.token);
+		return fsd_token_option_parse(text, &o->member.token);
 	case FSD_OPT_ROLE:
 		return parse_role(text, &o->member.role);
 	case FSD_OPT_VOTERS:
@@ -751,7 +712,7 @@ static bool take_defaults(struct parsed *p)
 	warn_of_globs("match", o->replica.match);
 	warn_of_globs("local", o->replica.local);
 	warn_of_local_databases(o->replica.local, o->replica.match);
-	return apply_mode(p) && fit_together(o);
+	return fsd_token_option_join(&o->member) && apply_mode(p) && fit_together(o);
 }
 
 /* A directory that setup has bound stands for its mount point. */

@@ -271,7 +271,6 @@ static int begin(struct recovery *r)
 	int err;
 
 	r->identity.cluster = options.new_cluster_id;
-	r->identity.made = (uint64_t)time(NULL); /* the others join it now */
 	r->identity.state = FSD_RECOVERING;
 	err = rlog_new_cluster_prepare(r->node.raft, &options, errmsg);
 	if (!err)

@@ -281,22 +281,33 @@ int fsd_addr_probe(const char *address, unsigned timeout_ms, char errmsg[FSD_ERR
 	return 0;
 }
 
-bool fsd_addr_is_foreign(const char *address)
+/* 1 if this machine has the first address of the host, 0 if not, and -1 if that is unknown. `flags` are for getaddrinfo(). */
+static int has_address(const char *address, int flags)
 {
 	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE];
-	const struct addrinfo hints = {.ai_socktype = SOCK_DGRAM, .ai_flags = AI_NUMERICHOST};
+	const struct addrinfo hints = {.ai_socktype = SOCK_DGRAM, .ai_flags = flags};
 	struct addrinfo *found;
-	bool is_foreign;
-	int fd;
+	int fd, has = -1;
 
 	if (fsd_addr_split(address, host, port) || getaddrinfo(host, "0", &hints, &found))
-		return false;
+		return -1;
 	fd = socket(found->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-	is_foreign = fd >= 0 && bind(fd, found->ai_addr, found->ai_addrlen) && errno == EADDRNOTAVAIL;
-	if (fd >= 0)
+	if (fd >= 0) {
+		has = !bind(fd, found->ai_addr, found->ai_addrlen) ? 1 : errno == EADDRNOTAVAIL ? 0 : -1;
 		close(fd);
+	}
 	freeaddrinfo(found);
-	return is_foreign;
+	return has;
+}
+
+bool fsd_addr_is_own(const char *address)
+{
+	return has_address(address, 0) == 1;
+}
+
+bool fsd_addr_is_foreign(const char *address)
+{
+	return has_address(address, AI_NUMERICHOST) == 0;
 }
 
 bool fsd_addr_same(const char *a, const char *b)

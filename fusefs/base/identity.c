@@ -1,10 +1,10 @@
 /* The node's identity, a JSON object in DATA/.dqlitefs/node, mode 0600:
  *
  *   {"version": 1, "node": "1f00ba42", "cluster": "00c0ffee00c0ffee",
- *    "address": "127.0.0.1:4001", "state": "member", "made": 1767225600, "lead_follows": true}
+ *    "address": "127.0.0.1:4001", "state": "member", "claim": "5ca1ab1e5ca1ab1e", "lead_follows": true}
  *
  * Numbers are hexadecimal strings, since JSON's own are doubles. "listen" is there with --advertise only. "had_secret": true
- * is there after a mount with --secret, and "tiebreaker": true marks that role. The early 0.1.0 wrote no "lead_follows".
+ * is there after a mount with a secret, and "tiebreaker": true marks that role. The early 0.1.0 wrote no "lead_follows".
  *
  * A node chooses its number itself and saves it before it asks to join: if it dies in between, the
  * next start asks again under the same number, which is harmless. In the good case the file is
@@ -75,17 +75,16 @@ static int parse_hex(const char *text, size_t digits, uint64_t *out)
 static int parse(const char *text, size_t len, struct fsd_identity *out)
 {
 	json_t *root = json_loadb(text, len, 0, NULL);
-	const char *node, *cluster, *address, *state, *listen = NULL;
+	const char *node, *cluster, *address, *state, *listen = NULL, *claim = NULL;
 	char host[FSD_ADDRESS_SIZE], port[FSD_ADDRESS_SIZE];
 	uint64_t number;
-	json_int_t made = 0;
 	int version, follows = 0, had_secret = 0, is_tiebreaker = 0, rv = -EINVAL;
 
 	memset(out, 0, sizeof(*out));
 	if (!root ||
-	    json_unpack(root, "{s:i, s:s, s:s, s:s, s:s, s?I, s?b, s?s, s?b, s?b}", "version", &version,
+	    json_unpack(root, "{s:i, s:s, s:s, s:s, s:s, s?s, s?b, s?s, s?b, s?b}", "version", &version,
 			"node", &node, "cluster", &cluster, "address", &address, "state", &state,
-			"made", &made, "lead_follows", &follows, "listen", &listen, "had_secret",
+			"claim", &claim, "lead_follows", &follows, "listen", &listen, "had_secret",
 			&had_secret, "tiebreaker", &is_tiebreaker))
 		goto out;
 	if (version != VERSION) {
@@ -93,6 +92,7 @@ static int parse(const char *text, size_t len, struct fsd_identity *out)
 		goto out;
 	}
 	if (parse_hex(node, 8, &number) || !number || parse_hex(cluster, 16, &out->cluster) ||
+	    (claim && parse_hex(claim, 16, &out->claim)) ||
 	    fsd_addr_split(address, host, port) || (listen && fsd_addr_split(listen, host, port)))
 		goto out;
 	out->node = (uint32_t)number;
@@ -102,7 +102,6 @@ static int parse(const char *text, size_t len, struct fsd_identity *out)
 	strcpy(out->address, address);
 	if (listen)
 		strcpy(out->listen, listen);
-	out->made = made > 0 ? (uint64_t)made : 0;
 	for (size_t i = 0; i < sizeof(state_names) / sizeof(state_names[0]); i++) {
 		if (!strcmp(state, state_names[i])) {
 			out->state = (enum fsd_identity_state)i;
@@ -164,10 +163,10 @@ int fsd_identity_write(int state_fd, const struct fsd_identity *identity,
 	/* An address that parsed has no character that JSON would want escaped. */
 	snprintf(text, sizeof(text),
 		 "{\"version\": %d, \"node\": \"%08" PRIx32 "\", \"cluster\": \"%016" PRIx64
-		 "\",\n \"address\": \"%s\", \"state\": \"%s\", \"made\": %" PRIu64
-		 ", \"lead_follows\": %s%s%s%s%s%s}\n",
+		 "\",\n \"address\": \"%s\", \"state\": \"%s\", \"claim\": \"%016" PRIx64
+		 "\", \"lead_follows\": %s%s%s%s%s%s}\n",
 		 VERSION, identity->node, identity->cluster, identity->address,
-		 state_names[identity->state], identity->made,
+		 state_names[identity->state], identity->claim,
 		 identity->lead_follows ? "true" : "false",
 		 identity->had_secret ? ", \"had_secret\": true" : "",
 		 identity->is_tiebreaker ? ", \"tiebreaker\": true" : "",

@@ -1,5 +1,6 @@
 /* The predicates about the members and their majority. They read the connections, and the voters' last answers in "quorum". */
 #include <string.h>
+#include "base/addr.h"
 #include "base/contact.h"
 #include "conditions/predicates.h"
 #include "conditions/starts.h"
@@ -79,8 +80,13 @@ void fsd_find_too_few_voters(struct fsd_inquiry *q)
 	}
 	if (fsd_start_is_plain(q->status) && (v.members == 1 || (v.members == 2 && v.tiebreakers)))
 		remedy =
-			"mount more nodes with the same --mode and --secret, their own --listen, and "
-			"this node's --listen address in --join";
+			fsd_addr_is_loopback(fsd_text_at(q->status, "address"))
+				? "no other machine can reach this node: mount it again with --listen and this "
+				  "machine's IP address, and then add nodes with 'dqlitefs member token'"
+			: fsd_says_at(q->status, "network.joining", "secret")
+				? "pipe 'dqlitefs member token' from here into 'dqlitefs mount --token -' on "
+				  "each other machine"
+				: "mount more nodes with --join, and with --tls or --insecure as this one has";
 	fsd_found_remedy(q, fsd_found(q, NULL, "%s", message), remedy, NULL);
 }
 
@@ -161,7 +167,7 @@ void fsd_find_plain_tcp(struct fsd_inquiry *q)
 	entry = fsd_found(q, NULL, "INSECURE: plain TCP between machines, and %s",
 			  fsd_says_at(q->status, "network.joining", "anybody")
 				  ? "any host that reaches the port can join"
-				  : "joining needs a token");
+				  : "joining needs TLS");
 	if (fsd_flag_at(q->status, "network.also_plain"))
 		fsd_found_remedy(q, entry, "remove --tls-also-plain when all nodes use TLS", NULL);
 }

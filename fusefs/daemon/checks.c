@@ -19,9 +19,11 @@
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/encryption.h"
+#include "daemon/joining.h"
 #include "daemon/last_mount.h"
 #include "daemon/notice.h"
 #include "daemon/probe.h"
+#include "daemon/tokens.h"
 #include "migrate/migration.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
@@ -36,7 +38,6 @@
 #define LOCK_PATIENCE_MS 10000
 #define PORT_PATIENCE_MS 5000
 #define PROBE_TIMEOUT_MS 3000
-#define RECHECK_TIMEOUT_MS 1000
 #define GATHER_TIMEOUT_MS 60000
 #define SILENT_MS 500 /* who has not answered then does not */
 
@@ -361,8 +362,9 @@ static int check_secret_kept(const struct fsd_start *st)
 	AUTO_FREE char *command = NULL, *words = NULL;
 	struct fsd_last_mount last;
 
-	if (!st->fs->daemon->identity.had_secret || options->encryption.secret || options->encryption.tls ||
-	    options->encryption.insecure)
+	if (!st->has_raft || !st->fs->daemon->identity.had_secret || options->encryption.tls ||
+	    options->encryption.insecure ||
+	    fsd_encryption_secret(options, st->data, (char[FSD_SECRET_PATH_SIZE]){}))
 		return 0;
 	if (!options->is_repeated && fsd_last_mount_read(st->data, &last)) {
 		command = fsd_mount_command(st->mountpoint, st->data);
@@ -370,23 +372,10 @@ static int check_secret_kept(const struct fsd_start *st)
 		fsd_last_mount_free(&last);
 	}
 	return fsd_fail(st->errmsg, -ENOKEY,
-			"the node in %s has run with --secret: mount it with --secret FILE again, "
+			"the node in %s has run with a secret: mount it with --secret FILE again, "
 			"or give --insecure to use plain TCP and let any host join%s%s%s",
 			st->data, words ? "; its last mount was: " : "", words ? command : "",
 			words ? words : "");
-}
-
-/* Is what listens there a node? One that is asked to join a cluster that does not exist says no, and
- * nothing has changed anywhere. */
-static int check_peer(struct fsd_start *st)
-{
-	struct rlog_joiner nobody = {.id = fsd_identity_random32(),
-				     .address = st->fs->daemon->identity.address,
-				     .cluster_id = fsd_identity_random64(),
-				     .tls = st->fs->daemon->tls};
-	int rv = rlog_join(st->peer, &nobody, FSD_JOIN_TIMEOUT_MS, st->errmsg);
-
-	return rv == -EXDEV ? 0 : rv ? rv : -EPROTO;
 }
 
 /* Two nodes with one identity would vote twice. A copy of a node's data directory is noticed by who listens at the
@@ -417,11 +406,11 @@ static int listen_at(struct fsd_start *st)
 	const struct fsd_options *options = st->options;
 	struct fsd_identity *identity = &st->fs->daemon->identity;
 	const bool apart = options->member.advertise || (!options->member.listen && identity->listen[0]);
-	char actual[FSD_ADDRESS_SIZE];
+	char actual[FSD_ADDRESS_SIZE], found[FSD_ADDRESS_SIZE];
 	const char *address = options->member.listen	 ? options->member.listen
 			      : apart		 ? identity->listen
 			      : st->has_identity ? identity->address
-						 : "127.0.0.1:0";
+						 : fsd_joining_default_address(options, found);
 
 	st->listen_fd = fsd_addr_listen("listen", address, !apart, actual, st->errmsg);
 	/* The kernel takes io_uring's files away from a daemon that was killed a moment after it has
@@ -439,6 +428,7 @@ static int listen_at(struct fsd_start *st)
 				 address);
 		return st->listen_fd;
 	}
+	fsd_tokens_offer(st->listen_fd, st->data);
 	identity->listens_on_loopback = fsd_addr_listens_on_loopback(st->listen_fd);
 	strcpy(identity->listen, apart ? actual : "");
 	if (!apart)
@@ -518,6 +508,13 @@ static int find_peer(struct fsd_start *st)
 		if (!rv)
 			st->peer = st->peers[i];
 	}
+	if (count && !st->peer && !st->has_raft && st->options->member.token.ticket.expires &&
+	    fsd_addr_is_loopback(st->peers[0]))
+		return fsd_fail(st->errmsg, rv,
+				"no node answers at %s, and no other machine can reach that address: "
+				"unmount the member that made the token, mount it with --listen and its "
+				"machine's IP address, and make a new token",
+				st->peers[0]);
 	/* A member finds its cluster by itself; those that --join names may be down then. */
 	if (rv == -EINVAL || (count && !st->peer && !st->has_raft))
 		return fsd_fail(st->errmsg, rv, "%s", probe_error);
@@ -602,70 +599,11 @@ static int find_cluster(struct fsd_start *st)
 	rv = check_reachable(st);
 	if (rv)
 		return rv;
-	if (!gathering.address || st->has_raft)
+	st->is_listed = gathering.address;
+	if (!gathering.address || st->has_raft || st->options->member.token.ticket.expires)
 		return find_peer(st);
-	return gather(st, &gathering);
-}
-
-static int find_peers_in_snapshot(void *found, const struct rlog_dump_node *node)
-{
-	*(bool *)found |= node->snapshot_payload && node->snapshot_member_count > 1;
-	return 0;
-}
-
-static int find_peers_in_entry(void *found, const struct rlog_dump_entry *entry)
-{
-	*(bool *)found |= entry->type == RLOG_DUMP_MEMBERS && entry->member_count > 1;
-	return 0;
-}
-
-static bool has_had_peers(const struct fsd_start *st)
-{
-	static const struct rlog_dump_ops ops = {.node = find_peers_in_snapshot,
-						 .entry = find_peers_in_entry};
-	bool found = !faccessat(st->fs->daemon->state_fd, FSD_RECOVERED_FILE, F_OK, 0);
-	char errmsg[RLOG_ERRMSG_SIZE];
-	struct rlog_dump_end end;
-
-	if (!found)
-		rlog_dump(st->raft, &ops, &found, &end, errmsg); /* opening it reports any damage */
-	return found;
-}
-
-/* A configuration file or a list of nodes outlasts a recovery, and another cluster at one of its addresses must not keep a node
- * from starting. But a node that has always been alone was meant to join. */
-static bool may_have_outdated_join(const struct fsd_start *st)
-{
-	return (st->options->config || st->options->member.join[1]) && has_had_peers(st);
-}
-
-/* A member that has been removed is one again by this, and one whose address has changed says so. */
-static int ask_again(struct fsd_start *st)
-{
-	struct fsd_identity *identity = &st->fs->daemon->identity;
-	struct rlog_joiner self = {.id = identity->node,
-				   .address = identity->address,
-				   .cluster_id = identity->cluster,
-				   .tls = st->fs->daemon->tls};
-	int rv = rlog_join(st->peer, &self, RECHECK_TIMEOUT_MS, st->errmsg);
-
-	identity->cluster = self.cluster_id;
-	if (rv != -EXDEV)
-		return 0;
-	if (may_have_outdated_join(st)) {
-		fsd_notice(st->options, 'W',
-			   "--join %s belongs to another cluster, and this node stays in its own: see "
-			   "'dqlitefs status'",
-			   st->peer);
-		return 0;
-	}
-	return fsd_fail(st->errmsg, rv,
-			"the data directory %s belongs to one cluster, "
-			"%s to another: leave out --join, or give another --data "
-			"DIR; if that cluster was recovered without this node, move "
-			"the data directory aside and join again; do the same if you first "
-			"mounted this node without --join by mistake",
-			st->data, st->peer);
+	return fsd_joining_lacks_credential(st) ? fsd_joining_refuse(st, st->peers[0])
+						: gather(st, &gathering);
 }
 
 static int listen_for_http(struct fsd_start *st)
@@ -677,7 +615,7 @@ static int listen_for_http(struct fsd_start *st)
 
 static int check_network(struct fsd_start *st)
 {
-	int rv = fsd_encryption_open(st->fs, st->options, st->errmsg);
+	int rv = fsd_encryption_open(st->fs, st->options, st->data, st->errmsg);
 
 	if (!rv)
 		rv = listen_for_http(st);
@@ -687,9 +625,9 @@ static int check_network(struct fsd_start *st)
 		rv = listen_at(st);
 	if (!rv)
 		rv = find_cluster(st);
-	if (rv || !st->peer)
-		return rv;
-	return st->has_raft ? ask_again(st) : check_peer(st);
+	if (!rv && st->has_raft)
+		return fsd_joining_confirm(st);
+	return rv || !st->peer ? rv : fsd_joining_check(st, st->peer);
 }
 
 /* A cached -shm needs the thread pool of /dev/fuse (core/shm.h). */
@@ -808,13 +746,16 @@ static int check_admission(struct fsd_start *st, bool is_mounted)
 
 		if (fsd_addr_same(*peer, own ? own : daemon->identity.address))
 			continue;
+		if (!st->has_raft && fsd_joining_lacks_credential(st) &&
+		    !fsd_addr_probe(*peer, PROBE_TIMEOUT_MS, st->errmsg))
+			return fsd_joining_check(st, *peer);
 		rv = rlog_tls_try(daemon->tls, *peer, PROBE_TIMEOUT_MS, st->errmsg);
 		if (!rv)
 			return 0;
 		is_refused |= rv == -EACCES;
 	}
-	/* A node that changes over falls back to plain TCP, and only root may use that within a machine. */
-	if (is_refused && !st->options->encryption.tls_also_plain && (daemon->tls || !geteuid()))
+	/* A node that changes over falls back to plain TCP. */
+	if (is_refused && !st->options->encryption.tls_also_plain)
 		return -EACCES;
 	if (daemon->tls && (member->join[0] || (st->has_identity && !is_mounted)))
 		st->options->tell("warning: no other node has confirmed the secret or certificate: "
@@ -844,7 +785,7 @@ int fsd_start_check_beside(struct fsd_start *st)
 	    (rv = check_secret_kept(st)))
 		return rv;
 	st->fs->mountpoint = st->mountpoint;
-	rv = fsd_encryption_open(st->fs, st->options, st->errmsg);
+	rv = fsd_encryption_open(st->fs, st->options, st->data, st->errmsg);
 	if (!rv && !st->has_identity)
 		rv = fsd_data_disk_check(st->options, st->mountpoint, st->data, st->errmsg);
 	return rv ? rv : check_admission(st, !fsd_mountinfo_of_data(st->data, &mount));

@@ -7,8 +7,6 @@
 #include "daemon/data_disk.h"
 #include "daemon/start.h"
 
-#define FSD_JOIN_TIMEOUT_MS 15000
-
 /* The state of one start, on top of the mount that it makes. */
 struct fsd_start {
 	struct fsd *fs;
@@ -22,8 +20,10 @@ struct fsd_start {
 	char rejoin[FSD_ADDRESS_SIZE]; /* from `member rejoin`, in place of --join; or empty */
 	/* --join, without this node itself; NULL-terminated */
 	const char *peers[FSD_PEERS_MAX + 1];
+	bool is_listed; /* --join names this node too */
 	/* One of them that answers, whose cluster this node is of, or is to join; NULL: there is none. */
 	const char *peer;
+	struct rlog_tls *token_tls; /* with which a new node joins; NULL: it needs no token */
 };
 
 /* All checks. 0, or -errno with one line; nothing on disk was changed. */

@@ -33,7 +33,7 @@
  *   {"command": "stand_by", "on": true}    {}: what --role says, until the next mount
  *   {"command": "remove", "to": "..."}     {"removed": {...}}: a member
  *   {"command": "voters", "wanted": 3}     {}: sets the cluster's number of voters; 0: all members
- *   {"command": "token", "minutes": 60}    {"token": "..."}: for a node to join
+ *   {"command": "token", "minutes": 60}    see tokens.h
  *   {"command": "events", "after": 17}     {"events": [...], "last": 18, "missed": 0}: see monitor/events.h; "after" may be
  *                                          absent, for future events only
  *   {"command": "verify", "to": "...", "name": "...", "page": 1, "more": ["...", ...]}
@@ -96,10 +96,10 @@
 #include "daemon/settings.h"
 #include "daemon/store.h"
 #include "daemon/tiebreaker.h"
+#include "daemon/tokens.h"
 #include "policy.h"
 #include "reads.h"
 #include "tls.h"
-#include "token.h"
 
 #define TRANSFER_TIMEOUT_MS 5000
 #define STOP_WAIT_MS 2000	/* for the application, within one request */
@@ -876,32 +876,6 @@ static json_t *answer_admits_all(struct fsd *fs, const json_t *files)
 	return json_pack("{s:i}", "admitted", (int)count);
 }
 
-static json_t *answer_token(struct fsd *fs, const json_t *request)
-{
-	const uint64_t minutes = fsd_number_at(request, "minutes");
-	const uint64_t expires = (uint64_t)time(NULL) + minutes * 60;
-	struct rlog_status status;
-	struct rlog_token token;
-	char text[RLOG_TOKEN_TEXT];
-	uint32_t id;
-	bool taken;
-
-	if (minutes == 0 || expires > UINT32_MAX)
-		return error_answer("not a request");
-	rlog_status(wrep_log(fs->wrep), &status);
-	do {
-		id = fsd_identity_random32();
-		taken = false;
-		for (unsigned i = 0; i < status.member_count; i++)
-			taken = taken || status.members[i].id == id;
-	} while (taken);
-	if (!rlog_token_make(fs->daemon->identity.cluster, id, (uint32_t)expires, &token))
-		return error_answer("OpenSSL refuses HMAC-SHA-256, which a token needs: check the "
-				    "providers in this machine's openssl.cnf");
-	rlog_token_print(&token, text);
-	return json_pack("{s:s}", "token", text);
-}
-
 static json_t *answer_events(struct fsd *fs, const json_t *after)
 {
 	return fsd_events_json(fs->daemon->events,
@@ -1092,7 +1066,7 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	else if (!strcmp(command, "policy"))
 		reply = fsd_policy_answer(fs, request);
 	else if (!strcmp(command, "token"))
-		reply = answer_token(fs, request);
+		reply = fsd_tokens_answer(fs, request);
 	else if (!strcmp(command, "remove"))
 		reply = answer_remove(fs, to);
 	else if (!strcmp(command, "feed"))

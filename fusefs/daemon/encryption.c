@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <openssl/rand.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +17,9 @@
 #include "base/paths.h"
 #include "base/secret.h"
 #include "daemon/daemon.h"
+#include "durable.h"
+
+#define RANDOM_BYTES 32
 
 /* Threads of raftlog use it until the process ends. */
 static struct source {
@@ -81,12 +85,24 @@ static int open_source(const struct fsd *fs, const char *path, char errmsg[FSD_E
 	return is_file && !fsd_path_names_descriptor(path) ? follow_file(fs, path, errmsg) : 0;
 }
 
-int fsd_encryption_open(struct fsd *fs, const struct fsd_options *options,
+const char *fsd_encryption_secret(const struct fsd_options *options, const char *data,
+				  char buffer[FSD_SECRET_PATH_SIZE])
+{
+	if (options->encryption.secret || options->encryption.insecure)
+		return options->encryption.secret;
+	(void)snprintf(buffer, FSD_SECRET_PATH_SIZE, "%s/" FSD_STATE_DIR "/" FSD_SECRET_FILE, data);
+	/* A file that cannot be reached must not start the node without its secret. */
+	return !access(buffer, F_OK) || errno != ENOENT ? buffer : NULL;
+}
+
+int fsd_encryption_open(struct fsd *fs, const struct fsd_options *options, const char *data,
 			char errmsg[FSD_ERRMSG_SIZE])
 {
+	char path[FSD_SECRET_PATH_SIZE];
+	const char *secret = fsd_encryption_secret(options, data, path);
 	const struct rlog_tls_config config = {
 		.dir = options->encryption.tls,
-		.read_secrets = options->encryption.secret ? read_secrets : NULL,
+		.read_secrets = secret ? read_secrets : NULL,
 		.also_plain = options->encryption.tls_also_plain,
 		.log = log_line,
 		.ctx = &source,
@@ -94,12 +110,12 @@ int fsd_encryption_open(struct fsd *fs, const struct fsd_options *options,
 	char reason[RLOG_ERRMSG_SIZE];
 	int rv;
 
-	if (!options->encryption.tls && !options->encryption.secret)
+	if (!options->encryption.tls && !secret)
 		return 0;
 	if (options->encryption.tls && access(options->encryption.tls, F_OK))
 		return fsd_fail(errmsg, -errno, "--tls %s: %s", options->encryption.tls,
 				strerror(errno));
-	rv = options->encryption.secret ? open_source(fs, options->encryption.secret, errmsg) : 0;
+	rv = secret ? open_source(fs, secret, errmsg) : 0;
 	if (rv)
 		return rv;
 	rv = rlog_tls_open(&fs->daemon->tls, &config, reason);
@@ -111,4 +127,46 @@ int fsd_encryption_open(struct fsd *fs, const struct fsd_options *options,
 			"--tls: %s; it needs ca.crt, node.crt and node.key (or tls.crt and "
 			"tls.key): see 'dqlitefs help tls'",
 			reason);
+}
+
+int fsd_encryption_keep(struct fsd *fs, const struct fsd_options *options, const char *data,
+			struct iovec text, char errmsg[FSD_ERRMSG_SIZE])
+{
+	const int rv = rlog_replace_file(fs->daemon->state_fd, FSD_SECRET_FILE ".new",
+					 FSD_SECRET_FILE, text.iov_base, text.iov_len);
+
+	if (rv)
+		return fsd_fail(errmsg, rv,
+				"cannot write %s/" FSD_STATE_DIR "/" FSD_SECRET_FILE ": %s", data,
+				strerror(-rv));
+	rlog_tls_free(fs->daemon->tls);
+	fs->daemon->tls = NULL;
+	return fsd_encryption_open(fs, options, data, errmsg);
+}
+
+int fsd_encryption_generate(struct fsd *fs, const struct fsd_options *options, const char *data,
+			    char errmsg[FSD_ERRMSG_SIZE])
+{
+	unsigned char bytes[RANDOM_BYTES];
+	char text[2 * RANDOM_BYTES + 1];
+	int rv;
+
+	if (RAND_priv_bytes(bytes, sizeof(bytes)) != 1)
+		return fsd_fail(
+			errmsg, -EIO,
+			"OpenSSL has no random numbers for a secret: check its configuration");
+	for (size_t i = 0; i < sizeof(bytes); i++)
+		(void)snprintf(text + 2 * i, 3, "%02x", bytes[i]);
+	text[sizeof(text) - 1] = '\n';
+	rv = fsd_encryption_keep(fs, options, data, (struct iovec){text, sizeof(text)}, errmsg);
+	explicit_bzero(bytes, sizeof(bytes));
+	explicit_bzero(text, sizeof(text));
+	return rv;
+}
+
+int fsd_encryption_of_token(const struct rlog_token *token, struct rlog_tls **out,
+			    char errmsg[FSD_ERRMSG_SIZE])
+{
+	return rlog_tls_open(out, &(struct rlog_tls_config){.token = token, .log = log_line},
+			     errmsg);
 }

@@ -4,9 +4,9 @@
  * leaves something that the next start continues:
  *
  *   DATA, DATA/.dqlitefs, its lock      empty: begun anew
- *   node, state "starting"              -> rlog_bootstrap(), whole or not there -> "member"
- *   node, state "joining"               -> rlog_join() under the same number again, the cluster's
- *                                       number saved -> rlog_init_member() -> "member"
+ *   node, state "starting"              -> the secret -> rlog_bootstrap(), whole or not there -> "member"
+ *   node, state "joining"               -> rlog_join() under the same number and claim again, the secret
+ *                                       and the cluster's number saved -> rlog_init_member() -> "member"
  *   raft                                exists: the node is a member, whatever its state says
  *   raft, below the oldest level        the only member: migrated (migrate/migration.h); others: refused
  *   node, state "recovering"            refused: only dqlitefs recover knows how to go on
@@ -20,7 +20,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 #include "base/log.h"
 #include "base/owners.h"
@@ -37,7 +36,9 @@
 #include "daemon/control.h"
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
+#include "daemon/encryption.h"
 #include "daemon/host.h"
+#include "daemon/joining.h"
 #include "daemon/last_mount.h"
 #include "daemon/lock_mode.h"
 #include "daemon/missed_bar.h"
@@ -54,7 +55,6 @@
 #include "mount/session.h"
 #include "tls.h"
 
-#define OPEN_SECONDS 3600 /* in which a cluster is set up, from the first node to the last */
 #define REPLACE_AFTER_MS 600000
 #define MEMBERS_PATIENCE_MS 3000
 #define NAMES_ELECTIONS 4 /* timeouts, after which one would have had a result */
@@ -188,23 +188,15 @@ static int check_sectors(struct fsd_start *st)
 static int join(struct fsd_start *st)
 {
 	struct fsd_identity *identity = &st->fs->daemon->identity;
-	struct rlog_joiner self = {.id = identity->node,
-				   .address = identity->address,
-				   .cluster_id = identity->cluster,
-				   .tls = st->fs->daemon->tls,
-				   .token = st->options->member.token.expires
-						    ? &st->options->member.token
-						    : NULL};
-	int rv = rlog_join(st->peer, &self, FSD_JOIN_TIMEOUT_MS, st->errmsg);
+	int rv = fsd_joining_join(st);
 
-	identity->cluster = self.cluster_id;
-	if (rv) {
-		/* These errors prove that the node was not added. After others it may have been, so
-		 * it keeps its number for the next try. */
-		if (rv == -EXDEV || rv == -EPROTO || rv == -EADDRINUSE || rv == -EACCES)
-			unmake(st);
+	/* These errors prove that the node was not added. After others it may have been, so it keeps its number for the next
+	 * try. It also keeps the claim with which it may have used a token. */
+	if (rv == -EXDEV || rv == -EACCES ||
+	    ((rv == -EPROTO || rv == -EADDRINUSE) && !st->options->member.token.ticket.expires))
+		unmake(st);
+	if (rv)
 		return rv;
-	}
 	rv = fsd_identity_write(st->fs->daemon->state_fd, identity, st->errmsg);
 	if (!rv)
 		rv = rlog_init_member(st->raft, identity->node, identity->cluster, st->errmsg);
@@ -218,8 +210,12 @@ static int begin_cluster(struct fsd_start *st)
 					  .cluster_id = identity->cluster,
 					  .address = identity->address,
 					  .voters = st->options->member.voters};
-	const int rv = rlog_bootstrap(st->raft, &self, st->errmsg);
+	int rv = 0;
 
+	if (fsd_joining_lacks_credential(st))
+		rv = fsd_encryption_generate(st->fs, st->options, st->data, st->errmsg);
+	if (!rv)
+		rv = rlog_bootstrap(st->raft, &self, st->errmsg);
 	st->made_cluster = !rv;
 	if (rv)
 		return rv;
@@ -233,13 +229,16 @@ static int begin_cluster(struct fsd_start *st)
 }
 
 /* Notes in `identity` whether later starts require a secret (checks.c). Warns if --insecure ends that. */
-static void note_secret(const struct fsd_options *options, struct fsd_identity *identity)
+static void note_secret(const struct fsd_start *st, struct fsd_identity *identity)
 {
+	const struct fsd_options *options = st->options;
+	char path[FSD_SECRET_PATH_SIZE];
+
 	if (identity->had_secret && options->encryption.insecure)
 		fsd_notice(options, 'W',
 			   "--insecure: this node no longer requires a secret, and any host that "
-			   "reaches its port can join until you mount it without --insecure");
-	identity->had_secret = options->encryption.secret ||
+			   "reaches its port can join");
+	identity->had_secret = fsd_encryption_secret(options, st->data, path) ||
 			       (identity->had_secret && !options->encryption.insecure);
 }
 
@@ -249,17 +248,12 @@ static int make_node(struct fsd_start *st)
 	struct fsd_identity *identity = &fs->daemon->identity, there;
 	int rv;
 
-	/* A cluster that takes tokens is one that has been set up. */
-	if (!st->has_raft)
-		identity->made = st->options->member.token.expires ? 0 : (uint64_t)time(NULL);
-	if (!st->has_raft && st->peer && st->options->member.token.expires &&
-	    !(st->rejoin[0] && identity->cluster))
-		identity->node = st->options->member.token.node;
-	else if (!st->has_identity)
+	if (!st->has_raft && st->peer && !identity->claim)
+		identity->claim = fsd_identity_random64();
+	if (!st->has_identity)
 		identity->node = fsd_identity_random32();
 	identity->lead_follows |= !st->has_identity || st->options->lead == FSD_LEAD_FOLLOWS;
 	identity->is_tiebreaker = st->options->member.role == FSD_ROLE_TIEBREAKER;
-	note_secret(st->options, identity);
 	/* A node that had begun to join may found the cluster instead, now that all are known to be empty. */
 	if (!st->has_identity || (!st->has_raft && !st->peer)) {
 		identity->state = st->peer ? FSD_JOINING : FSD_STARTING;
@@ -278,6 +272,7 @@ static int make_node(struct fsd_start *st)
 		unlinkat(fs->daemon->state_fd, FSD_REJOIN_FILE, 0);
 	rlog_new_cluster_forget(st->raft); /* of a recovery that got nowhere */
 	identity->state = FSD_MEMBER;
+	note_secret(st, identity);
 	/* A full disk keeps no node from starting. */
 	if (!fsd_identity_read(fs->daemon->state_fd, &there, st->errmsg) &&
 	    there.node == identity->node && there.cluster == identity->cluster &&
@@ -343,41 +338,15 @@ static int open_log(struct fsd_start *st)
 
 /* ---- all of it --------------------------------------------------------------------------------- */
 
-/* Until when nodes of other machines may join without a token. If the node was set up in the future, one of the two
- * clocks is wrong, and its age is unknown. */
-static uint64_t open_until(const struct fsd_start *st)
-{
-	const uint64_t made = st->fs->daemon->identity.made;
-
-	if (st->options->encryption.insecure)
-		return UINT64_MAX;
-	return made && made <= (uint64_t)time(NULL) ? made + OPEN_SECONDS : 0;
-}
-
 static void warn_of_plain_tcp(const struct fsd_start *st)
 {
-	const struct fsd *fs = st->fs;
-	struct rlog_status status;
+	const struct fsd_daemon *daemon = st->fs->daemon;
 
-	if (!rlog_tls_admits_plain(fs->daemon->tls) || st->options->encryption.insecure ||
-	    fsd_identity_is_local(&fs->daemon->identity))
-		return;
-	if (fs->daemon->tls) {
+	if (daemon->tls && rlog_tls_admits_plain(daemon->tls) &&
+	    !fsd_identity_is_local(&daemon->identity))
 		fsd_notice(st->options, 'W',
 			   "this node also accepts plain TCP: mount it without --tls-also-plain "
 			   "when all members use TLS");
-		return;
-	}
-	rlog_status(wrep_log(fs->wrep), &status);
-	fsd_notice(st->options, 'W',
-		   "nodes talk to other machines in plain TCP: anyone who can read the network can "
-		   "read all databases%s; use --secret, or --insecure if you trust that network "
-		   "address=%s",
-		   status.open_until > (uint64_t)time(NULL)
-			   ? ", and any host can join during a node's first hour (end that with "
-			     "'dqlitefs member close')"
-			   : "",
-		   fs->daemon->identity.address);
 }
 
 /* The value of --replace-after in milliseconds for raftlog, where 0 means never. */
@@ -461,7 +430,6 @@ static int open_replica(void *arg)
 			.listen_fd = st->listen_fd,
 			.peers = st->peers,
 			.tls = fs->daemon->tls,
-			.open_until = open_until(st),
 			.version = FSD_VERSION,
 			.policy_file = policy_file,
 			.election_timeout_ms = st->options->raft.election_timeout_ms,

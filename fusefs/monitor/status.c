@@ -295,19 +295,13 @@ static json_t *network_json(const struct fsd_monitor *m, const struct fsd_readin
 {
 	const bool alone = fsd_identity_is_local(m->identity);
 	const bool takes_plain = !m->tls || r->tls.also_plain;
-	const char *encryption = "none", *joining;
+	const char *encryption = "none";
 
 	if (m->tls)
 		encryption = r->tls.has_certificates ? "certificate" : "secret";
-	if (!takes_plain)
-		joining = encryption;
-	else if (alone)
-		joining = "root";
-	else
-		joining = r->raft.open_until > (uint64_t)time(NULL) ? "anybody" : "token";
 	return json_pack("{s:b, s:s, s:s, s:b, s:o, s:o, s:o, s:o, s:o, s:o}", "insecure",
-			 takes_plain && !alone, "joining", joining, "encryption", encryption,
-			 "also_plain", (int)r->tls.also_plain, "secrets",
+			 takes_plain && !alone, "joining", m->tls ? encryption : "anybody",
+			 "encryption", encryption, "also_plain", (int)r->tls.also_plain, "secrets",
 			 fsd_number_json(r->tls.secret_count), "secret_fingerprints",
 			 fingerprints_json(&r->tls), "secret_warning",
 			 text_or_null_json(r->tls.secret_warning), "refused_by",

@@ -1,60 +1,97 @@
-/* See token.h. The text is the node's number, the time and the proof, each in hexadecimal digits. */
+/* The text of a token (token.h):
+ *
+ *   HEX@ADDRESS+ADDRESS...
+ *
+ *   +--------+-------+---------+----------+-----------------------------------------------------------+
+ *   | serial | round | expires | key      | low half of XXH3-64 of the addresses and the bytes before |  HEX, little-endian
+ *   | u64    | u32   | u32     | 32 bytes | u32                                                       |
+ *   +--------+-------+---------+----------+-----------------------------------------------------------+
+ *
+ * The checksum only tells a cut or mistyped token from a foreign one. No comma separates the addresses, because fstab
+ * would split the option there.
+ */
 #include "token.h"
 
-#include <inttypes.h>
 #include <openssl/crypto.h>
-#include <openssl/evp.h>
-#include <openssl/hmac.h>
 #include <stdio.h>
 #include <string.h>
+#include <xxhash.h>
+#include "base/address.h"
 #include "bytes.h"
 
-bool rlog_token_make(uint64_t cluster_id, uint32_t node, uint32_t expires, struct rlog_token *out)
-{
-	static const char purpose[] = "dqlitefs member token";
-	/* HMAC pads a short key with zeros anyway (RFC 2104), and a FIPS module refuses one below 14 bytes. */
-	uint8_t key[32] = {0}, said[sizeof purpose + 8], proof[EVP_MAX_MD_SIZE];
-	unsigned len = 0;
+#define CHECKED_BYTES (RLOG_TICKET_BYTES + RLOG_TOKEN_KEY_BYTES)
+#define BYTES (CHECKED_BYTES + 4)
+#define DIGITS ((size_t)2 * BYTES)
 
-	memcpy(said, purpose, sizeof purpose);
-	rlog_put32(said + sizeof purpose, node);
-	rlog_put32(said + sizeof purpose + 4, expires);
-	rlog_put64(key, cluster_id);
-	if (HMAC(EVP_sha256(), key, sizeof key, said, sizeof said, proof, &len) == NULL)
-		return false;
-	out->node = node;
-	out->expires = expires;
-	memcpy(out->proof, proof, sizeof out->proof);
-	return true;
+static const char digits[] = "0123456789abcdef";
+
+static_assert(DIGITS + (size_t)RLOG_TOKEN_ADDRESSES_MAX * RLOG_ADDRESS_MAX < RLOG_TOKEN_TEXT);
+
+void rlog_ticket_write(const struct rlog_ticket *ticket, uint8_t out[RLOG_TICKET_BYTES])
+{
+	rlog_put64(out, ticket->serial);
+	rlog_put32(out + 8, ticket->round);
+	rlog_put32(out + 12, ticket->expires);
 }
 
-bool rlog_token_is_good(const struct rlog_token *token, uint64_t cluster_id, uint64_t id,
-			uint64_t now)
+struct rlog_ticket rlog_ticket_read(const uint8_t bytes[RLOG_TICKET_BYTES])
 {
-	struct rlog_token right;
+	return (struct rlog_ticket){rlog_get64(bytes), rlog_get32(bytes + 8),
+				    rlog_get32(bytes + 12)};
+}
 
-	if (token->expires <= now || token->node != id)
-		return false;
-	return rlog_token_make(cluster_id, token->node, token->expires, &right) &&
-	       CRYPTO_memcmp(right.proof, token->proof, sizeof right.proof) == 0;
+static uint32_t checksum(const uint8_t bytes[BYTES], const char *addresses)
+{
+	return (uint32_t)XXH3_64bits_withSeed(bytes, CHECKED_BYTES,
+					      XXH3_64bits(addresses, strlen(addresses)));
 }
 
 void rlog_token_print(const struct rlog_token *token, char text[RLOG_TOKEN_TEXT])
 {
-	int at = snprintf(text, RLOG_TOKEN_TEXT, "%08" PRIx32 "%08" PRIx32, token->node,
-			  token->expires);
+	uint8_t bytes[BYTES];
+	size_t at = DIGITS;
 
-	for (unsigned i = 0; i < sizeof token->proof; i++)
-		at += snprintf(text + at, RLOG_TOKEN_TEXT - (size_t)at, "%02x", token->proof[i]);
+	text[at] = 0;
+	for (unsigned i = 0; i < token->address_count; i++)
+		at += (size_t)snprintf(text + at, RLOG_TOKEN_TEXT - at, "%c%s", i == 0 ? '@' : '+',
+				       token->addresses[i]);
+	rlog_ticket_write(&token->ticket, bytes);
+	memcpy(bytes + RLOG_TICKET_BYTES, token->key, sizeof token->key);
+	rlog_put32(bytes + CHECKED_BYTES, checksum(bytes, text + DIGITS));
+	for (size_t i = 0; i < BYTES; i++) {
+		text[2 * i] = digits[bytes[i] >> 4];
+		text[2 * i + 1] = digits[bytes[i] & 15];
+	}
+}
+
+/* Reads the addresses, each of which follows a separator. */
+static bool parse_addresses(const char *at, struct rlog_token *out)
+{
+	for (out->address_count = 0; *at != 0; out->address_count++) {
+		const size_t len = strcspn(++at, "+");
+
+		if (len >= RLOG_ADDRESS_MAX || out->address_count == RLOG_TOKEN_ADDRESSES_MAX)
+			return false;
+		memcpy(out->addresses[out->address_count], at, len);
+		out->addresses[out->address_count][len] = 0;
+		if (!rlog_address_is_sound(out->addresses[out->address_count]))
+			return false;
+		at += len;
+	}
+	return true;
 }
 
 bool rlog_token_parse(const char *text, struct rlog_token *out)
 {
-	if (strlen(text) != RLOG_TOKEN_TEXT - 1 ||
-	    strspn(text, "0123456789abcdef") != RLOG_TOKEN_TEXT - 1 ||
-	    sscanf(text, "%8" SCNx32 "%8" SCNx32, &out->node, &out->expires) != 2)
+	uint8_t bytes[BYTES];
+
+	if (strspn(text, digits) != DIGITS || text[DIGITS] != '@')
 		return false;
-	for (unsigned i = 0; i < sizeof out->proof; i++)
-		sscanf(text + 16 + (size_t)i * 2, "%2hhx", &out->proof[i]);
-	return out->node != 0 && out->expires != 0;
+	for (size_t i = 0; i < BYTES; i++)
+		bytes[i] = (uint8_t)(OPENSSL_hexchar2int((unsigned char)text[2 * i]) * 16 +
+				     OPENSSL_hexchar2int((unsigned char)text[2 * i + 1]));
+	out->ticket = rlog_ticket_read(bytes);
+	memcpy(out->key, bytes + RLOG_TICKET_BYTES, sizeof out->key);
+	return parse_addresses(text + DIGITS, out) && out->ticket.expires != 0 &&
+	       rlog_get32(bytes + CHECKED_BYTES) == checksum(bytes, text + DIGITS);
 }

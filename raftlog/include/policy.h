@@ -1,9 +1,8 @@
-/* The policy: two decisions of an operator that apply to the whole cluster.
+/* The policy: decisions that apply to the whole cluster.
  *
  *   - The hold. No leader writes an entry above the held format level (format.h), so that the members can return to
  *     a release that reads no more than that.
- *   - The end of open joining. No leader admits a node without a token on account of rlog_config.open_until, unless
- *     that is UINT64_MAX.
+ *   - The tokens (token.h) that have been used, and the round of tokens. A token of an earlier round is void.
  *
  * The policy cannot be an entry of the log: a hold is needed exactly while an earlier release may lead. Instead every
  * node keeps it in a file, and tells it to the others in its profile, which is the first message on each connection.
@@ -11,6 +10,9 @@
  *
  * A leader counts a member as RLOG_FORMAT_OLDEST until it has that member's profile. So one member that holds is
  * enough to bind every leader that starts afterwards, even if no other node has ever heard of the hold.
+ *
+ * A leader spreads the use of a token before the entry that adds the node, on the same connections. So every later leader,
+ * which has that entry, knows of the use.
  */
 #ifndef RAFTLOG_POLICY_H
 #define RAFTLOG_POLICY_H
@@ -23,6 +25,7 @@
 
 /* Holds the cluster at `level`; 0 ends the hold. Also returns -ERANGE: this node's log already needs more. */
 int rlog_hold_format(struct rlog *log, unsigned level);
+/* Voids all tokens that have been made so far. */
 int rlog_close_joining(struct rlog *log);
 
 /* Ends `awaits_operator` of rlog_status() on all members. This decision is not stored: removing the recovered member makes it

@@ -23,7 +23,6 @@
 
 struct rlog;
 struct rlog_tls; /* tls.h; NULL wherever one is wanted: plain TCP */
-struct rlog_token;
 struct rlog_delays;
 
 /* A reference-counted, immutable byte buffer: the payload of an entry. [any thread] */
@@ -187,8 +186,6 @@ struct rlog_config {
 	 * than before. NULL-terminated, or NULL; read by rlog_open(). */
 	const char *const *peers;
 	struct rlog_tls *tls; /* the caller's */
-	/* Until then, in seconds since 1970, nodes of other machines join without a token (token.h) as well. */
-	uint64_t open_until;
 	/* The owner's program version, which the other members are told. NULL: this node tells them nothing,
 	 * learns of no hold (policy.h), and therefore never raises the format level by itself. */
 	const char *version;
@@ -245,7 +242,9 @@ struct rlog_joiner {
 	const char *address;
 	uint64_t cluster_id; /* 0: not known yet */
 	struct rlog_tls *tls;
-	const struct rlog_token *token; /* token.h; NULL: none */
+	/* Only if `tls` has a token (token.h): */
+	uint64_t claim;		  /* random, private, and the same in each attempt of this node */
+	struct rlog_buf *secrets; /* set on success: one on each line, the oldest first; the caller's */
 };
 
 /* Ask the cluster that `peer` (HOST:PORT, any member) belongs to, to add the node.
@@ -254,7 +253,8 @@ struct rlog_joiner {
  * up. Asking again with the same id and address is harmless. The cluster's id is set on success; when it
  * was not 0 it must match the peer's cluster, else -EXDEV. Errors: -EHOSTUNREACH (nobody
  * answers at `peer`, or no leader in time), -EADDRINUSE (`address` belongs to another node id),
- * -EXDEV, -EPROTO (also for a cluster below RLOG_FORMAT_OLDEST), -EACCES (it wants a token, or an unused one). `errmsg`
+ * -EXDEV, -EPROTO (also for a cluster below RLOG_FORMAT_OLDEST), -EACCES (it wants TLS, or a token that is still
+ * valid), -ECONNRESET (it refuses the handshake). `errmsg`
  * says it in one line that names the remedy. [before rlog_open] */
 int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 	      char errmsg[RLOG_ERRMSG_SIZE]);
@@ -396,7 +396,7 @@ struct rlog_profile {
 	unsigned format_reads;		 /* the level that it reads */
 	unsigned format_needed;		 /* the level that its log needed when it told this */
 	bool has_policy;		 /* it has stored the same policy as this node */
-	bool always_open;		 /* it admits anybody, whatever the policy says */
+	bool always_open;		 /* it has no TLS, and admits anybody */
 	bool is_tiebreaker;		 /* as in struct rlog_config */
 	bool is_contradicted;		 /* as in its struct rlog_status */
 };
@@ -449,7 +449,6 @@ struct rlog_status {
 	/* Levels: what this node reads, what its log needs, rlog_format_level(). */
 	unsigned format_reads, format_needed, format_level;
 	unsigned format_held; /* the level at which an operator holds the cluster; 0: no hold */
-	uint64_t open_until;  /* as of struct rlog_config; 0 once an operator has ended that time */
 	bool removed;	/* this node is no member any more */
 	bool disk_full; /* its log cannot grow: what comes is not stored */
 	bool behind;	/* its owner's files have lagged for a second or more */

@@ -22,6 +22,7 @@
 #include "raftlog.h"
 
 struct rlog_tls;
+struct rlog_token;
 
 #define RLOG_SECRETS_MAX 4
 #define RLOG_SECRET_SIZE 1025 /* with the terminating zero */
@@ -31,8 +32,9 @@ struct rlog_secret_list {
 	char texts[RLOG_SECRETS_MAX][RLOG_SECRET_SIZE]; /* the oldest first */
 };
 
-/* Needs `dir`, `read_secrets`, or both. */
+/* Needs `dir`, `read_secrets`, or both; or `token` alone. */
 struct rlog_tls_config {
+	const struct rlog_token *token; /* token.h; it serves only rlog_join(), and is copied */
 	const char *dir; /* its symbolic links are followed again at every read */
 	/* Fills `out` with at least one secret and returns 0, or returns -errno with a line in `errmsg`. Called again
 	 * and again for the life of the process, on any thread, one call at a time. */

@@ -600,7 +600,6 @@ static int make_net(struct rlog *l)
 		.self = l->self,
 		.listen_fd = l->listen_fd,
 		.peers = l->start.peers,
-		.open_until = l->start.open_until,
 		.policy_file = l->policy_file,
 		.policy = l->start.policy,
 		.election_timeout_ms = l->server_config.election_timeout_ms != 0

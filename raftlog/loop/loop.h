@@ -38,7 +38,6 @@ struct rlog {
 	struct rlog_calls *calls;
 	struct {
 		const char *const *peers; /* valid only during the start */
-		uint64_t open_until;
 		struct rlog_policy policy;
 		enum rlog_backend backend;
 		char errmsg[RLOG_ERRMSG_SIZE]; /* the loop writes it before `started` */

@@ -5,8 +5,8 @@
  * the oldest makes place for the next. So a member gets through, however many connections others hold open.
  *
  * A member proves itself by TLS, with a secret or a certificate. Without TLS, the proof is the cluster ID: a node
- * reveals it only to a peer that has named it, or that has been allowed to join. Within one machine a connection must
- * come from a process of root, as all nodes are.
+ * reveals it only to a peer that has named it, or that has been allowed to join. A guest, which has proved
+ * that it has a token (token.h), may only ask to join.
  *
  * A node still states its own ID, and a damaged or copied one may state another's. So a connected member keeps its
  * connection and its address. And an answer counts only from a member to whose address this node has a connection of
@@ -23,41 +23,52 @@
 
 /* ---- permission to join ---- */
 
-/* With TLS, the cluster's secret or a certificate is the permission to join, and within one machine it is to be root.
- * Other nodes need a token (token.h), with three exceptions. A node that knows the cluster ID was a member before. The
- * operator may have named the node's host to this one. And for a while after its setup, a node lets in any node that
- * asks. */
-
-/* Returns the address of another node that has already joined with the token of this JOIN, or NULL. */
-static const char *admission_token_user(const struct rlog_conn *c, const struct rlog_message *m)
+/* Returns why the sender of a JOIN is not admitted, or RLOG_ANSWER_OK. A node without TLS admits anybody. One that also
+ * accepts plain TCP admits over it only a node that knows the cluster ID, and so was a member before. */
+static enum rlog_answer admission(const struct rlog_conn *c, const struct rlog_message *m)
 {
+	static const enum rlog_answer answers[] = {
+		[RLOG_TOKEN_VALID] = RLOG_ANSWER_OK,
+		[RLOG_TOKEN_USED] = RLOG_ANSWER_TOKEN_USED,
+		[RLOG_TOKEN_EXPIRED] = RLOG_ANSWER_TOKEN_EXPIRED,
+		[RLOG_TOKEN_VOID] = RLOG_ANSWER_TOKEN_VOID,
+	};
 	const struct rlog_self *self = &c->net->config.self;
-	const char *address;
+	const struct rlog_guest *guest = rlog_cipher_guest(c->cipher);
 
-	/* A token stays used after it has expired, so the time does not count here. */
-	if (m->join.cluster_id == self->cluster_id || !rlog_net_is_member(c->net, m->join.id) ||
-	    !rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, 0))
-		return NULL;
-	address = m->join.id == self->id ? self->address : rlog_links_address(c->net, m->join.id);
-	/* The same node may ask again, if the first answer was lost. */
-	return strcmp(address, m->join.address) == 0 ? NULL : address;
+	if (guest != NULL)
+		return answers[rlog_policy_judge(&c->net->policy, &guest->ticket, m->join.claim,
+						 (uint64_t)time(NULL))];
+	return c->cipher != NULL || self->tls == NULL || m->join.cluster_id == self->cluster_id
+		       ? RLOG_ANSWER_OK
+		       : RLOG_ANSWER_NO_TOKEN;
 }
 
-/* Returns why the sender of a JOIN is not admitted without TLS, or NULL if it is. A used token is not checked here. */
-static const char *admission_refusal(const struct rlog_conn *c, const struct rlog_message *m)
+/* Is this node the leader? Only its list of members is surely current: a follower may not have heard of a new one. */
+static bool knows_members(const struct rlog_net *net)
 {
-	const struct rlog_self *self = &c->net->config.self;
-	const uint64_t now = (uint64_t)time(NULL);
+	const struct rlog_net_owner *owner = &net->config.owner;
+	const char *address;
 
-	if (c->cipher != NULL || c->here || m->join.cluster_id == self->cluster_id)
-		return NULL;
-	if (m->join.token.expires != 0)
-		return rlog_token_is_good(&m->join.token, self->cluster_id, m->join.id, now)
-			       ? NULL
-			       : "its token belongs to another cluster, or has expired";
-	return now < rlog_profiles_open_until(c->net) || rlog_links_names(c->net, &c->peer)
-		       ? NULL
-		       : "it wants to join, and has no token";
+	return owner->leader(owner->ctx, &address) == net->config.self.id;
+}
+
+/* Asks the owner to add the sender of a JOIN, and returns its result. The use of a token comes first: see policy.h. */
+static int add(struct rlog_conn *c, const struct rlog_message *m)
+{
+	const struct rlog_net_owner *owner = &c->net->config.owner;
+	const struct rlog_guest *guest = rlog_cipher_guest(c->cipher);
+
+	if (!knows_members(c->net))
+		return -EAGAIN;
+	if (guest != NULL &&
+	    rlog_profiles_use_token(c->net, (struct rlog_used_token){guest->ticket.serial,
+								     m->join.claim}) != 0) {
+		rlog_net_refuse(c->net, c->fd, m->join.id,
+				"this node cannot store that its token is used: check the disk");
+		return -EAGAIN;
+	}
+	return owner->add(owner->ctx, m->join.id, m->join.address, &c->join.index, &c->join.term);
 }
 
 /* ---- joining ---- */
@@ -70,6 +81,7 @@ static const char *admission_refusal(const struct rlog_conn *c, const struct rlo
 
 static void answer(struct rlog_conn *c, enum rlog_answer what, const char *address)
 {
+	const struct rlog_guest *guest = rlog_cipher_guest(c->cipher);
 	struct rlog_message m = {.type = RLOG_MSG_JOINED};
 
 	assert(c->state == CONN_JOINER);
@@ -78,6 +90,7 @@ static void answer(struct rlog_conn *c, enum rlog_answer what, const char *addre
 	m.joined.cluster_id =
 		what == RLOG_ANSWER_OK ? c->net->config.self.cluster_id : SOME_CLUSTER;
 	m.joined.answer = what;
+	m.joined.secrets = what == RLOG_ANSWER_OK && guest != NULL ? guest->secrets : NULL;
 	snprintf(m.joined.address, sizeof m.joined.address, "%s", address);
 	rlog_net_stamp(c->net, &m);
 	rlog_conn_send(c, &m);
@@ -89,7 +102,8 @@ static void join_request(struct rlog_conn *c, const struct rlog_message *m)
 {
 	const struct rlog_net_owner *owner = &c->net->config.owner;
 	const struct rlog_self *self = &c->net->config.self;
-	const char *leader_address, *refusal, *token_user;
+	const enum rlog_answer verdict = admission(c, m);
+	const char *leader_address;
 	uint64_t leader;
 
 	if (m->join.cluster_id != 0 && m->join.cluster_id != self->cluster_id) {
@@ -101,27 +115,21 @@ static void join_request(struct rlog_conn *c, const struct rlog_message *m)
 		answer(c, RLOG_ANSWER_TOO_OLD, "");
 		return;
 	}
-	token_user = admission_token_user(c, m);
-	if (token_user != NULL && owner->leader(owner->ctx, &leader_address) == self->id) {
-		rlog_net_refuse(c->net, c->fd, m->join.id, "its token has been used");
-		answer(c, RLOG_ANSWER_NO_TOKEN, token_user);
-		return;
-	}
-	refusal = admission_refusal(c, m);
-	if (refusal != NULL && owner->leader(owner->ctx, &leader_address) == self->id) {
-		rlog_net_refuse(c->net, c->fd, m->join.id, refusal);
-		answer(c, RLOG_ANSWER_NO_TOKEN, "");
+	if (verdict != RLOG_ANSWER_OK) {
+		rlog_net_refuse(c->net, c->fd, m->join.id,
+				verdict == RLOG_ANSWER_NO_TOKEN
+					? "it wants to join over plain TCP"
+					: "its token is used, expired or void");
+		answer(c, verdict, "");
 		return;
 	}
 	/* A member that answers where it listens is not the one that asks. */
-	if (m->join.cluster_id == 0 && token_user == NULL &&
-	    rlog_net_connected(c->net, m->join.id)) {
+	if (m->join.cluster_id == 0 && rlog_net_connected(c->net, m->join.id)) {
 		rlog_net_refuse(c->net, c->fd, m->join.id, "the member that it names is connected");
 		answer(c, RLOG_ANSWER_ADDRESS_USED, m->join.address);
 		return;
 	}
-	switch (owner->add(owner->ctx, m->join.id, m->join.address, &c->join.index,
-			   &c->join.term)) {
+	switch (add(c, m)) {
 	case 0:
 		c->join.waiting = true;
 		return;
@@ -166,15 +174,6 @@ void rlog_join_look(struct rlog_conn *c)
 #define SHORTAGE_MS 100	 /* between attempts to accept, when there are no descriptors */
 
 /* ---- greeting ----------------------------------------------------------------------------- */
-
-/* Is this node the leader? Only its list of members is surely current: a follower may not have heard of a new one. */
-static bool knows_members(const struct rlog_net *net)
-{
-	const struct rlog_net_owner *owner = &net->config.owner;
-	const char *address;
-
-	return owner->leader(owner->ctx, &address) == net->config.self.id;
-}
 
 static enum rlog_answer answer_to(const struct rlog_net *net, const struct rlog_message *m)
 {
@@ -326,25 +325,12 @@ static void greet(struct rlog_conn *c, const struct rlog_message *m)
 
 /* ---- a connection ------------------------------------------------------------------------- */
 
-static void refuse_strange_user(struct rlog_net *net, int fd)
-{
-	rlog_net_refuse(
-		net, fd, 0,
-		"a program of a user of this machine who is not root; nodes that reach each "
-		"other through one need --tls or --secret");
-}
-
 static bool first_message(struct rlog_conn *c, struct rlog_message *m)
 {
 	struct rlog_net *net = c->net;
 
-	if (c->last)
+	if (c->last || (m->type != RLOG_MSG_JOIN && rlog_cipher_guest(c->cipher) != NULL))
 		return false;
-	if (c->strange_user && c->cipher == NULL) {
-		refuse_strange_user(net, c->fd);
-		rlog_conn_close(c);
-		return false;
-	}
 	if (m->type == RLOG_MSG_HELLO ||
 	    (m->type == RLOG_MSG_STREAM && net->config.owner.stream != NULL)) {
 		greet(c, m);
@@ -477,15 +463,6 @@ static void make_place(struct rlog_net *net)
 	rlog_conn_close(oldest);
 }
 
-/* Does a program of another user of this machine, other than root, make this connection? False if the node admits only TLS. */
-static bool is_strange_user(const struct rlog_net *net, int fd, bool here)
-{
-	uid_t uid;
-
-	return rlog_tls_admits_plain(net->config.self.tls) && here &&
-	       rlog_origin_user(fd, &uid) == 0 && uid != 0 && uid != geteuid();
-}
-
 static void accepted(struct rlog_net *net, int fd)
 {
 	static const struct rlog_conn_ops ops = {
@@ -494,17 +471,8 @@ static void accepted(struct rlog_net *net, int fd)
 		.sent = accepted_sent,
 		.closed = accepted_closed,
 	};
-	const bool here = rlog_origin_is_here(fd);
-	const bool strange_user = is_strange_user(net, fd, here);
-	struct sockaddr_storage peer = {0};
-	socklen_t peer_len = sizeof peer;
 	struct rlog_conn *c;
 
-	if (strange_user && net->config.self.tls == NULL) {
-		refuse_strange_user(net, fd);
-		close(fd);
-		return;
-	}
 	if (accepted_count(net) >= ACCEPTED_MAX) {
 		rlog_net_refuse(net, fd, 0, "there are too many");
 		close(fd);
@@ -512,19 +480,15 @@ static void accepted(struct rlog_net *net, int fd)
 	}
 	make_place(net);
 	rlog_conn_watch(fd, rlog_net_silence_ms(net));
-	getpeername(fd, (struct sockaddr *)&peer, &peer_len);
 	c = rlog_conn_new(&net->conns, net->config.ring, fd, &ops);
 	if (c == NULL) {
 		close(fd);
 		return;
 	}
 	c->net = net;
-	c->peer = peer;
-	c->strange_user = strange_user;
-	c->here = here;
 	c->state = CONN_ACCEPTED;
 	c->greet_until_ms = net->now + GREETING_MS;
-	if (rlog_conn_encrypt(c, net->config.self.tls, true))
+	if (rlog_conn_encrypt(c, net->config.self.tls, true, net->config.self.cluster_id))
 		rlog_conn_receive(c);
 }
 

@@ -17,6 +17,25 @@ unsigned rlog_net_silence_ms(const struct rlog_net *net)
 	return MAX(timeout_ms * SILENCE_ELECTIONS, timeout_ms + net->config.held_up_ms);
 }
 
+bool rlog_net_is_here(int fd)
+{
+	union {
+		struct sockaddr any;
+		struct sockaddr_in v4;
+		struct sockaddr_in6 v6;
+	} own = {}, other = {};
+	socklen_t own_len = sizeof own, other_len = sizeof other;
+
+	if (getsockname(fd, &own.any, &own_len) != 0 ||
+	    getpeername(fd, &other.any, &other_len) != 0)
+		return false;
+	if (own.any.sa_family == AF_INET6)
+		return IN6_ARE_ADDR_EQUAL(&own.v6.sin6_addr, &other.v6.sin6_addr);
+	return own.any.sa_family == AF_INET &&
+	       (own.v4.sin_addr.s_addr == other.v4.sin_addr.s_addr ||
+		ntohl(other.v4.sin_addr.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET);
+}
+
 void rlog_net_line(const struct rlog_net *net, char level, const char *format, ...)
 {
 	const struct rlog_net_owner *owner = &net->config.owner;

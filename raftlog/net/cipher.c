@@ -220,6 +220,11 @@ bool rlog_cipher_is_revoked(struct rlog_cipher *c)
 	return c != NULL && rlog_session_is_revoked(c->session);
 }
 
+const struct rlog_guest *rlog_cipher_guest(const struct rlog_cipher *c)
+{
+	return c != NULL && c->session->guest.secrets != NULL ? &c->session->guest : NULL;
+}
+
 int rlog_cipher_to_relay(struct rlog_cipher *c, int fd)
 {
 	struct rlog_session *session = c->session;
@@ -276,7 +281,8 @@ static void *handshake_main(void *arg)
 	return NULL;
 }
 
-int rlog_handshake_begin(struct rlog_handshake **out, struct rlog_tls *tls, int fd, bool accepted)
+int rlog_handshake_begin(struct rlog_handshake **out, struct rlog_tls *tls, int fd, bool accepted,
+			 uint64_t cluster_id)
 {
 	struct rlog_session *session = rlog_session_new(tls, fd, accepted);
 	struct rlog_handshake *h = session != NULL ? calloc(1, sizeof *h) : NULL;
@@ -285,6 +291,7 @@ int rlog_handshake_begin(struct rlog_handshake **out, struct rlog_tls *tls, int 
 	if (h != NULL) {
 		atomic_init(&h->refs, 2);
 		h->session = session;
+		session->cluster_id = cluster_id;
 		rv = rlog_session_spawn(session, handshake_main, h);
 	}
 	if (rv < 0) {

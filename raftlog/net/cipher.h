@@ -40,6 +40,9 @@ bool rlog_cipher_is_within_record(const struct rlog_cipher *c);
 /* Has the secret that authenticated the peer been retired? Never blocks. */
 bool rlog_cipher_is_revoked(struct rlog_cipher *c);
 
+/* Returns the peer's token, which belongs to the cipher. NULL: the peer is no guest, or `c` is NULL. */
+const struct rlog_guest *rlog_cipher_guest(const struct rlog_cipher *c);
+
 /* Frees the cipher and continues its session in a relay (relay.h), which takes over the TCP socket `fd`. All output
  * must have been sent. Returns the plain end of the relay, or -errno. */
 int rlog_cipher_to_relay(struct rlog_cipher *c, int fd);
@@ -53,8 +56,10 @@ struct rlog_handshake;
 
 /* Starts a TLS handshake on a thread of its own. Takes over the connected socket `fd`, also on failure. `accepted`: the
  * other side dialled. Returns -errno, or the signal: a socket of the caller's that reports end of file when the handshake
- * has ended. A shutdown of the signal aborts the handshake. */
-int rlog_handshake_begin(struct rlog_handshake **out, struct rlog_tls *tls, int fd, bool accepted);
+ * has ended. A shutdown of the signal aborts the handshake. The other side may use a token of the cluster `cluster_id`, unless
+ * that is 0. */
+int rlog_handshake_begin(struct rlog_handshake **out, struct rlog_tls *tls, int fd, bool accepted,
+			 uint64_t cluster_id);
 
 /* Takes the result of a TLS handshake. Call it once, after the signal. Returns the blocking TCP socket and its cipher, which
  * are the caller's, or -errno. `*cipher` is NULL if the peer uses plain TCP and this node allows that. */

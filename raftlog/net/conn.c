@@ -513,11 +513,12 @@ void rlog_conn_watch(int fd, unsigned timeout_ms)
 	setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
 }
 
-bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls, bool accepted)
+bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls, bool accepted,
+		       uint64_t cluster_id)
 {
 	if (tls == NULL)
 		return true;
-	c->fd = rlog_handshake_begin(&c->handshake, tls, c->fd, accepted);
+	c->fd = rlog_handshake_begin(&c->handshake, tls, c->fd, accepted, cluster_id);
 	if (c->fd < 0)
 		rlog_conn_close(c);
 	return c->fd >= 0;

@@ -65,10 +65,9 @@ struct rlog_conn {
 	uint64_t from;			/* theirs: who sends */
 	char address[RLOG_ADDRESS_MAX]; /* and where that one listens */
 	uint64_t greet_until_ms;
-	bool last;	   /* close once everything is sent */
-	bool here;	   /* the other side is on this machine */
-	bool strange_user; /* theirs: of another user of this machine */
-	unsigned reads;	   /* the level of the other side, by its greeting; 0: none has come */
+	bool last;	/* close once everything is sent */
+	bool here;	/* ours: the other side is on this machine */
+	unsigned reads; /* the level of the other side, by its greeting; 0: none has come */
 	struct {
 		bool waiting;
 		uint64_t index, term;
@@ -123,8 +122,10 @@ bool rlog_conn_backs_off(const struct rlog_conn *c);
 /* Begins to connect the socket of `c` to `to`. */
 void rlog_conn_dial(struct rlog_conn *c, const struct sockaddr_storage *to, socklen_t len);
 /* Begins the TLS handshake on a connected socket that has sent and received nothing. All messages wait for it. Does nothing
- * if `tls` is NULL. `accepted`: the other side dialled. Returns false if the connection had to be closed. */
-bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls, bool accepted);
+ * if `tls` is NULL. The last two arguments are those of rlog_handshake_begin(). Returns false if the connection had to be
+ * closed. */
+bool rlog_conn_encrypt(struct rlog_conn *c, struct rlog_tls *tls, bool accepted,
+		       uint64_t cluster_id);
 /* Begins to receive on a connected socket. Returns false if the connection had to be closed. */
 bool rlog_conn_receive(struct rlog_conn *c);
 /* Queues a message; rlog_conn_flush() sends it. Returns false, and drops it, if the connection is closing or memory is

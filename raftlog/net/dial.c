@@ -10,11 +10,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "net/session.h"
 #include "whole.h"
 
 #define RETRY_MS 100
 #define ATTEMPT_MS 4000
 #define GATHERING_MS 500
+#define HANG_UPS_MAX 5 /* in a row; a node that ends hangs up once, and then its port is closed */
 
 /* As of struct rlog_waiter; `arg` is the time until which it may take. */
 static int wait_until(void *arg, int fd, short events)
@@ -59,7 +61,7 @@ static int dial(const char *address, struct rlog_tls *tls, uint64_t until_ms)
 static int exchange(int fd, const struct rlog_message *question, enum rlog_message_type expected,
 		    struct rlog_message *reply, uint64_t until_ms)
 {
-	uint8_t header[RLOG_FRAME_HEADER], body[1024];
+	uint8_t header[RLOG_FRAME_HEADER], body[RLOG_FRAME_JOINED];
 	struct rlog_frame *f = rlog_frame_new(question);
 	const struct rlog_waiter waiter = {wait_until, &until_ms};
 	struct rlog_frame_header h;
@@ -217,22 +219,11 @@ static uint64_t sooner(uint64_t a, uint64_t b)
 	return a < b ? a : b;
 }
 
-static int no_token(const struct rlog_message *reply, const struct rlog_joiner *self, const char *at,
-		    char errmsg[RLOG_ERRMSG_SIZE])
+static int refuse_token(const char *why, char errmsg[RLOG_ERRMSG_SIZE])
 {
-	if (reply->joined.address[0] != 0)
-		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "this token was already used by the node at %.100s, and a token admits one "
-			 "node: make another on a member with 'dqlitefs member token MOUNTPOINT'",
-			 reply->joined.address);
-	else
-		snprintf(
-			errmsg, RLOG_ERRMSG_SIZE,
-			"%.80s admits nodes on other machines only with a token, %s: create one "
-			"there with 'dqlitefs member token MOUNTPOINT', and give it to --token",
-			at,
-			self->token == NULL ? "or with TLS"
-					    : "and this one has expired, or was used");
+	snprintf(errmsg, RLOG_ERRMSG_SIZE,
+		 "this token %s: make another on a member with 'dqlitefs member token MOUNTPOINT'",
+		 why);
 	return -EACCES;
 }
 
@@ -244,6 +235,11 @@ static int take_answer(const struct rlog_message *reply, struct rlog_joiner *sel
 	switch (reply->joined.answer) {
 	case RLOG_ANSWER_OK:
 		self->cluster_id = reply->joined.cluster_id;
+		if (!rlog_tls_has_token(self->tls))
+			return 0;
+		if (reply->joined.secrets == NULL)
+			return -EAGAIN;
+		self->secrets = rlog_buf_ref(reply->joined.secrets);
 		return 0;
 	case RLOG_ANSWER_OTHER_CLUSTER:
 		snprintf(
@@ -269,7 +265,17 @@ static int take_answer(const struct rlog_message *reply, struct rlog_joiner *sel
 			 at, reply->needs, RLOG_FORMAT_LEVEL);
 		return -EPROTO;
 	case RLOG_ANSWER_NO_TOKEN:
-		return no_token(reply, self, at, errmsg);
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "%.100s admits no new node over plain TCP: give this node a token or the "
+			 "cluster's secret, or mount that one with --insecure",
+			 at);
+		return -EACCES;
+	case RLOG_ANSWER_TOKEN_USED:
+		return refuse_token("was already used, and admits only one node", errmsg);
+	case RLOG_ANSWER_TOKEN_EXPIRED:
+		return refuse_token("has expired, by the member's clock", errmsg);
+	case RLOG_ANSWER_TOKEN_VOID:
+		return refuse_token("was voided by 'dqlitefs member close', or by many newer tokens", errmsg);
 	case RLOG_ANSWER_LEADER:
 		strcpy(at, reply->joined.address);
 		return -EAGAIN;
@@ -284,7 +290,13 @@ void rlog_dial_hung_up(const char *peer, struct rlog_tls *tls, char errmsg[RLOG_
 
 	if (tls != NULL)
 		rlog_tls_expiry(tls, &expiry);
-	if (expiry.is_invalid)
+	if (rlog_tls_has_token(tls))
+		snprintf(errmsg, RLOG_ERRMSG_SIZE,
+			 "%.70s does not know this token: it belongs to another cluster, or the secret "
+			 "has changed, or that node runs 0.10.0; make another with 'dqlitefs member "
+			 "token MOUNTPOINT'",
+			 peer);
+	else if (expiry.is_invalid)
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
 			 "%.70s hangs up, because %s: check this machine's clock, or install a "
 			 "valid certificate",
@@ -332,7 +344,7 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 	const uint64_t until_ms = rlog_clock_ms() + timeout_ms;
 	char at[RLOG_ADDRESS_MAX];
 	bool reached = false, is_current = false;
-	unsigned older_level = 0;
+	unsigned older_level = 0, hang_ups = 0;
 	int rv, result, error = 0;
 
 	errmsg[0] = 0;
@@ -344,8 +356,7 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 	question.join.id = self->id;
 	question.reads = RLOG_FORMAT_LEVEL;
 	strcpy(question.join.address, self->address);
-	if (self->token != NULL)
-		question.join.token = *self->token;
+	question.join.claim = rlog_tls_has_token(self->tls) ? self->claim : 0;
 	strcpy(at, peer);
 	for (;;) {
 		question.join.cluster_id = is_current ? self->cluster_id : ~self->cluster_id;
@@ -361,8 +372,17 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 				 at);
 			return -EPROTO;
 		}
+		if (rv == -ECONNRESET || rv == -EPIPE)
+			hang_ups++;
+		else if (rv != 0 || reply.joined.answer != RLOG_ANSWER_LEADER)
+			hang_ups = 0;
+		if (hang_ups == HANG_UPS_MAX) {
+			rlog_dial_hung_up(at, self->tls, errmsg);
+			return -ECONNRESET;
+		}
 		reached = reached || rv == 0;
 		if (rv == 0 && !is_current) {
+			rlog_message_clear(&reply);
 			is_current = reply.needs >= RLOG_FORMAT_OLDEST;
 			/* A node that is still gathering has no log, and answers RETRY. */
 			older_level = is_current || reply.joined.answer == RLOG_ANSWER_RETRY
@@ -374,6 +394,7 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 				continue;
 		} else if (rv == 0) {
 			result = take_answer(&reply, self, at, errmsg);
+			rlog_message_clear(&reply);
 			if (result != -EAGAIN)
 				return result;
 		} else {

@@ -76,14 +76,9 @@ struct rlog_net {
 	struct rlog_tls_expiry expiry;	   /* at the last greeting without an answer */
 	struct rlog_allowance older_lines; /* refusals of nodes of older versions, or of this one */
 
-	/* hosts that `peers` name */
-	struct sockaddr_storage named[RLOG_MEMBERS_MAX];
-	unsigned named_count;
-
 	/* see profiles.c */
 	struct rlog_policy policy;
-	bool owes_policy;      /* it could not be stored */
-	uint64_t open_ends_ms; /* config.open_until by rlog_clock_ms(), which nobody sets back */
+	bool owes_policy; /* it could not be stored */
 	struct rlog_heard profiles[PROFILES_MAX];
 
 	/* see split.c */
@@ -113,6 +108,9 @@ static inline bool rlog_net_is_member(const struct rlog_net *net, uint64_t id)
 /* After how long a connection is given up if its peer acknowledges nothing, or keeps its receive window closed. */
 unsigned rlog_net_silence_ms(const struct rlog_net *net);
 
+/* Does the connected TCP socket `fd` lead to this very machine? */
+bool rlog_net_is_here(int fd);
+
 /* Log lines of the connections. */
 
 void rlog_net_line(const struct rlog_net *net, char level, const char *format, ...)
@@ -136,13 +134,6 @@ void rlog_net_line_older(struct rlog_net *net, uint64_t id, const char *address,
 void rlog_net_line_too_old(struct rlog_net *net, uint64_t id, const char *address,
 			   const struct rlog_message *m);
 
-/* ---- origin.c ---- */
-
-/* Does the connected TCP socket `fd` lead to this very machine? */
-bool rlog_origin_is_here(int fd);
-/* Finds the user whose process has the other end on this machine. Returns 0 or -errno. [any thread] */
-int rlog_origin_user(int fd, uid_t *uid);
-
 /* ---- links.c ---- */
 
 /* Dials the links that are due, and frees the dropped ones that nothing uses. */
@@ -153,13 +144,9 @@ void rlog_links_set_members(struct rlog_net *net, const struct rlog_member *memb
 			    uint64_t leader);
 /* Asks which nodes listen at the addresses, a list that ends with NULL. The list may be NULL. */
 void rlog_links_ask_at(struct rlog_net *net, const char *const *addresses);
-/* Is `address` on a host that rlog_links_ask_at() has named, and that has been dialled? */
-bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage *address);
 /* Notes that the greeting of node `id` names `address`, and dials it there unless it is connected. Returns whether that
  * address counts: not while the node answers at its listed one, or is connected in both directions. */
 bool rlog_links_greeted(struct rlog_net *net, uint64_t id, const char *address);
-/* The address of the other member `id` in the members' list; empty if it is not known. */
-const char *rlog_links_address(const struct rlog_net *net, uint64_t id);
 /* Member `id` has reconnected, perhaps after a reboot. Checks the link to it, or dials it, at once. */
 void rlog_links_revive(struct rlog_net *net, uint64_t id);
 /* Notes that node `id` has greeted this node, so that its link no longer counts as lost. */
@@ -180,8 +167,8 @@ void rlog_profiles_spread(struct rlog_net *net);
 bool rlog_profiles_receive(struct rlog_conn *c, const struct rlog_message *m);
 void rlog_profiles_members_changed(struct rlog_net *net);
 
-/* Until when nodes of other machines join without a token, in seconds since 1970. */
-uint64_t rlog_profiles_open_until(const struct rlog_net *net);
+/* Notes, stores and spreads that a node has used a token. Returns 0, or the -errno of the file. */
+int rlog_profiles_use_token(struct rlog_net *net, struct rlog_used_token token);
 
 /* ---- split.c ---- */
 
@@ -189,10 +176,6 @@ uint64_t rlog_profiles_open_until(const struct rlog_net *net);
 void rlog_split_greeted(struct rlog_net *net, const struct rlog_message *m);
 
 /* ---- accept.c ---- */
-
-/* Whom this node lets join its cluster, when it leads. */
-
-/* Becoming a member: the side of the one that is asked. */
 
 /* Answers a JOIN, if the outcome of its change is known. */
 void rlog_join_look(struct rlog_conn *c);

@@ -124,8 +124,8 @@ static void link_connected(struct rlog_conn *c, int result)
 		return;
 	}
 	c->state = CONN_GREETING;
-	c->here = rlog_origin_is_here(c->fd);
-	if (!rlog_conn_encrypt(c, self->tls, false) || !rlog_conn_receive(c))
+	c->here = rlog_net_is_here(c->fd);
+	if (!rlog_conn_encrypt(c, self->tls, false, 0) || !rlog_conn_receive(c))
 		return;
 	m.hello.cluster_id = self->cluster_id;
 	m.hello.from = self->id;
@@ -325,40 +325,6 @@ static void link_closed(struct rlog_conn *c, int error)
 		link_down(c->link);
 }
 
-/* ---- hosts that the owner has named ----------------------------------------------------------- */
-
-static const void *ip_of(const struct sockaddr_storage *a, size_t *len)
-{
-	const struct in6_addr *v6 = &((const struct sockaddr_in6 *)a)->sin6_addr;
-
-	/* A listener at [::] sees an IPv4 peer as ::ffff:A.B.C.D. */
-	*len = a->ss_family == AF_INET || IN6_IS_ADDR_V4MAPPED(v6) ? 4 : 16;
-	return a->ss_family == AF_INET ? (const void *)&((const struct sockaddr_in *)a)->sin_addr
-				       : v6->s6_addr + 16 - *len;
-}
-
-static bool is_same_host(const struct sockaddr_storage *a, const struct sockaddr_storage *b)
-{
-	size_t len, other;
-	const void *ip = ip_of(a, &len), *other_ip = ip_of(b, &other);
-
-	return len == other && memcmp(ip, other_ip, len) == 0;
-}
-
-bool rlog_links_names(const struct rlog_net *net, const struct sockaddr_storage *address)
-{
-	for (unsigned i = 0; i < net->named_count; i++)
-		if (is_same_host(&net->named[i], address))
-			return true;
-	return false;
-}
-
-static void note_named(struct rlog_net *net, const struct sockaddr_storage *address)
-{
-	if (!rlog_links_names(net, address) && net->named_count < RLOG_MEMBERS_MAX)
-		net->named[net->named_count++] = *address;
-}
-
 /* ---- dialling ----------------------------------------------------------------------------- */
 
 static void dial_address(struct rlog_link *link, const struct sockaddr_storage *address,
@@ -383,8 +349,6 @@ static void dial_address(struct rlog_link *link, const struct sockaddr_storage *
 		link_down(link);
 		return;
 	}
-	if (link->id == 0)
-		note_named(net, address);
 	rlog_conn_watch(fd, rlog_net_silence_ms(net));
 	c->net = net;
 	c->state = CONN_DIALING;
@@ -545,13 +509,6 @@ static void lead_to(struct rlog_net *net, const struct rlog_member *member)
 	link->listens[0] = 0;
 	if (moves)
 		dial_again(link);
-}
-
-const char *rlog_links_address(const struct rlog_net *net, uint64_t id)
-{
-	const struct rlog_link *link = link_find(net, id);
-
-	return link != NULL ? link->address : "";
 }
 
 void rlog_links_ask_at(struct rlog_net *net, const char *const *addresses)

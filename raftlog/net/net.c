@@ -4,20 +4,16 @@
 
 #include <assert.h>
 #include <stdlib.h>
-#include <time.h>
 #include "net/inside.h"
 
 struct rlog_net *rlog_net_new(const struct rlog_net_config *config)
 {
 	struct rlog_net *net = calloc(1, sizeof *net);
-	const uint64_t now = (uint64_t)time(NULL);
 
 	if (net == NULL)
 		return NULL;
 	net->config = *config;
 	net->policy = config->policy;
-	if (config->open_until > now && config->open_until != UINT64_MAX)
-		net->open_ends_ms = rlog_clock_ms() + (config->open_until - now) * 1000;
 	net->compressor.mode = config->self.compression;
 	return net;
 }

@@ -76,7 +76,6 @@ struct rlog_net_config {
 	/* A peer may read nothing for so much longer than an election timeout. */
 	unsigned held_up_ms;
 	const char *const *peers;  /* as of struct rlog_config; read by rlog_net_start() */
-	uint64_t open_until;	   /* the same */
 	const char *policy_file;   /* the same; must outlive the net */
 	struct rlog_policy policy; /* what that file holds */
 	struct rlog_net_owner owner;
@@ -133,6 +132,8 @@ uint64_t rlog_net_refused(const struct rlog_net *net);
 /* The loop's parts of rlog_hold_format() and rlog_close_joining(), with their results. */
 int rlog_net_hold_format(struct rlog_net *net, unsigned level);
 int rlog_net_close_joining(struct rlog_net *net);
+/* Sets the round of a new ticket, and the upper half of its serial. */
+void rlog_net_date_ticket(const struct rlog_net *net, struct rlog_ticket *ticket);
 /* Has this node a policy that its file must hold? */
 bool rlog_net_has_stored_policy(const struct rlog_net *net);
 /* Writes the policy's file again. Returns 0 or -errno. */

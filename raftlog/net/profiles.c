@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <time.h>
 
 static bool takes_part(const struct rlog_net *net)
 {
@@ -77,7 +78,8 @@ static struct rlog_wire_profile own_profile(const struct rlog_net *net)
 {
 	struct rlog_wire_profile own = {.policy = net->policy,
 					.policy_is_stored = !net->owes_policy,
-					.always_open = net->config.open_until == UINT64_MAX,
+					.always_open = net->config.self.tls == NULL,
+					.knows_tokens = true,
 					.continues = net->split.continues,
 					.is_contradicted = net->split.is_contradicted,
 					.is_tiebreaker = net->config.self.is_tiebreaker};
@@ -131,8 +133,8 @@ static void adopt(struct rlog_net *net, struct rlog_policy policy, bool is_store
 		rlog_net_line(net, 'I', "the format level is held level=%u", policy.hold_level);
 	else if (policy.hold_level != net->policy.hold_level)
 		rlog_net_line(net, 'I', "the format level is no longer held");
-	if (policy.closed && !net->policy.closed)
-		rlog_net_line(net, 'I', "joining without a token has been ended");
+	if (policy.round != net->policy.round)
+		rlog_net_line(net, 'I', "all earlier tokens are void");
 	net->policy = policy;
 	net->owes_policy = !is_stored;
 	rlog_profiles_spread(net);
@@ -152,7 +154,7 @@ static void merge(struct rlog_net *net, struct rlog_policy theirs)
 	rv = store(net, merged);
 	if (rv != 0 && is_new)
 		rlog_net_line(net, 'W',
-			      "cannot store the format hold and the end of open joining: %s; this "
+			      "cannot store the format hold and the used tokens: %s; this "
 			      "node learns them from the other members after a restart",
 			      strerror(-rv));
 	if (rv == 0 || is_new)
@@ -177,15 +179,25 @@ int rlog_net_hold_format(struct rlog_net *net, unsigned level)
 
 int rlog_net_close_joining(struct rlog_net *net)
 {
-	return decide(net, rlog_policy_merge(net->policy, (struct rlog_policy){.closed = true}));
+	return decide(net, rlog_policy_with_new_round(net->policy));
 }
 
-uint64_t rlog_profiles_open_until(const struct rlog_net *net)
+int rlog_profiles_use_token(struct rlog_net *net, struct rlog_used_token token)
 {
-	if (net->config.open_until == UINT64_MAX)
-		return UINT64_MAX;
-	return net->policy.closed || rlog_clock_ms() >= net->open_ends_ms ? 0
-									  : net->config.open_until;
+	const struct rlog_policy policy = rlog_policy_with_used(net->policy, token);
+
+	return rlog_policy_equal(policy, net->policy) && !net->owes_policy ? 0
+									   : decide(net, policy);
+}
+
+void rlog_net_date_ticket(const struct rlog_net *net, struct rlog_ticket *ticket)
+{
+	const uint64_t now = (uint64_t)time(NULL);
+	const uint64_t newest = net->policy.used_count > 0 ? net->policy.used[0].serial >> 32 : 0;
+
+	/* Also with a slow clock, a new token must not be older than all used ones. */
+	ticket->serial = (now > newest ? now : newest + (newest < UINT32_MAX)) << 32;
+	ticket->round = net->policy.round;
 }
 
 /* ---- the profiles of others ---------------------------------------------------------------- */
@@ -211,11 +223,15 @@ bool rlog_profiles_receive(struct rlog_conn *c, const struct rlog_message *m)
 static void describe(const struct rlog_net *net, const struct rlog_heard *heard,
 		     struct rlog_profile *out)
 {
+	struct rlog_policy expected = net->policy;
+
+	if (!heard->told.knows_tokens)
+		expected.round = expected.used_count = 0;
 	*out = (struct rlog_profile){
 		.format_reads = heard->reads,
 		.format_needed = heard->needs,
 		.has_policy = heard->told.policy_is_stored &&
-			      rlog_policy_equal(heard->told.policy, net->policy),
+			      rlog_policy_equal(heard->told.policy, expected),
 		.always_open = heard->told.always_open,
 		.is_tiebreaker = heard->told.is_tiebreaker,
 		.is_contradicted = heard->told.is_contradicted,
@@ -230,7 +246,6 @@ void rlog_net_describe(const struct rlog_net *net, struct rlog_status *status)
 				       .needs = status->format_needed};
 
 	status->format_held = net->policy.hold_level;
-	status->open_until = rlog_profiles_open_until(net);
 	for (unsigned i = 0; i < status->member_count; i++) {
 		struct rlog_member *member = &status->members[i];
 		const size_t place = place_of(net, member->id);

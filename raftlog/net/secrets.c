@@ -5,6 +5,10 @@
  * they have the key, and an ephemeral key exchange keeps recorded traffic private if the secret leaks later. A client
  * that offers no known name gets an alert and nothing else.
  *
+ * A token (token.h) is such a key too. Its name is "dqlT" and its ticket. The accepting side derives its key from that name,
+ * the cluster ID and the key of the newest secret. An older secret does not count: during a rotation, a token would give the
+ * new secret to the holder of the old one.
+ *
  * The labels, the sizes and the cipher suite below are part of the protocol between nodes.
  */
 #include "net/secrets.h"
@@ -18,20 +22,24 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/uio.h>
 #include "bytes.h"
 #include "guarded.h"
 
 #define NAME_LABEL "dqlitefs psk identity 1"
 #define KEY_LABEL "dqlitefs psk key 1"
+#define TOKEN_LABEL "dqlitefs token key 1"
 #define CIPHER_SUITE "TLS_AES_256_GCM_SHA384"
 #define READ_INTERVAL_MS 250
 
 static const uint8_t cipher_suite_id[2] = {0x13, 0x02};
+static const uint8_t ticket_prefix[RLOG_TICKET_PREFIX_BYTES] = {'d', 'q', 'l', 'T'};
 
 struct rlog_secrets {
 	/* const */
 	struct rlog_tls_config config;
 	SSL_CTX *context;
+	struct rlog_ticket ticket; /* without `config.read_secrets`; the only key is the token's */
 
 	/* The names of `keys` once more, under a lock that is never held during a read of the source. */
 	_Atomic uint64_t generation; /* changes with `keys` and `names`, under both locks */
@@ -42,22 +50,21 @@ struct rlog_secrets {
 	pthread_mutex_t lock;
 	struct rlog_key keys[RLOG_SECRETS_MAX] GUARDED_BY(lock); /* the newest first */
 	unsigned count GUARDED_BY(lock);
+	struct rlog_secret_list list GUARDED_BY(lock); /* from which they are derived */
 	uint64_t read_ms GUARDED_BY(lock);
 	char warning[RLOG_ERRMSG_SIZE] GUARDED_BY(lock);
 };
 
 /* ---- keys ---------------------------------------------------------------------------------- */
 
-static bool derive(const char *secret, const char *label, uint8_t *out, size_t out_bytes)
+static bool hkdf(struct iovec key, struct iovec info, uint8_t *out, size_t out_bytes)
 {
 	EVP_KDF *kdf = EVP_KDF_fetch(NULL, OSSL_KDF_NAME_HKDF, NULL);
 	EVP_KDF_CTX *ctx = kdf != NULL ? EVP_KDF_CTX_new(kdf) : NULL;
 	const OSSL_PARAM params[] = {
 		OSSL_PARAM_construct_utf8_string(OSSL_KDF_PARAM_DIGEST, (char *)"SHA384", 0),
-		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_KEY, (char *)secret,
-						  strlen(secret)),
-		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_INFO, (char *)label,
-						  strlen(label)),
+		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_KEY, key.iov_base, key.iov_len),
+		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_INFO, info.iov_base, info.iov_len),
 		OSSL_PARAM_construct_end(),
 	};
 	const bool good = ctx != NULL && EVP_KDF_derive(ctx, out, out_bytes, params) == 1;
@@ -67,30 +74,50 @@ static bool derive(const char *secret, const char *label, uint8_t *out, size_t o
 	return good;
 }
 
-/* Reads the shared secrets, and derives a pre-shared key from each, newest first. Returns false with a line in `errmsg`. */
-static bool read_keys(const struct rlog_tls_config *config, struct rlog_keyring *out,
-		      char errmsg[RLOG_ERRMSG_SIZE])
+static bool derive(const char *secret, const char *label, uint8_t *out, size_t out_bytes)
 {
-	struct rlog_secret_list list = {0};
-	bool good = config->read_secrets(config->ctx, &list, errmsg) == 0;
+	return hkdf((struct iovec){(char *)secret, strlen(secret)},
+		    (struct iovec){(char *)label, strlen(label)}, out, out_bytes);
+}
 
-	*out = (struct rlog_keyring){.count = list.count};
-	for (unsigned i = 0; good && i < list.count; i++) {
-		struct rlog_key *key = &out->keys[list.count - 1 - i];
+static bool derive_token_key(const struct rlog_keyring *ring,
+			     const uint8_t ticket[RLOG_TICKET_BYTES],
+			     uint8_t out[RLOG_TOKEN_KEY_BYTES])
+{
+	uint8_t info[sizeof TOKEN_LABEL + 8 + RLOG_TICKET_BYTES];
 
-		good = derive(list.texts[i], NAME_LABEL, key->name, sizeof key->name) &&
-		       derive(list.texts[i], KEY_LABEL, key->bytes, sizeof key->bytes);
+	memcpy(info, TOKEN_LABEL, sizeof TOKEN_LABEL);
+	rlog_put64(info + sizeof TOKEN_LABEL, ring->cluster_id);
+	memcpy(info + sizeof TOKEN_LABEL + 8, ticket, RLOG_TICKET_BYTES);
+	return hkdf((struct iovec){(void *)ring->keys[0].bytes, sizeof ring->keys[0].bytes},
+		    (struct iovec){info, sizeof info}, out, RLOG_TOKEN_KEY_BYTES);
+}
+
+/* Reads the shared secrets into `list`, and derives a pre-shared key from each, newest first. Returns false with a line in
+ * `errmsg`. */
+static bool read_keys(const struct rlog_tls_config *config, struct rlog_secret_list *list,
+		      struct rlog_keyring *out, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	bool good = config->read_secrets(config->ctx, list, errmsg) == 0;
+
+	*out = (struct rlog_keyring){.count = list->count};
+	for (unsigned i = 0; good && i < list->count; i++) {
+		struct rlog_key *key = &out->keys[list->count - 1 - i];
+
+		good = derive(list->texts[i], NAME_LABEL, key->name, sizeof key->name) &&
+		       derive(list->texts[i], KEY_LABEL, key->bytes, sizeof key->bytes);
 		if (!good)
 			snprintf(errmsg, RLOG_ERRMSG_SIZE,
 				 "OpenSSL cannot derive a key with HKDF-SHA384: check its "
 				 "configuration");
 	}
-	OPENSSL_cleanse(&list, sizeof list);
 	return good;
 }
 
-static void adopt(struct rlog_secrets *s, const struct rlog_keyring *ring) REQUIRES(s->lock)
+static void adopt(struct rlog_secrets *s, const struct rlog_secret_list *list,
+		  const struct rlog_keyring *ring) REQUIRES(s->lock)
 {
+	s->list = *list;
 	memcpy(s->keys, ring->keys, sizeof s->keys);
 	s->count = ring->count;
 	pthread_mutex_lock(&s->names_lock);
@@ -104,15 +131,16 @@ static void adopt(struct rlog_secrets *s, const struct rlog_keyring *ring) REQUI
 static void follow_source(struct rlog_secrets *s) REQUIRES(s->lock)
 {
 	char errmsg[RLOG_ERRMSG_SIZE], line[2 * RLOG_ERRMSG_SIZE];
+	struct rlog_secret_list list = {0};
 	struct rlog_keyring ring;
 
-	if (rlog_clock_ms() - s->read_ms < READ_INTERVAL_MS)
+	if (s->config.read_secrets == NULL || rlog_clock_ms() - s->read_ms < READ_INTERVAL_MS)
 		return;
 	s->read_ms = rlog_clock_ms();
-	if (read_keys(&s->config, &ring, errmsg)) {
+	if (read_keys(&s->config, &list, &ring, errmsg)) {
 		s->warning[0] = 0;
 		if (CRYPTO_memcmp(ring.keys, s->keys, sizeof s->keys) != 0) {
-			adopt(s, &ring);
+			adopt(s, &list, &ring);
 			snprintf(line, sizeof line, "the secret file has changed secrets=%u",
 				 s->count);
 			s->config.log(s->config.ctx, 'I', line);
@@ -122,6 +150,7 @@ static void follow_source(struct rlog_secrets *s) REQUIRES(s->lock)
 		snprintf(line, sizeof line, "the previous secret stays in use: %s", errmsg);
 		s->config.log(s->config.ctx, 'E', line);
 	}
+	OPENSSL_cleanse(&list, sizeof list);
 	OPENSSL_cleanse(&ring, sizeof ring);
 }
 
@@ -132,6 +161,45 @@ void rlog_secrets_keyring(struct rlog_secrets *s, struct rlog_keyring *out)
 	*out = (struct rlog_keyring){.count = s->count, .generation = atomic_load(&s->generation)};
 	memcpy(out->keys, s->keys, sizeof s->keys);
 	pthread_mutex_unlock(&s->lock);
+	out->has_ticket = s->config.read_secrets == NULL;
+	memcpy(out->ticket_name, ticket_prefix, sizeof ticket_prefix);
+	rlog_ticket_write(&s->ticket, out->ticket_name + sizeof ticket_prefix);
+}
+
+bool rlog_secrets_sign(struct rlog_secrets *s, uint64_t cluster_id, struct rlog_token *token)
+{
+	uint8_t ticket[RLOG_TICKET_BYTES];
+	struct rlog_keyring ring;
+	bool good;
+
+	rlog_secrets_keyring(s, &ring);
+	ring.cluster_id = cluster_id;
+	rlog_ticket_write(&token->ticket, ticket);
+	good = derive_token_key(&ring, ticket, token->key);
+	OPENSSL_cleanse(&ring, sizeof ring);
+	return good;
+}
+
+struct rlog_buf *rlog_secrets_text(struct rlog_secrets *s, const struct rlog_keyring *ring)
+{
+	struct rlog_buf *text = NULL;
+	size_t len = 0;
+
+	pthread_mutex_lock(&s->lock);
+	for (unsigned i = 0; i < s->list.count; i++)
+		len += strlen(s->list.texts[i]) + 1;
+	if (atomic_load(&s->generation) == ring->generation)
+		text = rlog_buf_new(len);
+	len = 0;
+	for (unsigned i = 0; text != NULL && i < s->list.count; i++) {
+		const size_t part = strlen(s->list.texts[i]);
+
+		memcpy(text->data + len, s->list.texts[i], part);
+		len += part;
+		text->data[len++] = '\n';
+	}
+	pthread_mutex_unlock(&s->lock);
+	return text;
 }
 
 void rlog_secrets_state(struct rlog_secrets *s, struct rlog_tls_state *out)
@@ -192,10 +260,23 @@ static int offer_key(SSL *ssl, const EVP_MD *digest, const unsigned char **name,
 	const struct rlog_keyring *ring = SSL_get_app_data(ssl);
 	const struct rlog_key *key = &ring->keys[ring->chosen];
 
-	*name = key->name;
-	*name_bytes = sizeof key->name;
+	*name = ring->has_ticket ? ring->ticket_name : key->name;
+	*name_bytes = ring->has_ticket ? sizeof ring->ticket_name : sizeof key->name;
 	*session = session_of(ssl, key);
 	return *session != NULL;
+}
+
+/* Returns the session for the token that the peer has named, or NULL on failure. */
+static SSL_SESSION *session_of_ticket(SSL *ssl, const struct rlog_keyring *ring)
+{
+	struct rlog_key key = {0};
+	SSL_SESSION *session =
+		derive_token_key(ring, ring->ticket_name + sizeof ticket_prefix, key.bytes)
+			? session_of(ssl, &key)
+			: NULL;
+
+	OPENSSL_cleanse(&key, sizeof key);
+	return session;
 }
 
 /* OpenSSL's callback that finds the pre-shared key which a peer names. Without one, the handshake continues with
@@ -207,6 +288,15 @@ static int accept_key(SSL *ssl, const unsigned char *name, size_t name_bytes, SS
 				       ? find_key(ring->keys, ring->count, name)
 				       : ring->count;
 
+	/* A handshake may name several keys. OpenSSL uses the last one for which it calls this function. */
+	ring->has_ticket = ring->cluster_id != 0 && name_bytes == sizeof ring->ticket_name &&
+			   memcmp(name, ticket_prefix, sizeof ticket_prefix) == 0;
+	if (ring->has_ticket) {
+		memcpy(ring->ticket_name, name, name_bytes);
+		ring->chosen = 0;
+		*session = session_of_ticket(ssl, ring);
+		return *session != NULL;
+	}
 	*session = NULL;
 	if (found == ring->count)
 		return 1;
@@ -244,7 +334,8 @@ int rlog_secrets_open(struct rlog_secrets **out, const struct rlog_tls_config *c
 		      char errmsg[RLOG_ERRMSG_SIZE])
 {
 	struct rlog_secrets *s = calloc(1, sizeof *s);
-	struct rlog_keyring ring;
+	struct rlog_secret_list list = {0};
+	struct rlog_keyring ring = {.count = 1};
 	int rv = -ENOMEM;
 
 	snprintf(errmsg, RLOG_ERRMSG_SIZE, "out of memory");
@@ -254,16 +345,21 @@ int rlog_secrets_open(struct rlog_secrets **out, const struct rlog_tls_config *c
 	pthread_mutex_init(&s->names_lock, NULL);
 	s->config = *config;
 	s->context = SSL_CTX_new(TLS_method());
+	if (config->token != NULL) {
+		s->ticket = config->token->ticket;
+		memcpy(ring.keys[0].bytes, config->token->key, RLOG_TOKEN_KEY_BYTES);
+	}
 	if (s->context != NULL)
-		rv = read_keys(config, &ring, errmsg) ? 0 : -EINVAL;
+		rv = config->token != NULL || read_keys(config, &list, &ring, errmsg) ? 0 : -EINVAL;
 	if (rv == 0) {
 		pthread_mutex_lock(&s->lock);
-		adopt(s, &ring);
+		adopt(s, &list, &ring);
 		pthread_mutex_unlock(&s->lock);
 		*out = s;
 	} else {
 		rlog_secrets_free(s);
 	}
+	OPENSSL_cleanse(&list, sizeof list);
 	OPENSSL_cleanse(&ring, sizeof ring);
 	return rv;
 }

@@ -5,6 +5,9 @@
 
 #include <openssl/types.h>
 #include "tls.h"
+#include "token.h"
+
+#define RLOG_TICKET_PREFIX_BYTES 4
 
 struct rlog_secrets;
 
@@ -20,9 +23,13 @@ struct rlog_keyring {
 	unsigned count;
 	unsigned chosen; /* the one that the dialling side offers; the accepting side finds it */
 	uint64_t generation; /* of the secrets that these keys come from */
+	/* The dialling side offers a token instead of a secret, under this name. */
+	bool has_ticket;
+	uint8_t ticket_name[RLOG_TICKET_PREFIX_BYTES + RLOG_TICKET_BYTES];
+	uint64_t cluster_id; /* whose tokens the accepting side admits; 0: it admits none */
 };
 
-/* Calls `config->read_secrets`. Returns 0, or -errno with one line in `errmsg`. */
+/* Takes `config->token`, or calls `config->read_secrets`. Returns 0, or -errno with one line in `errmsg`. */
 int rlog_secrets_open(struct rlog_secrets **out, const struct rlog_tls_config *config,
 		      char errmsg[RLOG_ERRMSG_SIZE]);
 /* Frees the secrets. NULL is allowed. */
@@ -34,6 +41,12 @@ void rlog_secrets_free(struct rlog_secrets *s);
 void rlog_secrets_keyring(struct rlog_secrets *s, struct rlog_keyring *out);
 /* Fills in the part of the TLS state about the shared secrets: `secret_count`, `fingerprints` and `secret_warning`. */
 void rlog_secrets_state(struct rlog_secrets *s, struct rlog_tls_state *out);
+
+/* Sets the key of a token from its ticket. Returns false if OpenSSL fails. */
+bool rlog_secrets_sign(struct rlog_secrets *s, uint64_t cluster_id, struct rlog_token *token);
+/* Returns a new buffer with the secrets from which `ring` comes, one on each line and the oldest first. Returns NULL if they
+ * have changed since, or when out of memory. */
+struct rlog_buf *rlog_secrets_text(struct rlog_secrets *s, const struct rlog_keyring *ring);
 
 /* Is the chosen key of `ring` still one of the secrets? Waits for no file, so the loop may call it. */
 bool rlog_secrets_still_have(struct rlog_secrets *s, struct rlog_keyring *ring);

@@ -26,7 +26,7 @@ struct rlog_tls {
 	/* const; one of the first two may be NULL */
 	struct rlog_credentials *credentials;
 	struct rlog_secrets *secrets;
-	bool also_plain;
+	bool also_plain, has_token;
 	void (*log)(void *ctx, char level, const char *line);
 	void *ctx;
 
@@ -52,11 +52,12 @@ int rlog_tls_open(struct rlog_tls **out, const struct rlog_tls_config *config,
 		return -ENOMEM;
 	atomic_init(&tls->refs, 1);
 	tls->also_plain = config->also_plain;
+	tls->has_token = config->token != NULL;
 	tls->log = config->log;
 	tls->ctx = config->ctx;
-	assert(config->dir != NULL || config->read_secrets != NULL);
+	assert((config->dir != NULL || config->read_secrets != NULL) != tls->has_token);
 	rv = config->dir != NULL ? rlog_credentials_open(&tls->credentials, config, errmsg) : 0;
-	if (rv == 0 && config->read_secrets != NULL)
+	if (rv == 0 && (config->read_secrets != NULL || tls->has_token))
 		rv = rlog_secrets_open(&tls->secrets, config, errmsg);
 	if (rv != 0) {
 		rlog_tls_free(tls);
@@ -101,6 +102,18 @@ bool rlog_tls_admits_plain(const struct rlog_tls *tls)
 	return tls == NULL || tls->also_plain;
 }
 
+bool rlog_tls_has_token(const struct rlog_tls *tls)
+{
+	return tls != NULL && tls->has_token;
+}
+
+int rlog_tls_sign(struct rlog_tls *tls, uint64_t cluster_id, struct rlog_token *token)
+{
+	if (tls == NULL || tls->secrets == NULL)
+		return -ENOKEY;
+	return rlog_secrets_sign(tls->secrets, cluster_id, token) ? 0 : -EIO;
+}
+
 uint64_t rlog_tls_refused(const struct rlog_tls *tls)
 {
 	return tls != NULL ? atomic_load(&tls->refused) : 0;
@@ -125,7 +138,7 @@ static const char *remedy(const struct rlog_tls *tls)
 	if (tls->secrets == NULL)
 		return "both nodes need --tls, with certificates of one authority";
 	return tls->credentials == NULL
-		       ? "both nodes need --secret, with the same secret"
+		       ? "both nodes need the same secret, and a new node gets it with a token"
 		       : "both nodes need the same secret, or certificates of one authority";
 }
 
@@ -236,7 +249,9 @@ static enum outcome shake_hands(struct rlog_session *s, uint64_t until_ms)
 /* Logs why a handshake has failed. For a node with only secrets, OpenSSL's own reason would be missing signature algorithms. */
 static void log_handshake_failure(struct rlog_session *s)
 {
-	if (s->tls->credentials == NULL)
+	if (s->keyring.has_ticket)
+		log_failure(s, "its token belongs to another cluster, or to an earlier secret");
+	else if (s->tls->credentials == NULL)
 		log_failure(s, "it has no secret in common with this node");
 	else if (SSL_get_verify_result(s->ssl) != X509_V_OK)
 		log_failure(s, X509_verify_cert_error_string(SSL_get_verify_result(s->ssl)));
@@ -298,8 +313,9 @@ static bool begin_dialled(struct rlog_session *s, uint64_t until_ms)
 		return outcome == AUTHENTICATED;
 	if (s->tls->also_plain)
 		return dial_again(s, until_ms);
-	/* A peer vanishes if it has no TLS, but also if it is just ending. The owner can tell by trying again. */
-	if (outcome == REJECTED)
+	/* A peer vanishes if it has no TLS, but also if it is just ending. The owner can tell by trying again, and
+	 * reports it. Only the refusal of a certificate has more to say. */
+	if (outcome == REJECTED && s->tls->credentials != NULL)
 		log_handshake_failure(s);
 	return false;
 }
@@ -316,7 +332,11 @@ static bool begin_accepted(struct rlog_session *s, uint64_t until_ms)
 		atomic_fetch_add(&s->tls->refused, 1);
 		log_handshake_failure(s);
 	}
-	return outcome == AUTHENTICATED;
+	if (outcome != AUTHENTICATED || !s->by_secret || !s->keyring.has_ticket)
+		return outcome == AUTHENTICATED;
+	s->guest.ticket = rlog_ticket_read(s->keyring.ticket_name + RLOG_TICKET_PREFIX_BYTES);
+	s->guest.secrets = rlog_secrets_text(s->tls->secrets, &s->keyring);
+	return s->guest.secrets != NULL;
 }
 
 bool rlog_session_establish(struct rlog_session *s)
@@ -326,6 +346,7 @@ bool rlog_session_establish(struct rlog_session *s)
 
 	if (s->tls->secrets != NULL)
 		rlog_secrets_keyring(s->tls->secrets, &s->keyring);
+	s->keyring.cluster_id = s->cluster_id;
 	begun = s->accepted ? begin_accepted(s, until_ms) : begin_dialled(s, until_ms);
 	for (unsigned i = 0; i < s->keyring.count; i++)
 		OPENSSL_cleanse(s->keyring.keys[i].bytes, sizeof s->keyring.keys[i].bytes);
@@ -405,6 +426,7 @@ void rlog_session_free(struct rlog_session *s)
 		close(s->fd);
 	if (s->owner_fd >= 0)
 		close(s->owner_fd);
+	rlog_buf_unref(s->guest.secrets);
 	rlog_tls_free(s->tls);
 	free(s);
 }

@@ -16,6 +16,12 @@
 /* A sender updates its key after so many records, which hold at most 1 GiB. RFC 8446, section 5.5, allows 2^24.5. */
 #define RLOG_RECORDS_PER_KEY 65536U
 
+/* A peer that a token has authenticated. It may only ask to join. */
+struct rlog_guest {
+	struct rlog_ticket ticket;
+	struct rlog_buf *secrets; /* which it gets as a member; NULL: the peer is no guest */
+};
+
 struct rlog_session {
 	struct rlog_tls *tls;
 	/* The session closes these two unless they are -1. */
@@ -26,9 +32,16 @@ struct rlog_session {
 	bool accepted; /* the other side dialled */
 	SSL *ssl; /* NULL after the handshake: the peer uses plain TCP, which `also_plain` allows */
 	struct rlog_keyring keyring;
-	bool by_secret;	  /* the chosen key of `keyring` has authenticated the peer */
-	unsigned records; /* sent with the current key */
+	bool by_secret;	     /* the chosen key of `keyring` has authenticated the peer */
+	unsigned records;    /* sent with the current key */
+	uint64_t cluster_id; /* whose tokens the accepting side admits; 0: it admits none */
+	struct rlog_guest guest;
 };
+
+/* Sets the key of a token from its ticket. Returns 0, -ENOKEY (`tls` is NULL or has no secret), or -EIO. [any thread] */
+int rlog_tls_sign(struct rlog_tls *tls, uint64_t cluster_id, struct rlog_token *token);
+/* Does `tls` have a token in place of a secret? False for NULL. [any thread] */
+bool rlog_tls_has_token(const struct rlog_tls *tls);
 
 /* Creates a session on the connected socket `fd`, and takes that over. Returns NULL, with `fd` closed, when out of memory. */
 struct rlog_session *rlog_session_new(struct rlog_tls *tls, int fd, bool accepted);

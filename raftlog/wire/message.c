@@ -202,11 +202,8 @@ static void put_body(struct writer *w, const struct rlog_message *m)
 		put64(w, m->join.cluster_id);
 		put64(w, m->join.id);
 		put_address(w, m->join.address);
-		if (m->join.token.expires != 0) {
-			put32(w, m->join.token.expires);
-			memcpy(w->at, m->join.token.proof, sizeof m->join.token.proof);
-			w->at += sizeof m->join.token.proof;
-		}
+		if (m->join.claim != 0)
+			put64(w, m->join.claim);
 		break;
 	case RLOG_MSG_JOINED:
 		put64(w, m->joined.cluster_id);
@@ -230,11 +227,15 @@ static unsigned payload_count(const struct rlog_message *m)
 {
 	if (m->type == RLOG_MSG_FORWARD)
 		return m->forward.buf != NULL;
+	if (m->type == RLOG_MSG_JOINED)
+		return m->joined.secrets != NULL;
 	return m->type == RLOG_MSG_APPEND ? m->append.count : 0;
 }
 
 static struct rlog_buf *payload_of(const struct rlog_message *m, unsigned i)
 {
+	if (m->type == RLOG_MSG_JOINED)
+		return m->joined.secrets;
 	return m->type == RLOG_MSG_FORWARD ? m->forward.buf : m->append.records[i].buf;
 }
 
@@ -310,6 +311,13 @@ void rlog_frame_free(struct rlog_frame *f)
 
 /* ---- decoding ----------------------------------------------------------------------------- */
 
+static uint32_t body_max(uint8_t type)
+{
+	if (type == RLOG_MSG_APPEND || type == RLOG_MSG_FORWARD)
+		return RLOG_FRAME_MAX;
+	return type == RLOG_MSG_JOINED ? RLOG_FRAME_JOINED : RLOG_FRAME_SMALL;
+}
+
 int rlog_frame_header_read(const uint8_t header[RLOG_FRAME_HEADER], struct rlog_frame_header *out)
 {
 	struct reader r = {.at = header, .left = RLOG_FRAME_HEADER};
@@ -330,9 +338,7 @@ int rlog_frame_header_read(const uint8_t header[RLOG_FRAME_HEADER], struct rlog_
 		return -EBADMSG;
 	if (version != RLOG_WIRE_VERSION)
 		return -EPROTO;
-	if (type < RLOG_MSG_HELLO || type > RLOG_MSG_LAST ||
-	    out->body_bytes > (type == RLOG_MSG_APPEND || type == RLOG_MSG_FORWARD ? RLOG_FRAME_MAX
-										   : RLOG_FRAME_SMALL))
+	if (type < RLOG_MSG_HELLO || type > RLOG_MSG_LAST || out->body_bytes > body_max(type))
 		return -EPROTO;
 	out->type = (enum rlog_message_type)type;
 	return 0;
@@ -401,17 +407,32 @@ static int read_note(struct reader *r, struct rlog_note *note)
 	return 0;
 }
 
+#define OLD_TOKEN_BYTES 20 /* in the JOIN of 0.10.0; they mean nothing here */
+
 static int read_join(struct reader *r, struct rlog_message *m)
 {
 	m->join.cluster_id = get64(r);
 	m->join.id = get64(r);
 	get_address(r, m->join.address);
-	if (r->left > 0) {
-		m->join.token.node = (uint32_t)m->join.id;
-		m->join.token.expires = get32(r);
-		take(r, m->join.token.proof, sizeof m->join.token.proof);
-	}
+	if (r->left == OLD_TOKEN_BYTES)
+		take(r, (uint8_t[OLD_TOKEN_BYTES]){0}, OLD_TOKEN_BYTES);
+	else if (r->left > 0)
+		m->join.claim = get64(r);
 	return m->join.id == 0 || m->join.address[0] == 0 ? -EPROTO : 0;
+}
+
+static int read_joined(struct reader *r, struct rlog_message *m)
+{
+	m->joined.cluster_id = get64(r);
+	m->joined.answer = get32(r);
+	get_address(r, m->joined.address);
+	if (r->left == 0)
+		return 0;
+	m->joined.secrets = rlog_buf_new(r->left);
+	if (m->joined.secrets == NULL)
+		return -ENOMEM;
+	take(r, m->joined.secrets->data, r->left);
+	return 0;
 }
 
 static int check_vote(const struct raft_request_vote *v)
@@ -570,10 +591,7 @@ static int read_body(struct reader *r, struct rlog_message *m)
 	case RLOG_MSG_JOIN:
 		return read_join(r, m);
 	case RLOG_MSG_JOINED:
-		m->joined.cluster_id = get64(r);
-		m->joined.answer = get32(r);
-		get_address(r, m->joined.address);
-		return 0;
+		return read_joined(r, m);
 	case RLOG_MSG_NOTE:
 		return read_note(r, &m->note);
 	case RLOG_MSG_FORWARD:
@@ -614,6 +632,10 @@ void rlog_message_clear(struct rlog_message *m)
 	if (m->type == RLOG_MSG_FORWARD) {
 		rlog_buf_unref(m->forward.buf);
 		m->forward.buf = NULL;
+	}
+	if (m->type == RLOG_MSG_JOINED) {
+		rlog_buf_unref(m->joined.secrets);
+		m->joined.secrets = NULL;
 	}
 	if (m->type != RLOG_MSG_APPEND)
 		return;

@@ -23,14 +23,15 @@
 #include <sys/uio.h>
 #include "base/address.h"
 #include "base/record.h"
-#include "token.h"
+#include "tls.h"
 
 #define RLOG_WIRE_VERSION 1
 #define RLOG_FRAME_HEADER 32
 /* The largest body that is accepted: one entry of this size, about. Only APPEND and FORWARD carry entries; whatever
- * else there is fits into RLOG_FRAME_SMALL. */
+ * else there is fits into RLOG_FRAME_SMALL, but for the secrets in JOINED. */
 #define RLOG_FRAME_MAX (64u << 20)
 #define RLOG_FRAME_SMALL 512u
+#define RLOG_FRAME_JOINED (RLOG_FRAME_SMALL + RLOG_SECRETS_MAX * RLOG_SECRET_SIZE)
 /* The most entries in one message. */
 #define RLOG_APPEND_MAX 4096
 /* No log comes that far: two thousand years with a million entries a second. Whoever took a higher index for
@@ -75,8 +76,10 @@ enum rlog_answer {
 	RLOG_ANSWER_FULL,	   /* RLOG_MEMBERS_MAX members */
 	RLOG_ANSWER_NO_MEMBER,	   /* the dialler is none */
 	RLOG_ANSWER_TOO_OLD,	   /* the dialler reads less than what the log needs */
-	/* The dialler has none, or none that is good. If a member has used it, `address` is that member's. */
-	RLOG_ANSWER_NO_TOKEN,
+	RLOG_ANSWER_NO_TOKEN,	   /* the dialler is new, and uses plain TCP */
+	RLOG_ANSWER_TOKEN_USED,
+	RLOG_ANSWER_TOKEN_EXPIRED,
+	RLOG_ANSWER_TOKEN_VOID,
 };
 
 /* FORWARD: an entry for the leader of `term`, or a probe (server/forward.c). */
@@ -147,13 +150,14 @@ struct rlog_message {
 			uint64_t cluster_id; /* 0: not known yet */
 			uint64_t id;
 			char address[RLOG_ADDRESS_MAX];
-			/* Only a node that was given one sends it. */
-			struct rlog_token token;
+			uint64_t claim; /* as in struct rlog_joiner; 0: it has no token */
 		} join;
 		struct {
 			uint64_t cluster_id;
 			enum rlog_answer answer;
 			char address[RLOG_ADDRESS_MAX]; /* ANSWER_LEADER, ADDRESS_USED */
+			/* As in struct rlog_joiner, or NULL. One reference belongs to the message. */
+			struct rlog_buf *secrets;
 		} joined;
 		struct {
 			uint64_t term, prev_index, prev_term, leader_commit;

@@ -5,6 +5,13 @@
  *   | u32 | u16   | u16        | u64         | letters, digits and .+-~  |
  *   +-----+-------+------------+-------------+---------------------------+
  *
+ * With the flag KNOWS_TOKENS, these follow:
+ *
+ *   +-------+-------+-------------------------------------+
+ *   | round | count | serial and claim of the used tokens |
+ *   | u32   | u8    | two u64 each                        |
+ *   +-------+-------+-------------------------------------+
+ *
  * A later version may add flags and append bytes, which this one ignores.
  */
 #include "wire/profile.h"
@@ -23,9 +30,11 @@ enum {
 	TIEBREAKER = 8,
 	CONTINUES = 16,
 	CONTRADICTED = 32,
+	KNOWS_TOKENS = 64,
 };
 
-static_assert(FIXED_BYTES + RLOG_VERSION_SIZE <= RLOG_NOTE_MAX, "a profile fits into a note");
+static_assert(FIXED_BYTES + RLOG_VERSION_SIZE + 5 + 16 * RLOG_USED_TOKENS_MAX <= RLOG_NOTE_MAX,
+	      "a profile fits into a note");
 
 void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_note *out)
 {
@@ -33,7 +42,7 @@ void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_not
 	struct writer w = {.at = out->bytes};
 
 	put32(&w, 0);
-	put16(&w, (profile->policy.closed ? CLOSED : 0) |
+	put16(&w, KNOWS_TOKENS | (profile->policy.closed ? CLOSED : 0) |
 			  (profile->policy_is_stored ? POLICY_IS_STORED : 0) |
 			  (profile->always_open ? ALWAYS_OPEN : 0) |
 			  (profile->is_tiebreaker ? TIEBREAKER : 0) |
@@ -42,7 +51,25 @@ void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_not
 	put16(&w, profile->policy.hold_level);
 	put64(&w, profile->policy.hold_serial);
 	memcpy(w.at, profile->version, version_bytes);
-	out->len = FIXED_BYTES + (unsigned)version_bytes;
+	w.at += version_bytes;
+	put32(&w, profile->policy.round);
+	put8(&w, (uint8_t)profile->policy.used_count);
+	for (unsigned i = 0; i < profile->policy.used_count; i++) {
+		put64(&w, profile->policy.used[i].serial);
+		put64(&w, profile->policy.used[i].claim);
+	}
+	out->len = (unsigned)(w.at - out->bytes);
+}
+
+static void read_tokens(struct reader *r, struct rlog_policy *policy)
+{
+	policy->round = get32(r);
+	for (unsigned left = get8(r); left > 0; left--) {
+		const uint64_t serial = get64(r);
+
+		*policy =
+			rlog_policy_with_used(*policy, (struct rlog_used_token){serial, get64(r)});
+	}
 }
 
 bool rlog_profile_read(const struct rlog_note *note, struct rlog_wire_profile *out)
@@ -57,6 +84,7 @@ bool rlog_profile_read(const struct rlog_note *note, struct rlog_wire_profile *o
 	*out = (struct rlog_wire_profile){
 		.policy.closed = (flags & CLOSED) != 0,
 		.policy_is_stored = (flags & POLICY_IS_STORED) != 0,
+		.knows_tokens = (flags & KNOWS_TOKENS) != 0,
 		.always_open = (flags & ALWAYS_OPEN) != 0,
 		.is_tiebreaker = (flags & TIEBREAKER) != 0,
 		.continues = (flags & CONTINUES) != 0,
@@ -67,7 +95,9 @@ bool rlog_profile_read(const struct rlog_note *note, struct rlog_wire_profile *o
 	len = strnlen((const char *)r.at, r.left);
 	if (len == 0 || len == r.left || len >= RLOG_VERSION_SIZE)
 		return false;
-	memcpy(out->version, r.at, len);
-	return strspn(out->version, VERSION_CHARACTERS) == len &&
+	take(&r, out->version, len + 1);
+	if (out->knows_tokens)
+		read_tokens(&r, &out->policy);
+	return !r.short_of_bytes && strspn(out->version, VERSION_CHARACTERS) == len &&
 	       out->policy.hold_serial <= RLOG_HOLD_SERIAL_MAX;
 }

@@ -9,6 +9,7 @@ struct rlog_wire_profile {
 	char version[RLOG_VERSION_SIZE];
 	struct rlog_policy policy;
 	bool policy_is_stored;
+	bool knows_tokens; /* false: the sender runs 0.10.0, whose policy has no round and no used tokens */
 	bool always_open, is_tiebreaker, is_contradicted; /* as in struct rlog_profile */
 	bool continues;					  /* see net/split.c */
 };

@@ -165,6 +165,7 @@ FUZZ_RUNS = {
     "config": 2500,
     "control": 1000,
     "feed": 2500,
+    "handshake": 300,
     "http": 1000,
     "listing": 5000,
     "node_files": 5000,

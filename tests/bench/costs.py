@@ -19,7 +19,7 @@ from unchanged import chown, reads, tree
 from usual import archive, usual, usual_import, usual_site
 from vacuum import vacuum
 
-TLS, LEADER = "three nodes with TLS", "the leader of three"
+PLAIN, LEADER = "three nodes with --insecure", "the leader of three"
 LINKS = {"no limit": None, "1 Gbit/s": "1gbit", "100 Mbit/s": "100mbit"}  # as tc writes them
 
 
@@ -36,7 +36,7 @@ def record_latencies(sheet, turns, run, places):
         (ONE, DISK, "median", 1.6),
         (THREE, DISK, "median", 2.5),
         (THREE, DISK, "p99", 5),
-        (TLS, THREE, "median", 1.1),
+        (THREE, PLAIN, "median", 1.1),
         (THREE, BASELINE, "median", None),
     ]
     for place, other, statistic, most in rows:
@@ -75,11 +75,11 @@ def commit(stage):
     places[FLOOR] = stage.floor()
     clusters = {THREE: cluster} | ({BASELINE: stage.baseline_nodes()} if stage.baseline else {})
     places |= {place: each.wait_follows().mnt for place, each in clusters.items()}
-    with_tls = places | {TLS: stage.tls_nodes().wait_follows().mnt}
+    with_plain = places | {PLAIN: stage.three_nodes("plain", ["--insecure"]).wait_follows().mnt}
     long_turn = stage.scaled(30, 1500)
     for _ in stage.runs:
-        run = stage.measure(["commit", "--count", stage.scaled(20, 1000), "--turn", 10], with_tls)
-        record_latencies(stage.sheet, "turns of 10 commits", run, with_tls)
+        run = stage.measure(["commit", "--count", stage.scaled(20, 1000), "--turn", 10], with_plain)
+        record_latencies(stage.sheet, "turns of 10 commits", run, with_plain)
         run = stage.measure(["commit", "--count", long_turn, "--turn", long_turn], places)
         record_latencies(stage.sheet, f"turns of {long_turn:,} commits", run, places)
         measure_cpu(stage, clusters)

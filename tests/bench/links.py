@@ -58,8 +58,8 @@ def counters(cluster):
 def start(workspace, network, number, variant):
     words = variant.split()
     program = words.pop(0) if words and words[0].startswith("/") else PROGRAM
-    words = [f"--secret={workspace.base}/secret" if word == "secret" else word for word in words]
-    options = ["--no-protect", *words]
+    security = f"--secret={workspace.base}/secret" if "secret" in words else "--insecure"
+    options = ["--no-protect", security, *(word for word in words if word != "secret")]
     cluster = Cluster(workspace, 3, options, network.hosts, network.prefixes(), f"v{number}n")
     for node, host in zip(cluster.nodes, network.hosts):
         node.address = f"{host}:{7001 + number}"

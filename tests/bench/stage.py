@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 
 from figures import Run
-from harness import PROGRAM, PYTHON, TOP, Hang, is_mounted, over_io_uring, run, until
+from harness import PYTHON, TOP, Hang, is_mounted, over_io_uring, run, until
 from places import SOURCES, Nodes, OneNode, build
 
 BASELINE = "the baseline"
@@ -43,15 +43,6 @@ class Stage:
 
     def baseline_nodes(self):
         return self.nodes_of(self.baseline, "base", ["--no-protect"])
-
-    def tls_nodes(self):
-        nodes = Nodes(self.workspace, "tls", [])
-        authority = self.workspace.base / "authority"
-        succeed(PROGRAM, "tls", "init", authority)
-        for node in nodes.cluster.nodes:
-            succeed(PROGRAM, "tls", "issue", authority, node.name)
-            node.options += ["--tls", str(authority / node.name)]
-        return nodes.start().cluster
 
     def floor(self, with_locks=False):
         """Mounts floor.c, and returns the mount point. Call it after a node has chosen the FUSE transport."""

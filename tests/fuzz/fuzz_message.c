@@ -158,7 +158,7 @@ void fuzz_seeds(void)
 		{RLOG_MSG_HELLO, .hello = {.from = 1, .to = 2, .address = ADDRESS}},
 		{RLOG_MSG_STREAM, .hello = {.from = 1, .to = 2, .address = ADDRESS}},
 		{RLOG_MSG_WELCOME, .welcome = {.from = 2, .answer = RLOG_ANSWER_TOO_OLD}},
-		{RLOG_MSG_JOIN, .join = {.id = 2, .address = ADDRESS, .token = {2, 1000}}},
+		{RLOG_MSG_JOIN, .join = {.id = 2, .address = ADDRESS, .claim = 1000}},
 		{RLOG_MSG_JOINED, .joined = {.answer = RLOG_ANSWER_LEADER, .address = ADDRESS}},
 		{RLOG_MSG_APPEND_RESULT, .missing = 3, .append_result = {.term = 2}},
 		{RLOG_MSG_VOTE, .vote = {.term = 2, .candidate_id = 1}},
@@ -176,6 +176,10 @@ void fuzz_seeds(void)
 		seed(&messages[i]);
 	seed_append();
 	seed_envelope();
-	rlog_profile_write(&(struct rlog_wire_profile){.version = "1.2.3"}, &note.note);
+	rlog_profile_write(&(struct rlog_wire_profile){.version = "1.2.3",
+						       .policy = {.round = 1,
+								  .used_count = 1,
+								  .used = {{5, 6}}}},
+			   &note.note);
 	seed(&note);
 }

@@ -56,7 +56,8 @@ static bool read_identity(void)
 	MUST(fsd_identity_write(directory_fd, &a, errmsg) == 0);
 	MUST(fsd_identity_read(directory_fd, &b, errmsg) == 0);
 	MUST(a.node && a.node == b.node && a.cluster == b.cluster && a.state == b.state);
-	MUST(a.made == b.made && a.lead_follows == b.lead_follows && a.had_secret == b.had_secret);
+	MUST(a.claim == b.claim && a.lead_follows == b.lead_follows &&
+	     a.had_secret == b.had_secret);
 	MUST(!strcmp(a.address, b.address) && !strcmp(a.listen, b.listen));
 	return true;
 }
@@ -165,7 +166,7 @@ void fuzz_seeds(void)
 	const struct fsd_identity identity = {.node = FUZZ_NODE,
 					      .cluster = FUZZ_CLUSTER,
 					      .state = FSD_MEMBER,
-					      .made = 1767225600,
+					      .claim = 1767225600,
 					      .had_secret = true,
 					      .address = "a.example:4001",
 					      .listen = "[::1]:4001"};
@@ -176,7 +177,8 @@ void fuzz_seeds(void)
 	prepare();
 	MUST(fsd_identity_write(directory_fd, &identity, errmsg) == 0);
 	seed(IDENTITY);
-	MUST(rlog_policy_write(policy_path, (struct rlog_policy){1767225600, 1, true}) == 0);
+	MUST(rlog_policy_write(policy_path,
+			       (struct rlog_policy){1767225600, 1, true, 7, 1, {{5, 6}}}) == 0);
 	seed(POLICY);
 	json_decref(fsd_archives_report(directory_fd, report, true));
 	json_decref(report);

@@ -66,9 +66,14 @@ static bool is_pattern_list(char *text)
 
 static bool is_token(char *text)
 {
+	char again[RLOG_TOKEN_TEXT];
 	struct rlog_token token;
 
-	return rlog_token_parse(text, &token);
+	if (!rlog_token_parse(text, &token))
+		return false;
+	rlog_token_print(&token, again);
+	MUST(!strcmp(text, again));
+	return true;
 }
 
 static bool is_mount(char *text)
@@ -107,10 +112,11 @@ void fuzz_seeds(void)
 		"36 35 0:52 / /mnt/a\\040b ro,nosuid shared:1 - fuse.dqlitefs /srv/data rw",
 	};
 	char text[RLOG_TOKEN_TEXT];
-	struct rlog_token token;
+	const struct rlog_token token = {.ticket.expires = 1000,
+					 .address_count = 2,
+					 .addresses = {"a.example:1", "[::1]:7000"}};
 
 	fuzz_seed_texts(texts, FUZZ_COUNT(texts));
-	rlog_token_make(FUZZ_CLUSTER, FUZZ_NODE, 1000, &token);
 	rlog_token_print(&token, text);
 	fuzz_seed(text, strlen(text));
 }

@@ -39,6 +39,7 @@ fuzzers = {
   'control': [node],
   'entry': [],
   'feed': [any_checksum],
+  'handshake': [],
   'http': [node],
   'journal': [],
   'listing': [],

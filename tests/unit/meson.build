@@ -80,7 +80,7 @@ unit_tests = {
   'test_raftlog_pace': [raftlog_inside],
   'test_raftlog_plug': [raftlog_inside],
   'test_raftlog_thrift': [raftlog_inside],
-  'test_raftlog_token': [raftlog],
+  'test_raftlog_token': [raftlog_inside, openssl, threads],
   'test_raftlog_transfer': [raftlog_inside],
   'test_raftlog_writer': [raftlog_inside],
   'test_sqlite_patch': [sqlite],

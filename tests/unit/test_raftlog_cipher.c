@@ -107,7 +107,7 @@ static void cipher_updates_its_key(void **state)
 	struct rlog_cipher *cipher;
 	struct pollfd signal = {.events = POLLIN};
 
-	signal.fd = rlog_handshake_begin(&handshake, link->tls, link->sender_fd, false);
+	signal.fd = rlog_handshake_begin(&handshake, link->tls, link->sender_fd, false, 0);
 	accept_sender(link);
 	assert_int_equal(poll(&signal, 1, -1), 1);
 	link->sender_fd = rlog_handshake_result(handshake, &cipher);

@@ -43,6 +43,9 @@ bool fsd_addr_same(const char *a, const char *b);
 /* The address that this machine has for who is at `peer`, another machine. False: it is this one, or nobody can tell. */
 bool fsd_addr_seen_from(const char *peer, char host[FSD_ADDRESS_SIZE]);
 
+/* Does the host of HOST:PORT resolve to an address of this machine? */
+bool fsd_addr_is_own(const char *address);
+
 /* Is the host of HOST:PORT an IP address that this machine does not have? False for a name. */
 bool fsd_addr_is_foreign(const char *address);
 

@@ -17,6 +17,7 @@
 #define FSD_CONTROL_SOCKET "control"
 #define FSD_LOG_FILE "log"
 #define FSD_POLICY_FILE "policy"
+#define FSD_SECRET_FILE "secret" /* generated, or received with a token; as the file of --secret */
 
 enum fsd_identity_state {
 	FSD_STARTING, /* chosen; its own new cluster may not exist yet */
@@ -31,10 +32,10 @@ struct fsd_identity {
 	uint32_t node;	  /* never 0 */
 	uint64_t cluster; /* 0 while it joins and has not been told */
 	enum fsd_identity_state state;
-	uint64_t made; /* when the node was set up, in seconds since 1970; 0: not known */
+	uint64_t claim; /* as in struct rlog_joiner; 0: it has founded its cluster, or 0.10.0 set it up */
 	/* The default of --follow-writer. False only if 0.10.0 has raised a node of the early 0.1.0. */
 	bool lead_follows;
-	bool had_secret; /* it was mounted with --secret, and not with --insecure since */
+	bool had_secret; /* it has run with a secret, and not with --insecure since */
 	bool is_tiebreaker; /* it was started with --role=tiebreaker, and with no other role since */
 	char address[FSD_ADDRESS_SIZE]; /* at which the others dial it */
 	char listen[FSD_ADDRESS_SIZE];	/* where it listens; empty: there */

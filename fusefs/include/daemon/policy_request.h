@@ -1,8 +1,8 @@
-/* The control request "policy": shows or changes the format hold and the end of open joining (raftlog's policy.h).
+/* The control request "policy": shows or changes the format hold, or voids the tokens (raftlog's policy.h).
  *
  *   {"command": "policy"}                 changes nothing
  *   {"command": "policy", "hold": 10}     holds the format level; 0 ends the hold
- *   {"command": "policy", "close": true}  ends open joining
+ *   {"command": "policy", "close": true}  voids all tokens
  *
  * The answer is {"error": "one line"}, or {"held": 10, "members": [...]} with "held" 0 for no hold. Each member has
  * "address" and the fields of struct rlog_profile under their own names.

@@ -33,7 +33,7 @@ struct fsd_member_options {
 	const char *listen;		     /* NULL: not given */
 	const char *advertise;		     /* the address that other nodes dial; NULL: `listen` */
 	const char *join[FSD_PEERS_MAX + 1]; /* NULL-terminated */
-	struct rlog_token token;	     /* `expires` 0: none */
+	struct rlog_token token;	     /* `ticket.expires` 0: none */
 	enum fsd_role role;
 	uint64_t replace_after_ms; /* 0: the default; WREP_NEVER */
 	const char *zone;	   /* NULL: it is not known */

@@ -31,7 +31,7 @@ def await_profile(link):
 
 def test_member_that_connects_anew_gets_a_message_on_its_old_link(workspace):
     """A rebooted host answers that with a reset. The test stands in for one follower, and watches the other's link."""
-    cluster = Cluster(workspace, options=["--election-timeout=60000"]).start()
+    cluster = Cluster(workspace, options=["--election-timeout=60000", "--insecure"]).start()
     leader, (survivor, rebooted) = cluster.leader(), cluster.followers()
     cluster_id, node_id = identity(rebooted)
     leader.pause()

@@ -15,7 +15,8 @@ UPLOAD = bytes(range(256)) * 100
 SEGMENTS = ".dqlitefs/raft/segment-*"
 # The running node writes these again.
 RENEWED = [SEGMENTS, ".dqlitefs/raft/meta", ".dqlitefs/raft/snapshot", ".dqlitefs/raft"] + [
-    f".dqlitefs/{name}" for name in ["node", "policy", "lock", "control", "last-mount", "mounts", "top", "local"]
+    f".dqlitefs/{name}"
+    for name in ["node", "policy", "secret", "lock", "control", "last-mount", "mounts", "top", "local"]
 ]
 # The node does without these, or creates them when it needs them.
 DISPENSABLE = [
@@ -102,7 +103,7 @@ def outcome(node, name):
 
 def lasting_state(node):
     state = node.data / ".dqlitefs"
-    return [(state / name).read_text() for name in ["node", "policy", "last-mount"]], node.mnt.stat().st_mode
+    return [(state / name).read_text() for name in ["node", "policy", "secret", "last-mount"]], node.mnt.stat().st_mode
 
 
 @pytest.mark.parametrize(

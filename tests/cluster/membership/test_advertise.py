@@ -4,6 +4,7 @@ import subprocess
 import sys
 
 import pytest
+from credentials import make_secret
 from harness import PROGRAM, Cluster, Network, Node, Writer, run, until
 
 FORWARD = """
@@ -54,10 +55,10 @@ def hidden_cluster(workspace):
         network = Network(workspace, 3)
     except OSError as error:
         pytest.skip(f"no network namespaces here: {error}")
-    cluster = Cluster(workspace, count=0)
+    cluster, secret = Cluster(workspace, count=0), make_secret(workspace.base / "secret")
     for i, (host, prefix) in enumerate(zip(network.hosts, network.prefixes())):
         listen = "127.0.0.1:7000" if i else "*:7001"
-        options = ["--listen", listen, "--advertise", f"{host}:7001"]
+        options = ["--listen", listen, "--advertise", f"{host}:7001", "--secret", str(secret)]
         cluster.nodes.append(Hidden(workspace, f"n{i + 1}", host, options, prefix))
         if i:
             command = [*prefix, sys.executable, "-S", "-c", FORWARD, host, "7001", "7000"]

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from credentials import make_secret
 from harness import Cluster, Network, sql, until
 from peer import HELLO, Peer, _hash, frame, identity, text
 
@@ -33,7 +32,7 @@ def compresses(cluster, leader):
 @pytest.mark.parametrize("encrypted", [False, True])
 def test_default_compresses_unless_encrypted_and_the_option_overrides_it(workspace, encrypted):
     network = Network(workspace, 2)
-    options = ["--secret", str(make_secret(workspace.base / "secret"))] if encrypted else []
+    options = [] if encrypted else ["--insecure"]
     cluster = Cluster(workspace, 2, options, network.hosts, network.prefixes())
     by_default, by_option = cluster.nodes
     by_option.options += ["--compress=on" if encrypted else "--compress=off"]
@@ -51,7 +50,7 @@ def envelope_start(frame_bytes):
 
 
 def test_envelope_of_a_stranger_and_oversized_one_of_a_member_end_the_connection(workspace):
-    cluster = Cluster(workspace).start()
+    cluster = Cluster(workspace, options=["--insecure"]).start()
     away, follower = cluster.followers()
     away.kill9()
     cluster_id, away_id = identity(away)

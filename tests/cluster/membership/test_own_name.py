@@ -64,7 +64,7 @@ def test_first_node_on_loopback_is_warned_and_serves_its_own_machine(machines):
     db1 = machines[0]
     told = db1.mount("--data", db1.data, "--listen=db1:7000", "--no-protect")
     assert "no other machine can reach" in told and NAMED in told
-    assert db1.status()["network"]["joining"] == "root"
+    assert db1.status()["network"]["joining"] == "secret"
     second = db1.dir / "second"
     second.mkdir()
     result = db1.run(PROGRAM, "mount", second, "--listen=localhost:7001", "--join=db1:7000")
@@ -77,5 +77,5 @@ def test_first_node_on_loopback_is_warned_and_serves_its_own_machine(machines):
 def test_name_that_only_looks_like_loopback_is_not_taken_for_it(workspace):
     network = Network(workspace, 1)
     machine = Machine(workspace, "db1", f"{network.hosts[0]} 127.example\n", network.prefixes()[0])
-    machine.mount("--data", machine.data, "--listen=127.example:7000", "--no-protect")
+    machine.mount("--data", machine.data, "--listen=127.example:7000", "--no-protect", "--insecure")
     assert machine.status()["network"]["insecure"]

@@ -5,7 +5,6 @@ import os
 import shutil
 import signal
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
@@ -64,14 +63,13 @@ def leads(node):
 
 def recovered(node, *options):
     """It is, and says so."""
-    before, began = identity(node), int(time.time())
+    before = identity(node)
     result = recover(node, "--yes", *options)
     assert result.code == 0 and not result.err, result
     after = identity(node)
     assert after["address"] == node.address
     assert after["cluster"] != before["cluster"] and after["cluster"] in result.out
-    assert after["made"] >= began  # so the others may join it without a token
-    changed = ("cluster", "made", "address")
+    changed = ("cluster", "address")
     assert {k: v for k, v in after.items() if k not in changed} == {
         k: v for k, v in before.items() if k not in changed
     }

@@ -69,7 +69,7 @@ def test_help_refers_only_to_topics_that_exist():
 @pytest.mark.parametrize(
     "command, flags",
     [
-        ("mount", "--data --listen --join --secret --mode"),
+        ("mount", "--data --listen --token --join --mode"),
         ("run", "--on-leader --health --failover-after"),
         ("restore", "--force --to --check"),
     ],
@@ -165,7 +165,8 @@ def test_completion_offers_mount_points_where_a_command_takes_one(tmp_path, work
 
 
 def test_short_help_of_mount_starts_three_nodes():
-    assert run([PROGRAM, "mount", "-h"]).out.count("--mode=all --secret key --listen") == 3
+    shown = run([PROGRAM, "mount", "-h"]).out
+    assert "--listen 10.0.0.1" in shown and "--token -" in shown
 
 
 def test_manual_page_has_every_option(tmp_path):

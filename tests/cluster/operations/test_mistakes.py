@@ -154,7 +154,8 @@ def test_check_asks_the_nodes_of_join_about_the_secret(workspace):
     node = Node(workspace, "n1", options=["--secret", str(right)]).start()
     check = ["mount", mnt, "--data", workspace.base / "new.data", "--join", node.address, "--check"]
     assert succeeds(*check, "--secret", right).err == ""
-    for more in (["--secret", wrong], []):
+    assert succeeds(*check).err == ""  # with a token of that node
+    for more in (["--secret", wrong], ["--insecure"]):
         result = dqlitefs(*check, *more)
         assert (result.code, result.out) == (1, "") and "different secrets" in result.err, result
     assert len(node.status()["members"]) == 1

@@ -152,15 +152,6 @@ def test_new_cluster_without_a_mode_says_what_to_choose(machine):
         assert f"--mode=any contradicts {opposite}" in machine.mount("--mode=any", opposite, code=2)
 
 
-def test_plain_tcp_on_a_network_address_is_told_on_the_terminal(machine):
-    told = machine.mount("--listen", machine.host)
-    assert "plain TCP" in told and "any host can join" in told and "--secret" in told
-    for option in "--insecure", f"--secret={machine.dir}/key":
-        machine.umount()
-        assert "plain TCP" not in machine.mount("--listen", machine.host, option)
-
-
-@provokes("database-hidden")
 def test_hidden_database_fails_only_the_strict_check_until_it_is_imported(workspace):
     cluster = Cluster(workspace, options=["--mode=all"])
     covering, other, _ = cluster.nodes
@@ -230,7 +221,7 @@ def test_bare_status_names_the_stopped_node_until_it_is_forgotten(machine):
 def test_single_plain_node_is_not_sent_to_setup(machine):
     machine.mount("--mode=all")
     (entry,) = until("it lacks voters", lambda: [c for c in machine.status()["conditions"] if "few" in c["name"]])
-    assert "--join" in entry["remedy"] and "setup" not in entry["remedy"]
+    assert "--listen" in entry["remedy"] and "member token" in entry["remedy"] and "setup" not in entry["remedy"]
 
 
 def test_remedy_takes_no_odd_path_from_another_member(workspace):

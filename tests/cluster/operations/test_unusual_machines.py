@@ -34,21 +34,3 @@ def test_first_start_waits_for_the_port_of_a_killed_daemon(workspace):
 
         until("the daemon waits or ends", lambda: node.process.poll() is not None or sleeps())
     node.wait_mounted()
-
-
-def with_strict_hmac(workspace, tmp_path_factory, key_bytes):
-    library = preloaded(tmp_path_factory, "strict_hmac")
-    return Node(workspace, "n1", prefix=["env", f"LD_PRELOAD={library}", f"HMAC_KEY_BYTES={key_bytes}"]).start()
-
-
-def test_token_is_made_in_fips_mode(workspace, tmp_path_factory):
-    node = with_strict_hmac(workspace, tmp_path_factory, 14)
-    result = run([PROGRAM, "member", "token", node.mnt])
-    assert result.code == 0 and result.out, result
-
-
-def test_token_that_openssl_refuses_is_an_error(workspace, tmp_path_factory):
-    node = with_strict_hmac(workspace, tmp_path_factory, 1000)
-    result = run([PROGRAM, "member", "token", node.mnt])
-    assert result.code == 1 and "openssl.cnf" in result.err and not result.out, result
-    assert sql(node, "a.db", SCRIPT, busy_ms=5000).split() == ["wal", "7"]

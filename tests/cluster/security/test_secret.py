@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from conditions import provokes, seen_everywhere
+from conditions import check_notice, provokes, seen_everywhere
 from credentials import make_secret
 from harness import PROGRAM, Cluster, Network, Node, Writer, run, sql, until
 from peer import Peer, identity
@@ -148,7 +148,7 @@ def test_handshake_is_tls_1_3_with_an_ephemeral_key_and_the_documented_name(work
 def test_node_without_the_secret_is_refused_and_learns_nothing(workspace):
     member = Node(workspace, "member", options=["--secret", str(make_secret(workspace.base / "secret"))]).start()
     until("the node leads", lambda: member.status()["role"] == "leader")
-    plain = Node(workspace, "plain").launch(join=member.address)
+    plain = Node(workspace, "plain", options=["--insecure"]).launch(join=member.address)
     other = Node(workspace, "other", options=["--secret", str(make_secret(workspace.base / "other.secret"))])
     other.launch(join=member.address)
     with Peer(member) as peer:  # even with the cluster's ID
@@ -162,10 +162,9 @@ def test_node_without_the_secret_is_refused_and_learns_nothing(workspace):
         assert node.wait_ended(60) == 1
         assert "hangs up" in node.log_text() and "--secret" in node.log_text()
         assert not (node.data / ".dqlitefs").exists()
-    assert "both nodes need --secret, with the same secret" in other.log_text()
     assert "refused a connection host=127.0.0.1" in member.log_text()
-    status = member.status()
-    assert len(status["members"]) == 1 and status["refused"]["connections"] >= 4
+    until("the refusals are counted", lambda: member.status()["refused"]["connections"] >= 4)
+    assert len(member.status()["members"]) == 1
 
 
 def test_forgotten_secret_is_refused_until_insecure_ends_it(workspace, db):
@@ -199,9 +198,6 @@ def test_forgotten_secret_is_refused_until_insecure_ends_it(workspace, db):
     is_refused()
     mounts(["--insecure"], "none")
     assert "no longer requires a secret" in node.log_text()
-    # Certificates alone bind no later mount, as in release 0.1.0.
-    mounts(certificates, "certificate")
-    mounts([], "none")
     mounts([*secret, "--tls-also-plain"], "secret")
     is_refused()
 
@@ -273,7 +269,8 @@ def test_secret_is_rotated_without_a_restart_or_a_failed_commit(workspace, db):
     cluster.check_rows(db, [writer])
 
 
-def test_plain_cluster_moves_to_a_secret_without_a_failed_commit(cluster, db):
+def test_plain_cluster_moves_to_a_secret_without_a_failed_commit(workspace, db):
+    cluster = Cluster(workspace, options=["--insecure"]).start()
     options = ["--secret", str(make_secret(cluster.workspace.base / "secret"))]
     writers = restart_each(cluster, lambda node: [*options, "--tls-also-plain"], db)
     writers += restart_each(cluster, lambda node: options, db)
@@ -300,14 +297,15 @@ def test_node_with_a_secret_and_certificates_connects_to_nodes_with_either(works
     assert cluster.wait_same(db, "SELECT count(*) FROM t") == "4"
 
 
-def test_migration_admits_no_plain_node_that_a_plain_cluster_would_refuse(workspace):
+@provokes("plain-tcp")
+def test_node_that_also_accepts_plain_tcp_admits_no_new_node_over_it(workspace):
     network = Network(workspace, 2)
     secret = ["--secret", str(make_secret(workspace.base / "secret"))]
     first = Node(workspace, "first", network.hosts[0], [*secret, "--tls-also-plain"], network.prefixes()[0]).start()
     until("the node leads", lambda: first.status()["role"] == "leader")
-    assert run([PROGRAM, "member", "close", first.mnt]).code == 0
-    second = Node(workspace, "second", network.hosts[1], (), network.prefixes()[1]).launch(join=first.address)
-    assert second.wait_ended(30) == 1 and "only with a token" in second.log_text()
+    check_notice(first, "plain-tcp")
+    second = Node(workspace, "second", network.hosts[1], ["--insecure"], network.prefixes()[1]).launch(join=first.address)
+    assert second.wait_ended(30) == 1 and "admits no new node over plain TCP" in second.log_text()
     second.options = secret
     second.start(join=first.address)
     assert len(first.status()["members"]) == 2
@@ -370,24 +368,8 @@ def test_wrong_uses_are_refused_in_one_line(workspace):
     assert len(printed) == 2 and all(re.fullmatch("[0-9a-f]{64}\n", text) for text in printed)
 
 
-def test_open_hour_is_ended_on_all_members_for_good(workspace):
-    network = Network(workspace, 3)
-    cluster = Cluster(workspace, 2, (), network.hosts, network.prefixes()).start()
-    first, second = cluster.nodes
-    assert [node.status()["network"]["joining"] for node in cluster.nodes] == ["anybody"] * 2
-    result = run([PROGRAM, "member", "close", second.mnt])
-    assert result.code == 0 and "over on all members" in result.out, result
-    assert [node.status()["network"]["joining"] for node in cluster.nodes] == ["token"] * 2
-    second.stop()
-    first.stop()
-    assert first.start().status()["network"]["joining"] == "token"
-    second.start()
-    third = Node(workspace, "third", network.hosts[2], (), network.prefixes()[2])
-    third.launch(join=cluster.wait_follows().address)
-    assert third.wait_ended(30) == 1 and "only with a token" in third.log_text()
-    second.stop()
-    second.options = ["--insecure"]
-    second.start()
-    cluster.wait_follows()
-    result = run([PROGRAM, "member", "close", second.mnt])
-    assert result.code == 1 and f"{second.address} still lets any host join" in result.err, result
+def test_close_fails_while_a_member_admits_any_host(workspace):
+    node = Node(workspace, "n1", options=["--insecure"]).start()
+    assert node.status()["network"]["joining"] == "anybody"
+    result = run([PROGRAM, "member", "close", node.mnt])
+    assert result.code == 1 and f"{node.address} still lets any host join" in result.err, result

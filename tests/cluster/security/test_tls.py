@@ -58,11 +58,11 @@ def refused(node, says):
 def test_node_without_a_certificate_of_the_authority_is_refused(workspace):
     leader = encrypted(workspace, 1).leader()
     members = [member["node"] for member in leader.status()["members"]]
-    plain = Node(workspace, "plain").launch(join=leader.address)
+    plain = Node(workspace, "plain", options=["--insecure"]).launch(join=leader.address)
     foreign = Node(workspace, "foreign")
     other = issue(workspace, ["foreign"], "another")
     foreign.options = ["--tls", str(other / "foreign")]
-    foreign.launch(join=leader.address)  # both try until their time is over
+    foreign.launch(join=leader.address)
     refused(plain, "see --tls")
     refused(foreign, "certificates of one authority")
     assert [member["node"] for member in leader.status()["members"]] == members
@@ -70,7 +70,7 @@ def test_node_without_a_certificate_of_the_authority_is_refused(workspace):
 
 
 def test_running_cluster_goes_over_to_tls_without_a_failed_commit(workspace, soak):
-    cluster = Cluster(workspace, 3 if soak else 2).start()
+    cluster = Cluster(workspace, 3 if soak else 2, ["--insecure"]).start()
     certificates = issue(cluster.workspace, [node.name for node in cluster.nodes])
     sql(cluster.leader(), "b.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
 
@@ -118,7 +118,7 @@ def test_wrong_uses_are_refused_in_one_line(workspace):
         ([PROGRAM, "tls", "show", str(workspace.base)], 1),
         ([*mount, "--tls", "/nowhere"], 1),
         ([*mount, "--tls", str(top)], 1),
-        ([*mount, "--tls-also-plain"], 2),
+        ([*mount, "--tls-also-plain", "--insecure"], 2),
     ):
         result = run(command)
         assert result.code == code and result.err.count("\n") == 1, result

@@ -1,117 +1,221 @@
-"""Who joins from another machine, without TLS."""
+"""Without an option, every link is encrypted and only a token admits a node (docs/security.md)."""
 
-import json
-import shutil
+import itertools
+import re
+import subprocess
+import sys
 
 import pytest
 
-from conditions import check_notice, provokes
-from harness import PROGRAM, Cluster, Network, Node, run, sql, until
-from members import refused
+import former
+from credentials import issue
+from harness import PROGRAM, Cluster, Network, Node, free_port, run, sql, until
+from members import member, refused, wipe
+from preloads import preloaded
 
-HOSTS = 3
-
-
-def age(node):
-    """As if it had been set up long ago."""
-    path = node.data / ".dqlitefs" / "node"
-    path.write_text(json.dumps({**json.loads(path.read_text()), "made": 1}))
+# Prints the first of its arguments that it sees on the link.
+TAP = """import socket, sys
+tap = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(3))
+tap.bind(("eth0", 0))
+print(flush=True)
+while True:
+    packet = tap.recv(1 << 17)
+    for word in sys.argv[1:]:
+        if word.encode() in packet:
+            sys.exit(print(word))
+"""
 
 
 def token(node, *words):
-    result = run([PROGRAM, "member", "token", str(node.mnt), *words])
-    assert result.code == 0 and len(result.out) == 49, result
+    result = member(node, "token", *words)
+    assert result.code == 0 and result.out.count("\n") == 1 and not result.err, result
     return result.out.strip()
 
 
-@pytest.mark.parametrize("dual_stack", [False, pytest.param(True, marks=pytest.mark.soak)])
-@provokes("plain-tcp")
-def test_node_of_another_machine_joins_a_running_cluster_by_a_token(workspace, dual_stack):
-    network = Network(workspace, HOSTS)
-    cluster = Cluster(workspace, HOSTS - 1, (), network.hosts, network.prefixes()).start()
-    first, second = cluster.nodes
-    sql(cluster.leader(), "a.db", "CREATE TABLE t(a)")
-    # It was set up just now, so the second came in as it was.
-    assert first.status()["network"].items() >= {"insecure": True, "joining": "anybody", "encryption": "none"}.items()
-    assert "INSECURE: plain TCP between machines, and any host" in first.text_status()
-    check_notice(first, "plain-tcp")
-    assert "--insecure if you trust that network" in first.log_text()
-    for node in cluster.nodes:
-        node.stop()
-        age(node)
-        node.options.append("--election-timeout=2000")  # the leader stays where it is
-        node.launch()
-    for node in cluster.nodes:
-        node.wait_mounted()
-    leader = cluster.wait_follows()
-    assert leader.status()["network"]["joining"] == "token"
-    words = [PROGRAM, "mount", workspace.base / "lost", "--data", workspace.base / "lost.data", "--join", leader.address]
-    (workspace.base / "lost").mkdir()
-    result = run([*network.prefixes()[2], *words])  # it would listen where nobody reaches it
-    assert result.code == 1 and f"with --listen {network.hosts[2]}:PORT" in result.err, result
-    third = Node(workspace, "third", network.hosts[2], (), network.prefixes()[2])
-    refused(third, leader, "only with a token, or with TLS: create one there with 'dqlitefs member")
-    assert not (third.data / ".dqlitefs").exists()
-    given = workspace.base / "token"
-    given.write_text(token(leader, "--minutes", "5") + "\n")
-    third.options = ["--token", str(given)]
-    third.start(join=leader.address)
-    cluster.nodes.append(third)
-    cluster.wait_voters(3)
-    cluster.check_sound("a.db")
-    # For one node: another gets nowhere with it.
-    fourth = Node(workspace, "fourth", network.hosts[2], third.options, network.prefixes()[2])
-    fourth.address = f"{network.hosts[2]}:7002"
-    refused(fourth, leader, f"this token was already used by the node at {third.address}")
-    # A host that the leader was started with comes in without.
-    other = second if leader is first else first
-    leader.stop()
-    leader.options += ["--join", other.address]
-    if dual_stack:
-        leader.options += ["--listen", f"[::]:{leader.address.split(':')[1]}", "--advertise", leader.address]
-    leader.start()
-
-    def leads_again():  # refused as long as nothing was heard of it
-        run([PROGRAM, "transfer", str(cluster.wait_follows().mnt), "--to", leader.address])
-        return cluster.wait_follows() is leader
-
-    until("it leads again", leads_again)
-    other.kill9()
-    shutil.rmtree(other.data)
-    other.data.mkdir()
-    other.start(join=leader.address)
-    cluster.wait_voters(3)
-    cluster.check_sound("a.db")
+def mount(node, *words, stdin=""):
+    """As a user types it."""
+    return run([*node.prefix, PROGRAM, "mount", node.mnt, "--data", node.data, "--no-protect", *words], stdin=stdin)
 
 
-@pytest.mark.parametrize("user", [pytest.param("follows", marks=pytest.mark.soak), "leads", "is stopped"])
-def test_used_token_is_refused_as_used_on_one_machine_too(workspace, user):
+def addresses(node):
+    return sorted(one["address"] for one in node.status()["members"])
+
+
+def is_refused(node, given, says, *words):
+    result = mount(node, "--token", "-", *words, stdin=given)
+    assert result.code and says in result.err and result.err.count("\n") == 1, result
+    assert not (given and given[:32] in result.err) and not (node.data / ".dqlitefs").exists()
+
+
+def test_three_machines_need_only_a_token_and_show_nothing_on_the_link(workspace, db):
+    network = Network(workspace, 3)
+    first, *others = Cluster(workspace, 3, (), network.hosts, network.prefixes()).nodes
+    assert mount(first, "--listen", network.hosts[0]).code == 0
+    secret, row, last = first.secret_path.read_text().strip(), "a row of the first node", "the last packet"
+    assert re.fullmatch("[0-9a-f]{64}", secret)
+    sql(first, db, f"CREATE TABLE t(a); INSERT INTO t VALUES('{row}')")
+    tap = subprocess.Popen([*first.prefix, sys.executable, "-c", TAP, secret, row, last], stdout=subprocess.PIPE, text=True)
+    workspace.children.append(tap)
+    tap.stdout.readline()
+    for words in ([], ["--check"]):
+        result = mount(others[0], "--join", network.hosts[0], *words)
+        command = f"ssh {network.hosts[0]} dqlitefs member token {others[0].mnt} | dqlitefs mount {others[0].mnt}"
+        assert result.code == 1 and command in result.err and not list(others[0].data.iterdir()), result
+    assert mount(others[0], "--join", network.hosts[0], "--insecure").code == 1
+    for node, giver in zip(others, [first, others[0]], strict=True):
+        given = token(giver)
+        for words in (["--check"], []):
+            result = mount(node, "--token", "-", *words, stdin=given + "\n")
+            assert result.code == 0, result
+        assert run([PROGRAM, "wait", node.mnt]).code == 0
+        assert sql(node, db, "SELECT a FROM t", busy_ms=5000) == row
+    assert addresses(first) == [f"{host}:7000" for host in network.hosts]
+    for node in first, *others:
+        assert node.secret_path.read_text() == secret + "\n" and node.secret_path.stat().st_mode & 0o777 == 0o600
+        assert node.status()["network"].items() >= {"encryption": "secret", "insecure": False}.items()
+        assert secret not in node.log_text()
+    send = f"import socket; socket.socket(type=socket.SOCK_DGRAM).sendto(b'{last}', ('{network.hosts[1]}', 9))"
+    assert run([*first.prefix, sys.executable, "-c", send]).code == 0
+    assert tap.stdout.readline().strip() == last
+    # The same command starts the member again.
+    assert run([PROGRAM, "umount", others[1].mnt]).code == 0
+    assert mount(others[1], "--token", "-", stdin=given).code == 0
+
+
+def test_secret_is_in_no_copy_and_not_in_the_mount(node, db):
+    sql(node, db, "CREATE TABLE t(a)")
+    for command in "backup", "export":
+        assert run([PROGRAM, command, node.mnt, node.dir / command]).code == 0
+    secret = node.secret_path.read_text().strip()
+    assert run(["grep", "-rD", "skip", secret, node.dir / "backup", node.dir / "export", node.mnt]).code == 1
+    assert run(["cat", node.mnt / ".dqlitefs" / "secret"]).code == 1
+
+
+def test_used_token_stays_used_after_a_removal_a_new_leader_and_restarts(workspace):
     cluster = Cluster(workspace, 2).start()
-    first = cluster.nodes[0]
-    options = ["--token", token(cluster.leader())]
-    third = Node(workspace, "third", options=options).start(join=first.address)
-    cluster.nodes.append(third)
-    cluster.wait_voters(3)
-    if user == "leads":
-        cluster.have_lead(third)
-    elif user == "is stopped":
-        third.stop()
-    members = sorted(member["address"] for member in first.status()["members"])
-    fourth = Node(workspace, "fourth", options=options)
-    refused(fourth, first, f"this token was already used by the node at {third.address}")
-    assert not (fourth.data / ".dqlitefs").exists()
-    assert sorted(member["address"] for member in first.status()["members"]) == members
+    first, second = cluster.nodes
+    given, third = token(second), Node(workspace, "third")
+    third.options = ["--token", given]
+    cluster.nodes.append(third.start())
+    cluster.wait_voters()
+    third.stop()
+    cluster.nodes.pop()
+    wipe(third)
+    is_refused(third, given, "already used", "--listen", third.address)
+    until("it is removed", lambda: member(cluster.wait_follows(), "remove", third.address).code == 0)
+    for node in cluster.nodes:
+        node.kill9()
+    cluster.restart_dead()
+    for node in second, first:
+        cluster.have_lead(node)
+        is_refused(third, given, "already used", "--join", node.address)
+    assert addresses(first) == sorted([first.address, second.address])
+
+
+def test_one_of_several_nodes_gets_in_with_one_token(node):
+    rivals = Cluster(node.workspace, 3, ["--token", token(node)], prefix="rival").nodes
+    for rival in rivals:
+        rival.launch()
+    until("two have ended", lambda: sum(rival.running for rival in rivals) == 1)
+    for rival in rivals:
+        if rival.running:
+            rival.wait_mounted()
+            assert addresses(node) == sorted([node.address, rival.address])
+        else:
+            assert "already used" in rival.log_text() and not rival.secret_path.exists()
+
+
+def test_expired_cut_foreign_and_voided_tokens_are_refused_with_the_cause(workspace, tmp_path_factory):
+    back = workspace.base / "back"
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'day_back')}", f"DAY_BACK={back}"]
+    cluster = Cluster(workspace, 2, prefixes=[(), prefix]).start()
+    first, second = cluster.nodes
+    other, new = Node(workspace, "other").start(), Node(workspace, "new")
+    back.touch()
+    expired = token(second)
+    back.unlink()
+    is_refused(new, expired, "has expired")
+    given = token(first)
+    is_refused(new, given[:-1], "cut")
+    is_refused(new, given[:48], "cut")
+    is_refused(new, "", "is empty")
+    is_refused(new, token(other), "belongs to another cluster", "--join", first.address)
+    assert member(second, "close").code == 0
+    is_refused(new, given, "voided by 'dqlitefs member close'")
+    # An address that is taken does not cost the token.
+    given = token(first)
+    assert "another member has" in mount(new, "--token", given, "--listen=127.0.0.1:0", "--advertise", first.address).err
+    assert mount(new, "--token", given, "--listen", new.address).code == 0
+
+
+def test_killed_joiner_repeats_its_command(node, tmp_path_factory):
+    """The kill comes at each change of the state directory in turn, and every round uses the same token."""
+    joiner, states = Node(node.workspace, "joiner", options=["--token", token(node)]), set()
+    kill = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'kill_at')}", "KILL_CALL=state", "KILL_WHEN=before"]
+    for count in itertools.count(1):
+        joiner.prefix = [*kill, f"KILL_N={count}"]
+        assert joiner.launch().wait_ended() == -9, joiner.log_text()
+        if (joiner.data / ".dqlitefs" / "raft").exists():
+            break
+        states.add((len(addresses(node)), joiner.secret_path.exists()))
+    assert states == {(1, False), (2, False), (2, True)}
+    joiner.prefix = []
+    joiner.start()
+    assert joiner.secret_path.read_text() == node.secret_path.read_text()
+    assert addresses(node) == sorted([node.address, joiner.address])
+
+
+def test_join_that_would_leave_a_node_in_its_own_cluster_is_refused(workspace):
+    alone, other = Node(workspace, "alone").start(), Node(workspace, "other").start()
+    alone.stop()
+    for words, says in (
+        (["--join", f"127.0.0.1:{free_port()}"], "holds a cluster of its own"),
+        (["--join", other.address], "belongs to one cluster"),
+        (["--token", token(other)], "belongs to one cluster"),
+    ):
+        result = mount(alone, *words)
+        assert result.code == 1 and says in result.err, result
+    # One list for all nodes names this one too.
+    alone.start(join=f"{alone.address},127.0.0.1:{free_port()}")
+    # Members restart while the others are down.
+    second = Node(workspace, "second").start(join=other.address)
+    until("it votes", lambda: [one["role"] for one in other.status()["members"]] == ["voter"] * 2)
+    second.kill9()
+    other.kill9()
+    for node, peer in (second, other), (other, second):
+        node.start(join=peer.address).kill9()
+    refused(second, alone, "belongs to one cluster")
+
+
+@pytest.mark.parametrize("option", ["--insecure", "--tls"])
+def test_cluster_without_a_secret_has_no_tokens(workspace, option):
+    options = [option] if option == "--insecure" else [option, str(issue(workspace, ["n1"]) / "n1")]
+    node = Node(workspace, "n1", options=options).start()
+    result = member(node, "token")
+    assert result.code == 1 and "has no secret" in result.err and not result.out and not node.secret_path.exists()
+    refused(Node(workspace, "n2"), node, "--insecure or --tls")
+
+
+def test_previous_release_runs_beside_used_tokens_and_reads_their_file(workspace):
+    cluster = Cluster(workspace).start(hold=10)
+    first, old, _ = cluster.nodes
+    old.stop()
+    old.program = former.program()
+    old.start()
+    cluster.wait_voters()
+    for words in ["member", "close", first.mnt], ["upgrade", "hold", first.mnt]:
+        result = run([PROGRAM, *words])
+        assert result.code == 0, result
 
 
 def test_wrong_tokens_are_refused_in_one_line(node):
     for words, says in (
         (["--token", "4711", "--join", "127.0.0.1:1"], "not a token"),
         (["--token", "/nowhere/token", "--join", "127.0.0.1:1"], "No such file"),
-        (["--token", token(node)], "--token needs --join"),
         (["--insecure", "--tls", "/etc"], "opposites"),
     ):
         result = run([PROGRAM, "mount", str(node.dir / "other"), *words])
         assert result.code == 2 and says in result.err and result.err.count("\n") == 1, result
     for words in (["--minutes", "0"], ["--minutes", "soon"], ["--json"]):
-        result = run([PROGRAM, "member", "token", str(node.mnt), *words])
+        result = member(node, "token", *words)
         assert result.code == 2 and result.err.count("\n") == 1, result

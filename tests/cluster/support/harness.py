@@ -605,8 +605,29 @@ class Node:
             command += lock_mode()
             if "--fuse-uring=on" not in self.options:  # that test is about the fast path
                 command += fallbacks()
-        command += self.options
+        command += self.options + self.credential(join)
         return command + (["--join", join] if join else [])
+
+    @property
+    def secret_path(self):
+        """The secret that it has generated, or received with a token."""
+        return self.data / ".dqlitefs" / "secret"
+
+    def credential(self, join):
+        """What a user adds to the options, unless the test has chosen: nothing within one machine, a token for a member
+        on another one, and --secret beside the previous release."""
+        if any(re.match("--(secret|tls|insecure|token)", str(word)) for word in self.options):
+            return []
+        if secret := self.workspace.mixed_secret():
+            return ["--secret", str(secret)]
+        members = [node for node in self.workspace.nodes if node.address == join and node.running and not node.paused]
+        if not members or join.startswith("127.") or self.secret_path.exists():
+            return []
+        answer = members[-1].asked(PATIENCE, {"command": "token", "minutes": 60})
+        if not answer:
+            return []
+        (self.dir / "token").write_text(answer["token"] + "\n")
+        return ["--token", str(self.dir / "token")]
 
     def hold_level(self, level):
         """Before the first start. Only the program of the previous release can hold an older level."""
@@ -746,9 +767,9 @@ class Node:
         assert code == 0, f"{self} ended with {code} after umount:\n{self.log_tail(15)}"
         assert not is_mounted(self.mnt), f"{self} is still mounted after umount"
 
-    def asked(self, timeout):
+    def asked(self, timeout, request=None):
         """What `status --json` prints, from the daemon itself: a process for each of the many looks at
-        it would take half of the tests' processor time. None where it gives no answer."""
+        it would take half of the tests' processor time. None where it gives no answer. `request` asks for something else."""
         if not is_mounted(self.mnt):
             return None
         with socket.socket(socket.AF_UNIX) as control:
@@ -759,7 +780,7 @@ class Node:
                     control.connect(f"/proc/self/fd/{directory}/control")
                 finally:
                     os.close(directory)
-                control.sendall(b'{"command": "status"}\n')
+                control.sendall(json.dumps(request or {"command": "status"}).encode() + b"\n")
                 with control.makefile("rb") as stream:
                     answer = json.load(stream)
             except TimeoutError:
@@ -1131,7 +1152,19 @@ class Workspace:
         self.nodes = []
         self.children = []
         self.networks = []
+        self.mixes_with_secret = True  # False: the previous release runs without a credential, in plain TCP
         workspaces.append(self)
+
+    def mixed_secret(self):
+        """The secret file of all nodes once the previous release runs beside another node, or None. That release knows
+        no tokens. The file is a copy of the generated secret, if a cluster has begun with one."""
+        path = self.base / "mixed.secret"
+        is_mixed = len(self.nodes) > 1 and any("/build/former/" in str(node.program) for node in self.nodes)
+        if is_mixed and self.mixes_with_secret and not path.exists():
+            generated = [node.secret_path for node in self.nodes if node.process and node.secret_path.exists()]
+            path.touch(0o600)
+            path.write_text(generated[0].read_text() if generated else os.urandom(32).hex() + "\n")
+        return path if path.exists() else None
 
     def __enter__(self):
         return self

@@ -76,8 +76,9 @@ def test_new_nodes_of_both_releases_form_a_cluster_and_can_swap_programs(workspa
 
 
 def test_older_cluster_is_joined_only_after_it_has_risen(workspace, release):
+    new = Node(workspace, "n2")
     cluster = held_cluster(workspace, release, 1)
-    old, new = cluster.nodes[0], Node(workspace, "n2")
+    old = cluster.nodes[0]
     refused = run(new.command(join=old.address), timeout=60)
     assert refused.code != 0 and REMEDY in refused.err and f"format level {OLDEST - 1}" in refused.err, refused
     assert len(old.status()["members"]) == 1 and not list(new.data.iterdir())
@@ -141,7 +142,7 @@ def test_older_leader_is_refused_until_it_is_finalized(workspace, release):
 
 @pytest.mark.parametrize("kind", [HELLO, JOIN])
 def test_program_that_reads_less_is_refused(workspace, kind):
-    cluster = Cluster(workspace, 2).start()
+    cluster = Cluster(workspace, 2, ["--insecure"]).start()
     leader, (other,) = cluster.wait_leader(), cluster.followers()
     other.stop()
     numbers = [*identity(other), identity(leader)[1]] if kind == HELLO else identity(other)

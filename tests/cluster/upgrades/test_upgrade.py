@@ -144,7 +144,7 @@ def profile(version, level, serial):
 
 
 def test_leader_merges_the_holds_in_the_profiles_of_a_later_release(workspace):
-    cluster = Cluster(workspace).start()
+    cluster = Cluster(workspace, options=["--insecure"]).start()
     *others, away = cluster.nodes
     for node in (away, *others):
         node.stop()

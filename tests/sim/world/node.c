@@ -187,7 +187,6 @@ static void configure(struct life *l)
 		.address = l->daemon->address,
 		.listen_fd = c->log.listen_fd,
 		.peers = l->others,
-		.open_until = UINT64_MAX,
 		.version = "simulated",
 		.election_timeout_ms = cluster.election_timeout_ms,
 		.commit_timeout_ms = cluster.commit_timeout_ms,
