@@ -188,13 +188,13 @@ groups:
 
       - alert: DqlitefsRevokedHandlesHeld
         expr: >-
-          (dqlitefs_revoked_process_info == 1 or on (job, instance) dqlitefs:fault{condition="revoked-held"})
+          (dqlitefs_revoked_processes > 0 or on (job, instance) dqlitefs:fault{condition="revoked-held"})
           unless on (job, instance) dqlitefs:fault{condition="revoked-in-use"}
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: A process{{ with $labels.pid }} ({{ $labels.name }}, pid {{ . }}){{ end }} on {{ $labels.instance }} holds revoked file handles or a previous mount
-          description: Its next call on them fails. Restart it. In a shell, change to the working directory again.
+          summary: A process on {{ $labels.instance }} holds revoked file handles or a previous mount
+          description: Its next call on them fails. Restart it. 'dqlitefs status' on that node names the process. In a shell, change to the working directory again.
 
       - alert: DqlitefsHeldUp
         expr: >-

@@ -3,7 +3,7 @@
 #include "conditions/predicates.h"
 
 /* Adds an entry for `db`. If that is NULL, the status' flag named `unlisted` tells of the databases that a redacted or a brief
- * status leaves out; "": there is no such flag. */
+ * status leaves out. */
 static void add_entry(struct fsd_inquiry *q, const json_t *db, const char *unlisted,
 		      const char *what)
 {
@@ -92,12 +92,12 @@ void fsd_find_encryption_refused(struct fsd_inquiry *q)
 
 void fsd_find_wal_grows(struct fsd_inquiry *q)
 {
-	find_database(q, "long_wal_bytes", "", q->row->summary);
+	find_database(q, "long_wal_bytes", "long_wal", q->row->summary);
 }
 
 void fsd_find_writes_uncommitted(struct fsd_inquiry *q)
 {
-	find_database(q, "uncommitted", "", q->row->summary);
+	find_database(q, "uncommitted", "uncommitted", q->row->summary);
 }
 
 void fsd_find_commit_missed(struct fsd_inquiry *q)

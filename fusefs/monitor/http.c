@@ -1,4 +1,4 @@
-/* Read-only, for whoever reaches the address:
+/* Read-only, for whoever reaches the address. So an answer has only what every user of the machine may see (redact.c).
  *
  *   /          a page for people (page.html), which asks for what follows
  *   /metrics   numbers for Prometheus
@@ -6,7 +6,7 @@
  *   /readyz    200 when databases can be opened here, no request is stuck, no revoked handle is in use and the node is not
  *              stale, else 503
  *   /leader    200 when they can be opened and this node leads, else 503 with the leader's address between nodes
- *   /status    what `dqlitefs status --json` prints
+ *   /status    what `dqlitefs status --json` prints for such a user
  *   /quorum    which voters are healthy, as for `status --check=cluster`; ?after=N: they must have stored entry N
  *   /events    what has happened: events.h; ?after=N: since then
  *   /history   how much was committed: history.c; the same
@@ -148,20 +148,46 @@ static struct answer metrics(char *text)
 	return (struct answer){MHD_HTTP_OK, "text/plain; version=0.0.4; charset=utf-8", text};
 }
 
+static struct answer answer_status(const struct fsd_monitor *m)
+{
+	json_t *status = fsd_status_answer(m, NULL);
+	const struct fsd_user anybody = fsd_anybody(m);
+
+	fsd_redact_status(m->fs, &anybody, NULL, status);
+	return dumped(status);
+}
+
+static struct answer answer_events(const struct fsd_monitor *m, uint64_t after)
+{
+	json_t *events = fsd_events_json(m->events, after);
+	const struct fsd_user anybody = fsd_anybody(m);
+
+	fsd_redact_events(m->fs, &anybody, events);
+	return dumped(events);
+}
+
+static struct answer listing(const struct fsd_monitor *m, bool as_metrics)
+{
+	return as_metrics ? metrics(fsd_metrics(m)) : answer_status(m);
+}
+
 static struct answer answer_listing(struct fsd_http *http, bool as_metrics)
 {
 	const uint64_t until_ms = rlog_clock_ms() + LISTING_PATIENCE_MS;
+	struct fsd_trouble trouble;
 	struct answer a;
 
 	/* pthread_mutex_timedlock() goes by the time of day, and ThreadSanitizer does not know pthread_mutex_clocklock(). */
 	while (pthread_mutex_trylock(&http->listing)) {
+		/* The earlier request may wait for a file's mode until the disk is back. */
+		if (fsd_monitor_trouble(http->monitor, &trouble) && trouble.disk_hung_seconds)
+			return listing(http->monitor, as_metrics);
 		if (rlog_clock_ms() >= until_ms)
 			return plain(MHD_HTTP_SERVICE_UNAVAILABLE,
 				     "busy: an earlier request has not finished\n");
 		usleep(LISTING_LOOK_US);
 	}
-	a = as_metrics ? metrics(fsd_metrics(http->monitor))
-		       : dumped(fsd_status_answer(http->monitor, NULL));
+	a = listing(http->monitor, as_metrics);
 	pthread_mutex_unlock(&http->listing);
 	return a;
 }
@@ -206,7 +232,7 @@ static struct answer answer_to(struct fsd_http *http, const char *url, const cha
 	if (!strcmp(url, "/quorum"))
 		return serves ? answer_quorum(m, number) : starting();
 	if (!strcmp(url, "/events"))
-		return serves ? dumped(fsd_events_json(m->events, number)) : starting();
+		return serves ? answer_events(m, number) : starting();
 	if (!strcmp(url, "/history"))
 		return serves ? json(fsd_history_json(m->history, number)) : starting();
 	return plain(MHD_HTTP_NOT_FOUND, "not found: try /, /livez, /readyz, /leader, /metrics, "

@@ -1,9 +1,13 @@
-/* Renders the readings (readings.h) in the text format of Prometheus, and adds what the process knows about itself. */
+/* Renders the readings (readings.h) in the text format of Prometheus, and adds what the process knows about itself.
+ *
+ * The readings give only numbers. Every name in a label comes from the status, after redact.c has edited it for any user.
+ */
 #include <dirent.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/resource.h>
 #include <unistd.h>
 #include "base/escape.h"
@@ -44,12 +48,14 @@ static void duration(FILE *out, const char *name, uint64_t ms, const char *help)
 	number(out, full, ms, old_help);
 }
 
-/* Writes a label, escaped as in log lines (escape.h) and then as Prometheus requires. */
-static void label(FILE *out, const char *name, const char *bytes)
+/* Writes a label with the text at `key` in a part of the status, escaped as in log lines (escape.h) and then as Prometheus
+ * requires. Without a text the label is empty, which Prometheus treats as no label. */
+static void label(FILE *out, const char *name, const json_t *object, const char *key)
 {
+	AUTO_FREE char *bytes = fsd_bytes_of(json_object_get(object, key));
 	char shown[FSD_ESCAPED_SIZE(WREP_PATH_MAX)];
 
-	fsd_escape(FSD_FOR_PEOPLE, bytes, shown, sizeof(shown));
+	fsd_escape(FSD_FOR_PEOPLE, bytes ? bytes : "", shown, sizeof(shown));
 	fprintf(out, "%s=\"", name);
 	for (const char *c = shown; *c; c++) {
 		if (*c == '\\' || *c == '"')
@@ -182,66 +188,66 @@ static void write_delegations(FILE *out, const struct fsd_readings *r)
 }
 
 /* Writes the metric's name and the member's labels, without the closing brace. */
-static void start_member(FILE *out, const char *name, const struct rlog_member *m)
+static void start_member(FILE *out, const char *name, const json_t *member)
 {
-	fprintf(out, "dqlitefs_%s{node=\"%08" PRIx64 "\",", name, m->id);
-	label(out, "address", m->address);
-	fprintf(out, ",role=\"%s\"", fsd_member_role_word(m->role));
+	fprintf(out, "dqlitefs_%s{node=\"%s\",", name, fsd_text_at(member, "node"));
+	label(out, "address", member, "address");
+	fprintf(out, ",role=\"%s\"", fsd_text_at(member, "role"));
 }
 
-static void write_member(FILE *out, const char *name, const struct rlog_member *m, uint64_t value)
+static void write_member(FILE *out, const char *name, const json_t *member, uint64_t value)
 {
-	start_member(out, name, m);
+	start_member(out, name, member);
 	fprintf(out, "} %" PRIu64 "\n", value);
 }
 
 /* Writes the members' versions. A member is missing until this node has heard from it. */
-static void write_member_versions(FILE *out, const struct rlog_status *s)
+static void write_member_versions(FILE *out, const json_t *members)
 {
-	const struct rlog_member *const end = s->members + s->member_count;
-
 	describe(out, "member_info", "gauge", "The member's program version, as a label.");
-	for (const struct rlog_member *m = s->members; m < end; m++) {
-		if (!m->profile.version[0])
+	FSD_EACH(member, members) {
+		if (!fsd_string_at(member, "program_version"))
 			continue;
-		start_member(out, "member_info", m);
+		start_member(out, "member_info", member);
 		fputc(',', out);
-		label(out, "version", m->profile.version);
+		label(out, "version", member, "program_version");
 		fputs("} 1\n", out);
 	}
 	describe(out, "member_format_reads", "gauge", "The format level that the member reads.");
-	for (const struct rlog_member *m = s->members; m < end; m++)
-		if (m->profile.format_reads)
-			write_member(out, "member_format_reads", m, m->profile.format_reads);
+	FSD_EACH(member, members)
+		if (fsd_number_at(member, "format_reads"))
+			write_member(out, "member_format_reads", member,
+				     fsd_number_at(member, "format_reads"));
 }
 
-static void write_members(FILE *out, const struct rlog_status *s)
+static void write_members(FILE *out, const json_t *status)
 {
+	const uint64_t last = fsd_number_at(status, "log.last_index");
+
 	describe(out, "member_connected", "gauge",
 		 "Whether this node has a connection to the member.");
-	for (unsigned i = 0; i < s->member_count; i++)
-		write_member(out, "member_connected", &s->members[i], s->members[i].connected);
-	if (s->view.role != RLOG_LEADER)
+	FSD_EACH(member, fsd_at(status, "members"))
+		write_member(out, "member_connected", member, fsd_flag_at(member, "connected"));
+	if (!fsd_says_at(status, "role", "leader"))
 		return;
 	describe(out, "member_missing_entries", "gauge", "Raft log entries that the member lacks.");
-	for (unsigned i = 0; i < s->member_count; i++) {
-		const struct rlog_member *m = &s->members[i];
-
-		write_member(out, "member_missing_entries", m,
-			     s->last_index > m->match_index ? s->last_index - m->match_index : 0);
-	}
+	FSD_EACH(member, fsd_at(status, "members"))
+		write_member(out, "member_missing_entries", member,
+			     last - MIN(last, fsd_number_at(member, "match_index")));
 }
 
 static const struct {
 	const char *name, *help;
+	bool is_flag;
 } database_metrics[] = {
-	{"database_version", "Transactions committed since the database was created."},
-	{"database_bytes", "The size of the database."},
-	{"database_behind", "Committed transactions that this node does not show yet."},
-	{"database_backlog_bytes", "The size of the database's backlog on disk."},
-	{"database_damaged", "Whether the file is damaged and no other node has a copy."},
-	{"database_delegation_held", "Whether this node holds the database's write delegation."},
-	{"database_delegation_wanted", "Whether a writer on this node waits for it."},
+	{"database_version", "Transactions committed since the database was created.", false},
+	{"database_bytes", "The size of the database.", false},
+	{"database_behind", "Committed transactions that this node does not show yet.", false},
+	{"database_backlog_bytes", "The size of the database's backlog on disk.", false},
+	{"database_damaged", "Whether the file is damaged and no other node has a copy.", true},
+	{"database_delegation_held", "Whether this node holds the database's write delegation.",
+	 true},
+	{"database_delegation_wanted", "Whether a writer on this node waits for it.", true},
 };
 
 static uint64_t value_of(const struct wrep_db_status *db, size_t metric)
@@ -257,20 +263,43 @@ static uint64_t value_of(const struct wrep_db_status *db, size_t metric)
 	return values[metric];
 }
 
-static void write_databases(FILE *out, const struct fsd_readings *r)
+/* Writes one series for each of the `shown` databases, which are in the order of the readings. All others share the series
+ * without a name. */
+static void write_database_metric(FILE *out, size_t metric, const struct fsd_readings *r,
+				  const json_t *shown)
+{
+	const char *name = database_metrics[metric].name;
+	uint64_t others = 0;
+	size_t count = 0;
+
+	describe(out, name, "gauge", database_metrics[metric].help);
+	for (size_t i = 0; i < r->database_count; i++) {
+		const uint64_t value = value_of(&r->databases[i], metric);
+		const json_t *db = json_array_get(shown, count);
+		AUTO_FREE char *next = fsd_bytes_of(json_object_get(db, "name"));
+
+		if (!next || strcmp(next, r->databases[i].name) != 0) {
+			others =
+				database_metrics[metric].is_flag ? others || value : others + value;
+			continue;
+		}
+		count++;
+		fprintf(out, "dqlitefs_%s{", name);
+		label(out, "database", db, "name");
+		fprintf(out, "} %" PRIu64 "\n", value);
+	}
+	if (count < r->database_count)
+		fprintf(out, "dqlitefs_%s{database=\"\"} %" PRIu64 "\n", name, others);
+}
+
+static void write_databases(FILE *out, const struct fsd_readings *r, const json_t *shown)
 {
 	if (!r->is_listed)
 		return;
 	number(out, "files", r->files.count, "The number of regular files.");
 	number(out, "files_bytes", r->files.bytes, "The total size of regular files.");
-	for (size_t k = 0; k < sizeof(database_metrics) / sizeof(database_metrics[0]); k++) {
-		describe(out, database_metrics[k].name, "gauge", database_metrics[k].help);
-		for (size_t i = 0; i < r->database_count; i++) {
-			fprintf(out, "dqlitefs_%s{", database_metrics[k].name);
-			label(out, "database", r->databases[i].name);
-			fprintf(out, "} %" PRIu64 "\n", value_of(&r->databases[i], k));
-		}
-	}
+	for (size_t k = 0; k < sizeof(database_metrics) / sizeof(database_metrics[0]); k++)
+		write_database_metric(out, k, r, shown);
 }
 
 /* Writes one field of each archive, as the metric dqlitefs_archive_FIELD. */
@@ -283,12 +312,10 @@ static void write_archive_field(FILE *out, const json_t *archives, const char *f
 	describe(out, name, "gauge", help);
 	FSD_EACH(archive, archives) {
 		const json_t *value = json_object_get(archive, field);
-		char *directory = fsd_bytes_of(json_object_get(archive, "directory"));
 
 		fprintf(out, "dqlitefs_%s{", name);
-		label(out, "directory", directory ? directory : "");
+		label(out, "directory", archive, "directory");
 		fprintf(out, "} %" PRIu64 "\n", json_is_true(value) ? 1 : fsd_number_of(value));
-		free(directory);
 	}
 }
 
@@ -304,12 +331,8 @@ static void write_archives(FILE *out, const json_t *archives)
 		"Lines of history in the same place that this cluster does not continue.");
 }
 
-/* Writes the metrics of revoked handles. The status names a limited number of processes, which bounds the number of series. */
-static void write_revoked(FILE *out, const struct fsd_readings *r)
+static void write_revoked(FILE *out, const json_t *revoked)
 {
-	const json_t *revoked = json_object_get(r->revoked, "revoked");
-	const json_t *processes = json_object_get(revoked, "processes");
-
 	number(out, "revoked_in_use", fsd_flag_at(revoked, "in_use"),
 	       "Whether a process keeps using revoked file handles or a previous mount.");
 	number(out, "revoked_processes", fsd_number_at(revoked, "count"),
@@ -318,16 +341,6 @@ static void write_revoked(FILE *out, const struct fsd_readings *r)
 	       "Revoked files that are open in processes that the daemon cannot see.");
 	count(out, "revoked_terminations_total", fsd_number_at(revoked, "terminations"),
 	      "Processes that got SIGTERM because of --revoked=terminate.");
-	describe(out, "revoked_process_info", "gauge", "One of those processes, as labels.");
-	FSD_EACH(process, processes) {
-		char *name = fsd_bytes_of(json_object_get(process, "name"));
-
-		fprintf(out, "dqlitefs_revoked_process_info{pid=\"%" PRIu64 "\",holds=\"%s\",",
-			fsd_number_at(process, "pid"), fsd_string_at(process, "holds"));
-		label(out, "name", name ? name : "");
-		fputs("} 1\n", out);
-		free(name);
-	}
 }
 
 static uint64_t open_descriptors(void)
@@ -347,12 +360,9 @@ static void write_archivers(FILE *out, const json_t *archivers)
 	describe(out, "archiver_up", "gauge",
 		 "Whether an archiver that the cluster expects runs on any connected node.");
 	FSD_EACH(archiver, archivers) {
-		char *directory = fsd_bytes_of(json_object_get(archiver, "directory"));
-
 		fputs("dqlitefs_archiver_up{", out);
-		label(out, "directory", directory ? directory : "");
+		label(out, "directory", archiver, "directory");
 		fprintf(out, "} %d\n", json_is_string(json_object_get(archiver, "address")));
-		free(directory);
 	}
 }
 
@@ -423,12 +433,9 @@ static void write_conditions(FILE *out, const json_t *conditions)
 			continue;
 		fputs("dqlitefs_condition", out);
 		for (size_t k = 0; k < CONDITION_LABELS; k++) {
-			char *value = fsd_bytes_of(json_object_get(json_array_get(conditions, i),
-								   condition_labels[k].key));
-
 			fputc(k ? ',' : '{', out);
-			label(out, condition_labels[k].label, value ? value : "");
-			free(value);
+			label(out, condition_labels[k].label, json_array_get(conditions, i),
+			      condition_labels[k].key);
 		}
 		fputs("} 1\n", out);
 	}
@@ -452,13 +459,11 @@ static void write_tour(FILE *out, const json_t *tour)
 		out, "application_last_ran_seconds", "gauge",
 		"The Unix time at which the application last ran well on that member; 0 if never.");
 	FSD_EACH(machine, fsd_at(tour, "machines")) {
-		AUTO_FREE char *address = fsd_bytes_of(fsd_at(machine, "address"));
-
 		if (!fsd_number_at(machine, "last_ran") && !fsd_flag_at(machine, "never_ran"))
 			continue;
 		fprintf(out, "dqlitefs_application_last_ran_seconds{node=\"%s\",",
 			fsd_text_at(machine, "node"));
-		label(out, "address", address ? address : "");
+		label(out, "address", machine, "address");
 		fprintf(out, "} %" PRIu64 "\n", fsd_number_at(machine, "last_ran"));
 	}
 	number(out, "tour_last_seconds", fsd_number_at(tour, "last.at"),
@@ -467,13 +472,12 @@ static void write_tour(FILE *out, const json_t *tour)
 	       "Whether the last tour has passed.");
 }
 
-static void write_judgement(FILE *out, const struct fsd_monitor *m, const struct fsd_readings *r)
+static void write_judgement(FILE *out, const json_t *status)
 {
-	json_auto_t *status = fsd_status_of(m, r);
 	const json_t *is_ready = json_object_get(status, "failover_ready");
 
 	describe(out, "node_info", "gauge", "This node's ID, as a label.");
-	fprintf(out, "dqlitefs_node_info{node=\"%08" PRIx32 "\"} 1\n", m->identity->node);
+	fprintf(out, "dqlitefs_node_info{node=\"%s\"} 1\n", fsd_text_at(status, "node"));
 	write_verdict(out, fsd_string_at(status, "verdict"));
 	write_conditions(out, json_object_get(status, "conditions"));
 	describe(out, "failover_ready", "gauge",
@@ -527,8 +531,12 @@ static void write_mounted(FILE *out, const struct fsd_monitor *m)
 				 .may_be_partial = true};
 
 	fsd_readings_take(m, &r);
+	json_auto_t *status = fsd_status_of(m, &r);
+	const struct fsd_user anybody = fsd_anybody(m);
+
+	fsd_redact_status(m->fs, &anybody, NULL, status);
 	write_health(out, &r);
-	write_judgement(out, m, &r);
+	write_judgement(out, status);
 	if (r.omission == FSD_OMITS_MOST)
 		return;
 	write_node(out, &r);
@@ -537,13 +545,13 @@ static void write_mounted(FILE *out, const struct fsd_monitor *m)
 	write_delays(out, "log_write_seconds", r.log_write_delays,
 		     "The time of a durable write to the Raft log.");
 	write_follow(out, &r);
-	write_members(out, &r.raft);
+	write_members(out, status);
 	write_delegations(out, &r);
-	write_member_versions(out, &r.raft);
-	write_databases(out, &r);
-	write_archives(out, r.archives);
-	write_revoked(out, &r);
-	write_archivers(out, r.expected.archivers);
+	write_member_versions(out, fsd_at(status, "members"));
+	write_databases(out, &r, fsd_at(status, "databases"));
+	write_archives(out, fsd_at(status, "archives"));
+	write_revoked(out, fsd_at(status, "revoked"));
+	write_archivers(out, fsd_at(status, "archivers"));
 	write_maintenance(out, r.expected.maintenance);
 	write_application(out, m->identity->node, &r.expected);
 	fsd_readings_clear(&r);

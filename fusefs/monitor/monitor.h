@@ -71,14 +71,18 @@ struct fsd_user {
 	gid_t gid;
 	gid_t *groups; /* supplementary */
 	size_t group_count;
+	bool sees_no_file; /* whatever the modes in the mount allow */
 };
 
-/* Edits the answer to "status" in place, and adds the key "withheld". Drops every top-level key that redact.c does not
- * list. `named` is a database whose name the user gave, so that its directories need not be listable; or NULL. */
+/* The user for a client without an identity. That user owns nothing, and may see only what every user of this machine may. */
+struct fsd_user fsd_anybody(const struct fsd_monitor *m);
+
+/* Edits the answer to "status" in place, and adds the key "withheld". Drops every top-level key and every topic of facts that
+ * redact.c does not list. `named` is a database whose name the user gave, so that its directories need not be listable; or NULL. */
 void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const char *named,
 		       json_t *status);
 
-/* Edits the answer to "events" (events.h) in place. */
+/* Edits the answer to "events" (events.h) in place. Withholds the text of every kind that redact.c does not list. */
 void fsd_redact_events(const struct fsd *fs, const struct fsd_user *user, json_t *answer);
 
 #endif

@@ -2,8 +2,11 @@
  *
  * The user sees a database if the user can find it by listing directories, and can read it. The user sees a process if it
  * is the user's own. Root sees everything. The modes come from the backing files at the time of the call.
+ *
+ * The status socket and HTTP both answer through this file. The metrics take their labels from a redacted status.
  */
 #include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,11 +14,14 @@
 #include <unistd.h>
 #include "base/json.h"
 #include "base/owners.h"
+#include "base/strv.h"
 #include "base/values.h"
 #include "conditions/conditions.h"
+#include "conditions/uses.h"
 #include "monitor/monitor.h"
 
 #define HIDDEN "(withheld)"
+#define ANYBODY ((uid_t)-1) /* the ID of no user and no group */
 
 /* The keys of the status that an ordinary user gets. A key that can hold the name of a file, a path or a process also
  * needs a rule in fsd_redact_status(). */
@@ -85,6 +91,56 @@ static const char *const public_keys[] = {
 	"voters_wanted",
 	"waits",
 	"why_no_leader",
+	NULL,
+};
+
+/* The same for the topics of the members' facts. Those that begin with FSD_USES_TOPIC are public too. */
+static const char *const public_topics[] = {
+	"address", "address-taken", "application", "calls",  "claim",  FSD_CONDITIONS_TOPIC,
+	"drain",   "exec",	    "machine",	   "missed", "notify", "notify-test",
+	"options", "start",	    "tour",	   "url",    NULL,
+};
+
+/* The kinds of events whose text names no file and no process, except for the event's "database". */
+static const char *const public_kinds[] = {
+	"application-back",
+	"application-down",
+	"application-fail",
+	"certificate-expires",
+	"certificate-renewed",
+	"damage-repaired",
+	"database-damaged",
+	"database-made",
+	"database-removed",
+	"disk-free",
+	"disk-full",
+	"fetched",
+	"fresh",
+	"lead-lost",
+	"lead-moved",
+	"lead-none",
+	"lead-won",
+	"maintenance-off",
+	"maintenance-on",
+	"member-added",
+	"member-address",
+	"member-back",
+	"member-caught-up",
+	"member-gone",
+	"member-lags",
+	"member-removed",
+	"member-role",
+	"opens-fail",
+	"opens-work",
+	"port-closed",
+	"ready",
+	"removed",
+	"requests-answered",
+	"requests-stuck",
+	"revoked-released",
+	"stale",
+	"waits",
+	NULL,
 };
 
 /* ---- permissions ---------------------------------------------------------------------------------- */
@@ -104,7 +160,37 @@ static bool permits(const struct stat *st, const struct fsd_user *user, mode_t w
 	const gid_t gid = fsd_id_to_local(&fsd_node_owners.groups, st->st_gid);
 	const unsigned shift = uid == user->uid ? 6 : is_in_group(user, gid) ? 3 : 0;
 
+	if (user->uid == ANYBODY) /* who may be in the file's group */
+		return (st->st_mode & st->st_mode >> 3 & wanted) == wanted;
 	return (st->st_mode >> shift & wanted) == wanted;
+}
+
+/* May every user pass the directories above the mount point? A caller on the status socket has passed them. */
+static bool is_reachable(const char *mountpoint)
+{
+	char path[PATH_MAX];
+	struct statx st;
+
+	for (const char *slash = mountpoint; slash; slash = strchr(slash + 1, '/')) {
+		snprintf(path, sizeof(path), "%.*s/", (int)(slash - mountpoint), mountpoint);
+		if (statx(AT_FDCWD, path, AT_STATX_DONT_SYNC, STATX_MODE, &st) ||
+		    !(st.stx_mode & S_IXGRP) || !(st.stx_mode & S_IXOTH))
+			return false;
+	}
+	return true;
+}
+
+struct fsd_user fsd_anybody(const struct fsd_monitor *m)
+{
+	struct fsd_trouble trouble = {0};
+
+	fsd_monitor_trouble(m, &trouble);
+	/* A tiebreaker has no mount, and a disk that hangs tells no modes. */
+	return (struct fsd_user){.uid = ANYBODY,
+				 .gid = ANYBODY,
+				 .sees_no_file = m->identity->is_tiebreaker ||
+						 trouble.disk_hung_seconds ||
+						 !is_reachable(m->fs->mountpoint)};
 }
 
 /* Does the user have the permissions `wanted` on every directory on the way to `name`? */
@@ -114,7 +200,7 @@ static bool passes_directories(const struct fsd *fs, const struct fsd_user *user
 	char path[WREP_PATH_MAX + 1];
 	struct stat st;
 
-	if (fstat(fs->top_fd, &st) || !permits(&st, user, wanted))
+	if (user->sees_no_file || fstat(fs->top_fd, &st) || !permits(&st, user, wanted))
 		return false;
 	for (const char *slash = strchr(name, '/'); slash; slash = strchr(slash + 1, '/')) {
 		snprintf(path, sizeof(path), "%.*s", (int)(slash - name), name);
@@ -159,24 +245,34 @@ static bool owns_process(const struct fsd_user *user, uint64_t pid)
 
 /* ---- the status ----------------------------------------------------------------------------------- */
 
-static bool is_public(const char *key)
-{
-	for (size_t i = 0; i < sizeof(public_keys) / sizeof(public_keys[0]); i++)
-		if (!strcmp(key, public_keys[i]))
-			return true;
-	return false;
-}
-
-static void keep_public_keys(json_t *status)
+/* Removes the keys that are not among `keys`, and do not begin with `prefix`, which may be NULL. */
+static void keep_only(json_t *object, const char *const *keys, const char *prefix)
 {
 	const char *key;
 	json_t *value;
 	void *next;
 
-	json_object_foreach_safe(status, next, key, value)
+	json_object_foreach_safe(object, next, key, value)
 	{
-		if (!is_public(key))
-			json_object_del(status, key);
+		if (!fsd_strv_contains(keys, key) &&
+		    (!prefix || strncmp(key, prefix, strlen(prefix)) != 0))
+			json_object_del(object, key);
+	}
+}
+
+static void redact_facts(json_t *all)
+{
+	const char *node, *topic;
+	json_t *facts, *fact;
+
+	json_object_foreach(all, node, facts)
+	{
+		keep_only(facts, public_topics, FSD_USES_TOPIC);
+		json_object_foreach(facts, topic, fact)
+		{
+			FSD_EACH(port, json_object_get(fact, "taken"))
+				json_object_del(port, "holder"); /* a process */
+		}
 	}
 }
 
@@ -196,44 +292,74 @@ static void redact_holder(const struct fsd_user *user, json_t *db)
 		json_object_set_new(db, "held_by", json_string("a process of another user"));
 }
 
-/* Removes unreadable databases. "withheld" keeps what `status --check` needs, so that every user sees the same health. */
+/* Adds a database to "withheld", which keeps the totals, and what the conditions need, so that every user sees the same health. */
+static void withhold(json_t *withheld, const json_t *db)
+{
+	const struct {
+		const char *key;
+		uint64_t value;
+	} totals[] =
+		{
+			{"count", db != NULL},
+			{"version", fsd_number_at(db, "version")},
+			{"bytes", fsd_number_at(db, "page_size") * fsd_number_at(db, "pages")},
+			{"behind", fsd_number_at(db, "behind")},
+			{"backlog_bytes", fsd_number_at(db, "backlog_bytes")},
+		},
+	  flags[] = {
+		  {"damaged", fsd_flag_at(db, "damaged")},
+		  {"backlog", fsd_number_at(db, "backlog_bytes")},
+		  {"refused", fsd_string_at(db, "encryption_refused") != NULL},
+		  {"repair_runs", fsd_repair_runs(db)},
+		  {"repair_waits", fsd_repair_waits(db)},
+		  {"repair_failed", fsd_repair_has_failed(db)},
+		  {"long_wal", fsd_number_at(db, "long_wal_bytes")},
+		  {"uncommitted", fsd_flag_at(db, "uncommitted")},
+	  };
+
+	for (size_t i = 0; i < sizeof(totals) / sizeof(totals[0]); i++)
+		json_object_set_new(withheld, totals[i].key,
+				    fsd_number_json(fsd_number_at(withheld, totals[i].key) +
+						    totals[i].value));
+	for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++)
+		json_object_set_new(withheld, flags[i].key,
+				    json_boolean(fsd_flag_at(withheld, flags[i].key) ||
+						 flags[i].value));
+}
+
+/* Moves unreadable databases to "withheld". */
 static void redact_databases(const struct fsd *fs, const struct fsd_user *user, const char *named,
 			     json_t *status)
 {
-	json_t *shown = json_array(), *db;
-	bool damaged = false, backlog = false, refused = false;
-	bool repair_runs = false, repair_waits = false, repair_failed = false;
-	size_t i;
+	json_t *shown = json_array(), *withheld = json_object();
 
-	json_array_foreach(json_object_get(status, "databases"), i, db)
-	{
+	withhold(withheld, NULL); /* so that it has every key */
+	FSD_EACH(db, json_object_get(status, "databases")) {
 		if (is_readable(fs, user, json_object_get(db, "name"), named)) {
 			redact_holder(user, db);
 			json_array_append(shown, db);
 		} else {
-			damaged |= fsd_flag_at(db, "damaged");
-			repair_runs |= fsd_repair_runs(db);
-			repair_waits |= fsd_repair_waits(db);
-			repair_failed |= fsd_repair_has_failed(db);
-			refused |= json_is_string(json_object_get(db, "encryption_refused"));
-			backlog |= fsd_number_at(db, "backlog_bytes") > 0;
+			withhold(withheld, db);
 		}
 	}
 	/* Deleted first, so that nothing stays if memory runs out. */
 	json_object_del(status, "databases");
-	json_object_del(status, "files");
-	json_object_update_new(status, json_pack("{s:o, s:n, s:{s:b, s:b, s:b, s:b, s:b, s:b}}",
-						 "databases", shown, "files", "withheld", "damaged",
-						 (int)damaged, "backlog", (int)backlog, "refused",
-						 (int)refused, "repair_runs", (int)repair_runs,
-						 "repair_waits", (int)repair_waits, "repair_failed",
-						 (int)repair_failed));
+	json_object_set_new(status, "databases", shown);
+	json_object_set_new(status, "withheld", withheld);
 }
 
-static void redact_archives(json_t *archives)
+/* Replaces each directory by a number, which keeps the archives apart. `numbers` has those that are given already. */
+static void redact_archives(json_t *archives, json_t *numbers)
 {
 	FSD_EACH(archive, archives) {
-		json_object_set_new(archive, "directory", json_string(HIDDEN));
+		const char *directory = fsd_text_at(archive, "directory");
+
+		if (!json_object_get(numbers, directory))
+			json_object_set_new(numbers, directory,
+					    json_sprintf("(withheld %zu)",
+							 json_object_size(numbers) + 1));
+		if (json_object_set(archive, "directory", json_object_get(numbers, directory)))
+			json_object_del(archive, "directory");
 		if (json_is_string(json_object_get(archive, "problem")))
 			json_object_set_new(archive, "problem", json_string(HIDDEN));
 	}
@@ -259,16 +385,19 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 {
 	json_t *damage = json_object_get(status, "damage");
 	json_t *failure = json_object_get(status, "cannot_open");
+	json_auto_t *numbers = json_object();
 	bool has_flocks;
 
 	if (user->uid == 0)
 		return;
 	has_flocks = json_object_get(status, "flocks");
-	keep_public_keys(status);
+	keep_only(status, public_keys, NULL);
+	redact_facts(json_object_get(status, "facts"));
 	if (has_flocks) /* they name files and processes */
 		json_object_set_new(status, "flocks", json_null());
-	redact_archives(json_object_get(status, "archives"));
-	redact_archives(json_object_get(status, "archivers"));
+	/* "archivers" comes first, because it is the same on all nodes. */
+	redact_archives(json_object_get(status, "archivers"), numbers);
+	redact_archives(json_object_get(status, "archives"), numbers);
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "hasty"));
 	redact_hints(fsd_at(status, "locks.hints"));
@@ -290,23 +419,18 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 
 void fsd_redact_events(const struct fsd *fs, const struct fsd_user *user, json_t *answer)
 {
-	json_t *events = json_object_get(answer, "events");
-
 	if (user->uid == 0)
 		return;
-	for (size_t i = json_array_size(events); i-- > 0;) {
-		json_t *event = json_array_get(events, i);
+	FSD_EACH(event, json_object_get(answer, "events")) {
 		const json_t *name = json_object_get(event, "database");
-		const char *kind = fsd_string_at(event, "kind");
+		const bool is_hidden = json_is_string(name) && !is_listed(fs, user, name);
+		const char *kind = fsd_text_at(event, "kind");
 
-		/* "databases-changed" counts databases in all directories. The text of "damage-found" names a file. */
-		if ((json_is_string(name) && !is_listed(fs, user, name)) ||
-		    !strcmp(kind, "databases-changed"))
-			json_array_remove(events, i);
-		else if (!strcmp(kind, "damage-found"))
-			json_object_set_new(event, "text", json_string("this node found damage"));
-		else if (!strcmp(kind, "revoked-held") || !strcmp(kind, "revoked-signaled") ||
-			 !strcmp(kind, "archiver-gone") || !strcmp(kind, "archiver-back"))
-			json_object_set_new(event, "text", json_string(HIDDEN)); /* names */
+		if (is_hidden)
+			json_object_set_new(event, "database", json_null());
+		if (is_hidden || !fsd_strv_contains(public_kinds, kind)) {
+			json_object_del(event, "text"); /* first, in case memory runs out */
+			json_object_set_new(event, "text", json_sprintf("%s " HIDDEN, kind));
+		}
 	}
 }

@@ -15,6 +15,7 @@ from monitoring import Events, get
 @pytest.fixture(scope="module")
 def cluster():
     with Workspace() as workspace:
+        workspace.base.chmod(0o755)  # so that the page names the databases
         cluster = Cluster(workspace)
         certificates = issue(workspace, [node.name for node in cluster.nodes])
         for node in cluster.nodes:

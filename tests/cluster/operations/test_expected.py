@@ -141,7 +141,7 @@ def test_surviving_nodes_report_a_dead_archiver_until_any_node_forgets_it(cluste
     host.kill9()
     wait_archiver([leader, node], folder, "stopped")
     assert metric(node, "archiver_up") == ["0"] and "--forget" in node.text_status()
-    wait_page(node, "bad", f"The archiver of {folder} runs on no", "--forget")
+    wait_page(node, "bad", "The archiver of (withheld 1) runs on no", "--forget")
     Events(node, "--recent").wait("archiver-gone")
     assert leader.status()["commit_index"] == index
 
@@ -154,7 +154,7 @@ def test_surviving_nodes_report_a_dead_archiver_until_any_node_forgets_it(cluste
     # The same path may be another disk, so the other archiver does not hide the dead one.
     text = host.text_status()
     assert f"archive  {folder}: STOPPED" in text and f"another archiver runs on {node.address}" in text, text
-    wait_page(host, "warn", f"the archiver of {folder} has stopped")
+    wait_page(host, "warn", "the archiver of (withheld 1) has stopped")
     dqlitefs("archive", host.mnt, folder, "--forget")
     wait_archiver(cluster.nodes, folder, "running", node)
     assert "STOPPED" not in host.text_status()

@@ -11,6 +11,7 @@ from monitoring import LINE, get
 
 
 def start_served(workspace):
+    workspace.base.chmod(0o755)  # so that the metrics name the databases
     cluster = Cluster(workspace)
     for node in cluster.nodes:
         node.http = free_port()
@@ -59,7 +60,7 @@ def test_metrics_are_well_formed_whatever_databases_are_called(served):
         assert metrics[f"dqlitefs_{name}_seconds_sum"] > 0
     assert metrics["dqlitefs_leader"] == 1 and metrics["dqlitefs_ready"] == 1
     versions = [value for key, value in metrics.items() if key.startswith("dqlitefs_database_version")]
-    assert len(versions) == 1 and versions[0] > 0
+    assert len(versions) == 1 and versions[0] > 0 and 'database=""' not in text
     assert sum("member_connected" in key for key in metrics) == 3
     assert json.loads(get(leader.http, "/status")[1])["role"] == "leader"
 

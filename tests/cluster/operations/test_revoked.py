@@ -12,7 +12,7 @@ import pytest
 from conditions import provokes, seen_everywhere
 from harness import PROGRAM, Cluster, Connection, Node, SqlError, read_proc, run, sql, until
 from holders import PATIENCE, REVOKED, Program, hold, holding, named, revoked, wait_named, wait_ready
-from monitoring import LINE, check, event_kinds, get, readyz, start_alone, with_http
+from monitoring import LINE, Events, check, event_kinds, get, readyz, start_alone, with_http
 from sight import OWN_PIDS
 from users import BOB, ask, command, open_up, user
 
@@ -69,7 +69,7 @@ def test_holders_are_named_and_only_use_makes_the_node_unready(workspace):
         assert f'revoked  {sleeper.pid} (a") \\n\\\\<b): holds revoked file handles\n' in node.text_status()
         metrics = [line for line in get(node.http, "/metrics")[1].splitlines() if line.startswith("dqlitefs_revoked")]
         assert all(map(LINE.fullmatch, metrics)) and "dqlitefs_revoked_processes 5" in metrics
-        assert sum(f'_info{{pid="{sleeper.pid}"' in line for line in metrics) == 1
+        assert not any("<b" in get(node.http, route)[1] for route in ("/metrics", "/status", "/events"))
 
         def fails():
             with pytest.raises(SqlError, match="disk I/O error"):
@@ -100,7 +100,9 @@ def test_terminate_ends_exactly_the_holders(workspace):
     other.pause()  # the search passes files of a hung mount
     assert stubborn.process.wait(PATIENCE) == -signal.SIGKILL
     wait_named(node, {})
-    terminated = re.findall(r"sent SIGTERM to (\d+) ", get(node.http, "/events")[1])
+    events = Events(node, "--recent")
+    events.wait("revoked-released")
+    terminated = re.findall(r"sent SIGTERM to (\d+) ", str(events.all()))
     assert sorted(map(int, terminated)) == sorted(holder.pid for holder in (stubborn, mapped, forked))
     assert all(each.lives and each.process.pid not in each.said("term") for each in (forked, *innocents))
     assert revoked(node)["terminations"] == 3

@@ -58,20 +58,19 @@ def test_revoked_handles_are_critical_only_while_they_stay_in_use(tmp_path):
         "broken": ("1x20", "1x20"),
         "balanced": ("1 0 " * 10, "1x20"),
         "idle": ("0x20", "1x20"),
-        "healed": ("0x8 1 0x10", "0x8 1 stale"),
+        "healed": ("0x8 1 0x10", "0x8 1 0x10"),
     }
     series = []
     for node, (in_use, held) in nodes.items():
         labels = f'instance="{node}"'
         series += [
             {"series": f"dqlitefs_revoked_in_use{{{labels}}}", "values": in_use.strip()},
-            {"series": f"dqlitefs_revoked_processes{{{labels}}}", "values": held.replace("stale", "0x10")},
+            {"series": f"dqlitefs_revoked_processes{{{labels}}}", "values": held},
             {"series": f"dqlitefs_revoked_unnamed_files{{{labels}}}", "values": "0x20"},
-            {"series": f'dqlitefs_revoked_process_info{{{labels},pid="7",name="app"}}', "values": held},
         ]
     expected = [f'{{severity="critical",instance="{node}"}}' for node in ("broken", "balanced")]
-    expected += [f'{{severity="warning",instance="{node}",name="app"}}' for node in ("broken", "balanced", "idle")]
-    firing = 'count by (severity, instance, name) (ALERTS{alertstate="firing"})'
+    expected += [f'{{severity="warning",instance="{node}"}}' for node in ("broken", "balanced", "idle")]
+    firing = 'count by (severity, instance) (ALERTS{alertstate="firing"})'
     samples = [{"labels": labels, "value": 1} for labels in expected]
     checks = [{"expr": firing, "eval_time": f"{minute}m", "exp_samples": samples} for minute in range(8, 15)]
     tests = [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]

@@ -53,7 +53,8 @@ def test_user_gets_every_field_but_only_readable_databases(mounted):
     assert names(user(BOB, STAFF)) == {"public.db", "team/plans.db"}
     seen = status(mounted, user(BOB))
     assert set(seen) == set(mounted.status()) | {"withheld"}, "list new keys in fusefs/monitor/redact.c"
-    assert list(map(stored, seen["databases"])) == [stored(mounted.database("public.db"))] and seen["files"] is None
+    assert list(map(stored, seen["databases"])) == [stored(mounted.database("public.db"))]
+    assert seen["withheld"]["count"] == 4
     text = run(command(mounted, user(BOB), "status")).out
     assert "public.db" in text and "payroll" not in text
     assert run(command(mounted, user(BOB), "status", "--check")).out == "ok: leader\n"
