@@ -644,6 +644,7 @@ static int choose_paths(struct fsd_start *st, const char *no_passthrough)
 		return fsd_fail(st->errmsg, -EOPNOTSUPP,
 				"--fuse-uring=on needs FUSE passthrough (%s): leave it out",
 				no_passthrough ? no_passthrough : "--passthrough=off was given");
+	fs->needs_uring = o->uring == FSD_USE_ON;
 	return fsd_kernel_uring(fs->cached_shm ? FSD_USE_OFF : o->uring, &fs->uring, st->errmsg);
 }
 

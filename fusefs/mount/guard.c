@@ -65,9 +65,10 @@
 #define SOCKET 0 /* the guard's only descriptor, at first */
 
 /* The first byte of the daemon's messages to it. Others are an enum fsd_guarded, and come with the descriptor. */
-enum { CRASHING = 100, ABORT, STOPPED, PROBE, BYPASS, UNDO_BYPASS };
+enum { CRASHING = 100, ABORT, STOPPED, WATCH, PROBE, BYPASS, UNDO_BYPASS, URING_ON, URING_OFF };
 
-/* Only PROBE and the bypasses, which come with a descriptor, and the answer to PROBE need more than `kind`. */
+/* The guard answers WATCH, PROBE, URING_ON and URING_OFF with the same `number`, and with a `result`. For WATCH, `off` is the
+ * connection's number. */
 struct message {
 	uint8_t kind;
 	int result;
@@ -90,6 +91,7 @@ static void await_bypass(const int ends[2])
 /* A fork of a process with threads: only what is safe in a signal handler may be called here. */
 
 static int abort_fd = -1, daemon_fd = -1;
+static volatile sig_atomic_t uring_lock_fd = -1; /* while it has io_uring switched on */
 static int guarded[] =
 	{[FSD_GUARDED_MOUNT] = -1, [FSD_GUARDED_DEVICE] = -1, [FSD_GUARDED_SHM] = -1};
 static const struct fsd_numbers *numbers; /* in memory that it shares with the daemon */
@@ -136,13 +138,26 @@ static int end_connection(void)
 	return rv;
 }
 
+/* 0 or -errno. */
+static int restore_uring(void)
+{
+	const int fd = uring_lock_fd, rv = fd < 0 ? 0 : fsd_kernel_switch_uring(false);
+
+	uring_lock_fd = -1;
+	if (fd >= 0)
+		close(fd);
+	return rv;
+}
+
 /* The mount that it holds goes with the guard. `dead`: not before the daemon. */
 static void leave(bool dead) __attribute__((noreturn));
 static void leave(bool dead)
 {
-	int rv = end_connection();
 	struct pollfd gone = {.fd = daemon_fd, .events = POLLIN};
+	int rv;
 
+	restore_uring();
+	rv = end_connection();
 	if (dead && daemon_fd >= 0)
 		while (poll(&gone, 1, -1) < 0 && errno == EINTR)
 			;
@@ -215,6 +230,19 @@ static void probe(struct message *message, int fd)
 		_exit(0);
 }
 
+static int watch(unsigned connection)
+{
+	all_files = (struct fsd_bypass){.device = connection, .daemon = getppid()};
+	abort_fd = fsd_kernel_open_abort(connection);
+	return abort_fd < 0 ? abort_fd : 0;
+}
+
+static void answer(struct message *message, int result)
+{
+	message->result = result;
+	send(SOCKET, message, sizeof(*message), MSG_NOSIGNAL);
+}
+
 /* Until the daemon stops, or is dead. Which? */
 static bool hold_until_dead(void)
 {
@@ -224,6 +252,13 @@ static bool hold_until_dead(void)
 	while ((kind = next_message(&message, &fd)) >= 0 && kind != CRASHING && kind != STOPPED) {
 		if (kind == ABORT) {
 			end_connection();
+		} else if (kind == WATCH) {
+			answer(&message, watch((unsigned)message.off));
+		} else if (kind == URING_ON) {
+			uring_lock_fd = fd;
+			answer(&message, fd < 0 ? -EMFILE : fsd_kernel_switch_uring(true));
+		} else if (kind == URING_OFF) {
+			answer(&message, restore_uring());
 		} else if (kind == PROBE) {
 			probe(&message, fd);
 		} else if (kind == BYPASS || kind == UNDO_BYPASS) {
@@ -273,9 +308,6 @@ static void guard_main(int socket)
 {
 	struct sigaction action = {.sa_handler = on_death};
 	sigset_t signals;
-	uint32_t connection;
-	bool dead = false;
-	int answer;
 
 	sigaction(DEATH_SIGNAL, &action, NULL);
 	signal(SIGCHLD, SIG_IGN); /* its children leave no zombies */
@@ -286,14 +318,7 @@ static void guard_main(int socket)
 	keep_nothing(socket);
 	daemon_fd = (int)syscall(SYS_pidfd_open, getppid(), 0);
 	look_different();
-	if (read(SOCKET, &connection, sizeof(connection)) == sizeof(connection)) {
-		all_files = (struct fsd_bypass){.device = connection, .daemon = getppid()};
-		abort_fd = fsd_kernel_open_abort(connection);
-		answer = abort_fd < 0 ? abort_fd : 0;
-		dead = write(SOCKET, &answer, sizeof(answer)) != sizeof(answer) ||
-		       hold_until_dead();
-	}
-	leave(dead);
+	leave(hold_until_dead());
 }
 
 /* ---- in the daemon ----------------------------------------------------------------------------- */
@@ -304,7 +329,7 @@ struct fsd_guard {
 	pthread_t thread; /* the guard's parent */
 	sem_t forked;
 	bool is_there;
-	uint64_t probes;
+	uint64_t questions;
 	_Atomic bool stopping;
 };
 
@@ -439,23 +464,7 @@ void fsd_guard_log_crashes(void)
 	watch_crashes(-1);
 }
 
-int fsd_guard_watch(struct fsd_guard *guard, unsigned connection)
-{
-	struct pollfd pfd = {.fd = guard->fd, .events = POLLIN};
-	uint32_t message = connection;
-	int answer = -EPIPE;
-
-	if (send(guard->fd, &message, sizeof(message), MSG_NOSIGNAL) < 0)
-		return -errno;
-	if (poll(&pfd, 1, ANSWER_TIMEOUT_MS) != 1)
-		return -ETIMEDOUT;
-	if (read(guard->fd, &answer, sizeof(answer)) < 0)
-		return -errno;
-	if (!answer)
-		watch_crashes(guard->fd);
-	return answer;
-}
-
+/* `fd` may be -1. */
 static int send_with(struct fsd_guard *guard, struct message *message, int fd)
 {
 	union {
@@ -468,7 +477,7 @@ static int send_with(struct fsd_guard *guard, struct message *message, int fd)
 	struct msghdr msg = {.msg_iov = &iov,
 			     .msg_iovlen = 1,
 			     .msg_control = &control,
-			     .msg_controllen = sizeof(control)};
+			     .msg_controllen = fd < 0 ? 0 : sizeof(control)};
 
 	memcpy(CMSG_DATA(&control.header), &fd, sizeof(fd));
 	return sendmsg(guard->fd, &msg, MSG_NOSIGNAL) < 0 ? -errno : 0;
@@ -479,10 +488,11 @@ int fsd_guard_hold(struct fsd_guard *guard, enum fsd_guarded what, int fd)
 	return send_with(guard, &(struct message){.kind = (uint8_t)what}, fd);
 }
 
-int fsd_guard_has_page(struct fsd_guard *guard, int fd, uint64_t off)
+/* The guard's result, or -errno. */
+static int ask(struct fsd_guard *guard, uint8_t kind, uint64_t off, int fd)
 {
 	struct pollfd pfd = {.fd = guard->fd, .events = POLLIN};
-	struct message message = {.kind = PROBE, .number = ++guard->probes, .off = off};
+	struct message message = {.kind = kind, .number = ++guard->questions, .off = off};
 	const int rv = send_with(guard, &message, fd);
 
 	if (rv)
@@ -492,8 +502,32 @@ int fsd_guard_has_page(struct fsd_guard *guard, int fd, uint64_t off)
 			return -ETIMEDOUT;
 		if (read(guard->fd, &message, sizeof(message)) != sizeof(message))
 			return -EPIPE;
-	} while (message.number != guard->probes);
+	} while (message.number != guard->questions);
 	return message.result;
+}
+
+int fsd_guard_watch(struct fsd_guard *guard, unsigned connection)
+{
+	const int rv = ask(guard, WATCH, connection, -1);
+
+	if (!rv)
+		watch_crashes(guard->fd);
+	return rv;
+}
+
+int fsd_guard_uring_on(struct fsd_guard *guard, int lock_fd)
+{
+	return ask(guard, URING_ON, 0, lock_fd);
+}
+
+int fsd_guard_uring_off(struct fsd_guard *guard)
+{
+	return ask(guard, URING_OFF, 0, -1);
+}
+
+int fsd_guard_has_page(struct fsd_guard *guard, int fd, uint64_t off)
+{
+	return ask(guard, PROBE, off, fd);
 }
 
 void fsd_guard_bypass_cache(struct fsd_guard *guard, uint64_t number, bool on,

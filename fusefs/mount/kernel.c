@@ -183,26 +183,36 @@ int fsd_kernel_check(const char **no_passthrough, char errmsg[FSD_ERRMSG_SIZE])
 	return 0;
 }
 
-/* The parameter is the whole machine's, but only says what a file system may ask for. */
-static bool enable_uring(void)
+int fsd_kernel_switch_uring(bool on)
 {
-	int fd = open(ENABLE_URING, O_WRONLY | O_CLOEXEC);
-	bool done = fd >= 0 && write(fd, "Y", 1) == 1;
+	AUTO_CLOSE const int fd = open(ENABLE_URING, O_WRONLY | O_CLOEXEC);
 
-	if (fd >= 0)
-		close(fd);
-	return done;
+	return fd < 0 || write(fd, on ? "Y" : "N", 1) != 1 ? -errno : 0;
 }
 
-static bool is_uring_enabled(void)
+bool fsd_kernel_uring_is_on(void)
 {
-	char value = 'N';
-	int fd = open(ENABLE_URING, O_RDONLY | O_CLOEXEC);
-	bool is = fd >= 0 && read(fd, &value, 1) == 1 && value == 'Y';
+	AUTO_CLOSE const int fd = open(ENABLE_URING, O_RDONLY | O_CLOEXEC);
+	char value;
 
-	if (fd >= 0)
-		close(fd);
-	return is;
+	return fd >= 0 && read(fd, &value, 1) == 1 && value == 'Y';
+}
+
+static bool may_have_uring(void)
+{
+	AUTO_CLOSE const int fd = open(ENABLE_URING, O_WRONLY | O_CLOEXEC);
+
+	return fd >= 0 || fsd_kernel_uring_is_on();
+}
+
+/* Each network namespace has a sysfs of its own, with its own locks. The whole machine has only one fusectl. */
+int fsd_kernel_open_uring_lock(void)
+{
+	int fd = fsd_kernel_open_in("fusectl", ".", O_RDONLY | O_DIRECTORY);
+
+	if (fd < 0)
+		fd = open(ENABLE_URING, O_RDONLY | O_CLOEXEC);
+	return fd < 0 ? -errno : fd;
 }
 
 static int check_libfuse_uring(char why[RLOG_ERRMSG_SIZE])
@@ -245,7 +255,7 @@ int fsd_kernel_uring_check(char why[RLOG_ERRMSG_SIZE])
 			 "and allow mounts of sysfs");
 		return -EOPNOTSUPP;
 	}
-	if (rv || is_uring_enabled() || !access(ENABLE_URING, W_OK))
+	if (rv || may_have_uring())
 		return rv;
 	snprintf(why, RLOG_ERRMSG_SIZE, "%s",
 		 access(ENABLE_URING, F_OK)
@@ -267,7 +277,7 @@ int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE])
 		return wish == FSD_USE_ON
 			       ? fsd_fail(errmsg, -EOPNOTSUPP, "%s, or leave --fuse-uring=on out", why)
 			       : 0;
-	*use = is_uring_enabled() || enable_uring();
+	*use = may_have_uring();
 	if (wish == FSD_USE_ON && !*use)
 		return fsd_fail(errmsg, -EOPNOTSUPP,
 				"cannot switch FUSE over io_uring on in " ENABLE_URING

@@ -30,7 +30,8 @@ struct fsd {
 	char *mountpoint, *data_path;
 	int data_fd, shm_fd;
 	int top_fd; /* has the attributes of the mounted directory: daemon/start.h */
-	bool uring;
+	bool uring;	    /* but mount/transport.c may clear it before the session starts */
+	bool needs_uring;   /* --fuse-uring=on */
 	bool cached_shm;    /* there is no passthrough: core/shm.h */
 	bool read_only;	    /* -o ro: for applications, not for the daemon */
 	bool xattrs;	    /* it has extended attributes, which the kernel asks for */

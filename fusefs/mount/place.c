@@ -162,7 +162,7 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 	rv = fsd_session_start(fs, errmsg);
 	if (rv)
 		return rv;
-	rv = fs->uring ? fsd_transport_await(aside) : 0;
+	rv = fs->uring ? fsd_transport_await(fs, aside) : 0;
 	if (rv)
 		return fsd_fail(errmsg, rv,
 				"FUSE over io_uring did not start (%s): mount with --fuse-uring=off",
@@ -197,7 +197,10 @@ int fsd_place_mount(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 				"cannot make a directory in /run or /dev/shm (%s): make one of them "
 				"writable",
 				strerror(errno));
-	rv = mount_by_way_of(fs, aside, errmsg);
+	rv = fsd_transport_prepare(fs, errmsg);
+	if (!rv)
+		rv = mount_by_way_of(fs, aside, errmsg);
+	fsd_transport_restore(fs);
 	umount2(aside, MNT_DETACH | UMOUNT_NOFOLLOW);
 	rmdir(aside);
 	if (rv)

@@ -29,6 +29,11 @@ struct fsd_numbers;
 int fsd_guard_start(struct fsd_guard **out, const struct fsd_numbers *of_files,
 		    char errmsg[FSD_ERRMSG_SIZE]);
 
+/* Has the guard switch FUSE over io_uring on, and off again. Meanwhile it keeps `lock_fd`, which stays the caller's, and it
+ * switches off by itself if the daemon dies. 0 or -errno. [main thread] */
+int fsd_guard_uring_on(struct fsd_guard *guard, int lock_fd);
+int fsd_guard_uring_off(struct fsd_guard *guard);
+
 /* Guard the connection of this number, which is the minor number of the mount's st_dev, from now on,
  * against a crash of the daemon too. At most once, while nobody uses the mount. 0 or -errno.
  * [main thread] */

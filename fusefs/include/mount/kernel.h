@@ -18,9 +18,16 @@ int fsd_kernel_check(const char **no_passthrough, char errmsg[FSD_ERRMSG_SIZE]);
 /* Would fsd_kernel_uring() find FUSE over io_uring usable? Changes nothing. 0, or -errno with "cause; remedy". */
 int fsd_kernel_uring_check(char why[RLOG_ERRMSG_SIZE]);
 
-/* Can requests go over io_uring, as they shall but with FSD_USE_OFF? Where the kernel has it switched off, this switches
- * it on. `*use` gets the answer; 0, or -errno with one line when FSD_USE_ON was asked for and cannot be. */
+/* Can requests go over io_uring, as they shall but with FSD_USE_OFF? Changes nothing. `*use` gets the answer; 0, or -errno
+ * with one line when FSD_USE_ON was asked for and cannot be. */
 int fsd_kernel_uring(enum fsd_use wish, bool *use, char errmsg[FSD_ERRMSG_SIZE]);
+
+/* Read and set the fuse module's parameter enable_uring, which applies to the whole machine. Setting returns 0 or -errno, and is
+ * safe in the fork of a process with threads. */
+bool fsd_kernel_uring_is_on(void);
+int fsd_kernel_switch_uring(bool on);
+/* The file that a daemon locks with flock(2) while it reads or sets that parameter. A descriptor or -errno. */
+int fsd_kernel_open_uring_lock(void);
 
 /* Will libfuse make a queue for each possible processor? Once INIT has agreed on io_uring, the kernel holds every request
  * back until it has them all, but glibc 2.34 counts only the processors that are present. */
