@@ -44,7 +44,6 @@
 
 #define DEFAULT_PORT "7000"
 #define REVOKED_GRACE_MS 10000
-#define SETUP_COMMIT_INTERVAL_MS 500 /* writes to an open file are replicated within a second */
 #define SIZE_MAX_BYTES (UINT64_C(1) << 40)
 
 /* The index of `text` in `names`, which has `count` of them; -1 after a complaint. */
@@ -680,9 +679,6 @@ static void take_record_of_setup(struct fsd_options *o)
 	json_auto_t *record = fsd_path_resolve(o->mountpoint, path) ? NULL : fsd_units_record(path);
 
 	o->is_of_setup = record && !fsd_says_at(record, "stage", "retired");
-	/* `setup` writes no line for it, because a changed configuration file would restart the node. */
-	if (record && !o->replica.commit_interval_ms)
-		o->replica.commit_interval_ms = SETUP_COMMIT_INTERVAL_MS;
 }
 
 /* What the command line and the file leave open. False after a complaint. */

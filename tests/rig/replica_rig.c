@@ -746,6 +746,7 @@ void start(void)
 		.state_fd = state_fd,
 		.shm_fd = shm_fd,
 		.replicates_files = true,
+		.commit_interval_ms = 5000, /* the tests decide when a regular file is committed */
 		.follow_writer = !is_single,
 		.log = {.id = SELF, .dir = "unused"},
 		.host = {.mounted_open = host_open,

@@ -600,17 +600,18 @@ bool wrep_plain_settle(struct wrep_db *db)
 	return is_written;
 }
 
-/* Each commit stops the writer, so an upload that has gathered this much keeps the default interval. */
+/* Each commit stops the writer, so an upload that has gathered this much gets a longer interval. */
 #define BULK_BYTES (16U << 20)
+#define BULK_INTERVAL_MS 5000U
 
 /* Has the commit interval of the regular file's writes passed, and may they be committed now? */
 static bool is_late(struct wrep_db *db, uint64_t now_ms) REQUIRES(db->lock)
 {
 	uint64_t interval_ms = db->w->config.commit_interval_ms;
 
-	if (interval_ms < WREP_COMMIT_INTERVAL_DEFAULT_MS && db->overlay &&
+	if (interval_ms < BULK_INTERVAL_MS && db->overlay &&
 	    wrep_overlay_bytes_with(db->overlay, 0, 0) > BULK_BYTES)
-		interval_ms = WREP_COMMIT_INTERVAL_DEFAULT_MS;
+		interval_ms = BULK_INTERVAL_MS;
 	return db->txn.since_ms + interval_ms <= now_ms && !awaits_piece(db) &&
 	       !wrep_retry_must_wait(db);
 }

@@ -12,7 +12,7 @@ RECORD = b"0123456789abcdef" * 8
 @pytest.fixture
 def cluster(workspace):
     # The scrub would find the damage before the test meets it.
-    return Cluster(workspace, options=["--scrub-rate", "0", "--election-timeout", "3000"]).start()
+    return Cluster(workspace, options=["--commit-interval=5", "--scrub-rate=0", "--election-timeout=3000"]).start()
 
 
 def check_repaired(cluster, seen, name, content):

@@ -114,7 +114,7 @@ def test_calls_wait_until_the_leader_is_elected_again(workspace):
 
 
 def test_waiting_calls_fail_when_another_node_leads(workspace):
-    cluster = Cluster(workspace, options=["--mode=single", "--commit-timeout=600"]).start()
+    cluster = Cluster(workspace, options=["--commit-interval=5", "--mode=single", "--commit-timeout=600"]).start()
     node = cluster.wait_follows()
     programs = start_calls_without_a_leader(cluster, is_ahead=False)
     node.pause()
@@ -177,7 +177,8 @@ def test_discarded_writes_end_their_handles(workspace):
 
 def test_failed_close_of_the_last_writer_rolls_back(workspace):
     """A child's close of an inherited descriptor is not the writer's last word."""
-    cluster = Cluster(workspace, options=["--mode=single", "--commit-timeout=1", "--election-timeout=60000"])
+    options = "--mode=single", "--commit-timeout=1", "--election-timeout=60000", "--commit-interval=5"
+    cluster = Cluster(workspace, options=options)
     node = cluster.start().wait_follows()
     wait_unwatched(cluster)
     node.path("file").write_text("old")
@@ -192,7 +193,7 @@ def test_failed_close_of_the_last_writer_rolls_back(workspace):
 
 
 def test_commit_interval_decides_when_an_open_file_is_replicated(workspace):
-    """The default interval of five seconds passes for the later write too, which its node must still hold back."""
+    """The default interval passes for the later write too, which its node must still hold back."""
     cluster = Cluster(workspace, options=["--mode=all"]).start()
     patient, default, reader = cluster.nodes
     patient.stop()

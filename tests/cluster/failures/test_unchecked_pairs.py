@@ -23,7 +23,8 @@ def passing_faults(tmp_path_factory):
 def node(workspace, passing_faults):
     """It has a copy of x.db and its side files, also in the page cache of the mount."""
     prefix = ["env", f"LD_PRELOAD={passing_faults}", f"FAULTS={workspace.base}"]
-    node = Node(workspace, "n1", options=["--scrub-rate=0"], prefix=prefix).start().wait_settled()
+    options = "--commit-interval=5", "--scrub-rate=0"
+    node = Node(workspace, "n1", options=options, prefix=prefix).start().wait_settled()
     pair = make_pair(workspace)
     put(node.path(""), pair)
     assert files(node.path("")) == pair

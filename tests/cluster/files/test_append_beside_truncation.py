@@ -150,7 +150,7 @@ def test_rwf_noappend_keeps_its_offset_after_an_undisturbed_truncation(held, kin
 def test_writes_whose_offset_cannot_be_outdated_do_not_read_proc(workspace, tmp_path, tmp_path_factory, overwrites):
     """The overwrite needs the transaction of the write before it, which ends after 5 s."""
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'running_thread')}", f"HOLD={tmp_path}"]
-    cluster = Cluster(workspace, prefixes=[prefix] * 3).start()
+    cluster = Cluster(workspace, options=["--commit-interval=5"], prefixes=[prefix] * 3).start()
     node, running = cluster.followers()[0], tmp_path / "running"
     node.path("own").write_bytes(b"replayed")
     node.kill9()
@@ -169,7 +169,7 @@ def test_writes_whose_offset_cannot_be_outdated_do_not_read_proc(workspace, tmp_
 
 @pytest.mark.soak
 def test_appends_go_to_the_end_after_changes_were_taken_back(workspace):
-    cluster = Cluster(workspace, options=["--follow-writer=off"]).start()
+    cluster = Cluster(workspace, options=["--commit-interval=5", "--follow-writer=off"]).start()
     node = cluster.wait_follows()
     writer = Program(node)
     writer.do("grown = open('grown', O_WRONLY | O_CREAT); cut = open('cut', O_WRONLY | O_CREAT | O_APPEND)")

@@ -5,11 +5,15 @@ import subprocess
 
 import pytest
 
-import interpreters
-from harness import PROGRAM, PYTHON, WORKERS, Cluster, run, sql, sql_file, until
+from harness import PROGRAM, PYTHON, WORKERS, Cluster, Workspace, run, sql, sql_file, until
 from interpreters import Program, together
 
-nodes = interpreters.nodes  # a fixture
+
+@pytest.fixture(scope="module")
+def nodes():
+    """Some tests need writes that are still uncommitted at a fault."""
+    with Workspace() as workspace:
+        yield Cluster(workspace, options=["--commit-timeout=30", "--commit-interval=5"]).start()
 
 
 def wait_content(cluster, name, expected):

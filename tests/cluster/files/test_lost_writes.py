@@ -3,10 +3,15 @@
 
 import pytest
 
-from harness import Cluster, run, sql, sql_file, until
+from harness import Cluster, Node, run, sql, sql_file, until
 from interpreters import Program, together
 from majority import wait_unwatched
 from preloads import preloaded
+
+
+@pytest.fixture
+def node(workspace):
+    return Node(workspace, "n1", options=["--commit-interval=5"]).start().wait_settled()
 
 
 def test_rename_after_a_restart_does_not_publish_a_file_without_its_writes(node):
@@ -46,7 +51,7 @@ def test_truncation_that_keeps_the_size_is_a_commit_with_eventual_reads(workspac
 
 def test_truncation_behind_a_commit_of_unknown_outcome_needs_a_majority(workspace):
     """That commit may still bring the bytes that the truncation is to remove."""
-    cluster = Cluster(workspace, options=["--commit-timeout", "1", "--follow-writer=off"]).start()
+    cluster = Cluster(workspace, options=["--commit-interval=5", "--commit-timeout=1", "--follow-writer=off"]).start()
     writer = Program(cluster.wait_follows())
     writer.do("fd = open('file', O_RDWR | O_CREAT | O_EXCL); write(fd, b'text')")
     for node in cluster.followers():
@@ -75,7 +80,8 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, locks):
 
     `unlocked` and `ranged` take their locks only after they have lost a write.
     """
-    cluster = Cluster(workspace, options=["--commit-timeout=1", "--election-timeout=3000", f"--locks={locks}"]).start()
+    options = "--commit-timeout=1", "--election-timeout=3000", "--commit-interval=5", f"--locks={locks}"
+    cluster = Cluster(workspace, options=options).start()
     node = cluster.wait_follows()
     wait_unwatched(cluster)
     files = {"a.mutex": "a", "b.mutex": "b", "c": "c"}

@@ -54,7 +54,7 @@ def fails(code, call, *args, **options):
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        cluster = Cluster(workspace).start()
+        cluster = Cluster(workspace, options=["--commit-interval=5"]).start()
         yield cluster
 
 

@@ -52,7 +52,7 @@ if call == "O_EXCL":
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        yield start_cluster(workspace, CLUSTER)
+        yield start_cluster(workspace, CLUSTER, "--commit-interval=5")
 
 
 @pytest.fixture

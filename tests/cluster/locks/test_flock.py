@@ -17,7 +17,7 @@ agents = lock_agents.agents  # a fixture
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        yield start_cluster(workspace)
+        yield start_cluster(workspace, "--commit-interval=5")
 
 
 @pytest.fixture(scope="module")
@@ -25,7 +25,7 @@ def brief():
     """For tests that wait for the end of a lease: its lease is the shortest that there is."""
     with Workspace() as workspace:
         network = Network(workspace, 3)
-        options = "--election-timeout", "1250", "--commit-timeout", "60"
+        options = "--commit-interval=5", "--election-timeout", "1250", "--commit-timeout", "60"
         cluster = start_cluster(workspace, *options, hosts=network.hosts, prefixes=network.prefixes())
         cluster.network = network
         yield cluster

@@ -23,7 +23,7 @@ def begin_reading(agent):
 
 def test_holder_that_could_not_fence_does_not_overwrite_a_late_commit(workspace, agents):
     network = Network(workspace, 3)
-    options = "--election-timeout", "1250", "--commit-timeout", "60"
+    options = "--commit-interval=5", "--election-timeout", "1250", "--commit-timeout", "60"
     cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
     leader, cut_off, follower = cluster.nodes
     follower.options = [*follower.options, LEADER_ONLY]
@@ -70,7 +70,7 @@ def test_lost_flock_bars_its_file_for_other_descriptors_too(workspace, agents):
 def test_holder_that_is_cut_off_reports_a_late_commit_only_if_nobody_had_its_lock(workspace, agents):
     """Each lock guards another file, which its next holder does not fence."""
     network = Network(workspace, 3)
-    options = "--locks=cluster", "--election-timeout", "1250", "--commit-timeout", "60"
+    options = "--commit-interval=5", "--locks=cluster", "--election-timeout", "1250", "--commit-timeout", "60"
     cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes()).start()
     leader, cut_off, _ = cluster.nodes
     cluster.have_lead(leader)

@@ -35,7 +35,8 @@ for _ in range(250):
 
 def start(workspace, *options, prefix=()):
     """The prefix is for the last node."""
-    cluster = Cluster(workspace, options=["--election-timeout=1250", *options], prefixes=[(), (), prefix])
+    options = ["--election-timeout=1250", "--commit-interval=5", *options]
+    cluster = Cluster(workspace, options=options, prefixes=[(), (), prefix])
     node = with_http(cluster.nodes[2])
     if prefix:
         assert run(["mount", "--bind", "--make-shared", node.dir, node.dir]).code == 0
