@@ -37,7 +37,6 @@
 #include "fresh/reader.h"
 #include "fresh/watcher.h"
 #include "guarded.h"
-#include "local/lock_file.h"
 #include "lock/lock.h"
 #include "names/names.h"
 #include "pages/capture.h"
@@ -907,8 +906,6 @@ static bool changes_data(const struct wrep_entry *e)
 static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 {
 	struct wrep *w = d->w;
-	const bool is_own = d->req;
-	struct wrep_lock_watch watch;
 	const struct handler *h;
 	struct wrep_db *db;
 	int rc = 0;
@@ -940,14 +937,12 @@ static int deliver_entry(struct wrep_delivery *d) REQUIRES(d->w->delivery.lock)
 	if (is_proposal(d->e.type) && !wrep_entry_is_setting(&d->e))
 		wrep_gate_names(w, &d->e, d->at.index, db,
 				d->req ? &((struct wrep_proposal *)d->req)->op : NULL);
-	wrep_lock_files_before(w, &d->e, &watch);
 	if (h->names_database && !db)
 		pass_over(d);
 	else
 		rc = h->deliver(d, db);
 	if (!rc && d->req)
 		note_own_commit(d);
-	wrep_lock_files_after(w, &watch, d->at.index, is_own);
 	wrep_db_unref(db);
 	return rc;
 }

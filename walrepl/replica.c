@@ -500,7 +500,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		release(w);
 		return rc;
 	}
-	wrep_abandoned_move_aside(w);
+	wrep_abandoned_remove(w);
 	rc = wrep_applier_start(w);
 	if (rc) {
 		snprintf(errmsg, RLOG_ERRMSG_SIZE, "cannot start a thread: %s", strerror(-rc));

@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include "base/log.h"
 #include "base/process.h"
-#include "locks.h"
 
 #define THIS_NODE_ONLY ", which excludes no program on another node: "
 #define REMEDY "mount all nodes with --locks=cluster"
@@ -17,7 +16,6 @@ static struct fsd_hint hints[FSD_HINT_KINDS] = {
 			     "use BEGIN IMMEDIATE and a busy timeout, or " REMEDY},
 	[FSD_HINT_FCNTL] = {"fcntl", "took an fcntl lock" THIS_NODE_ONLY REMEDY},
 	[FSD_HINT_FLOCK] = {"flock", "took an flock on a database" THIS_NODE_ONLY REMEDY},
-	[FSD_HINT_LOCK_FILE] = {"lock-file", "used a local lock file" THIS_NODE_ONLY REMEDY},
 	[FSD_HINT_DIRECTORY] =
 		{"directory", "locked a directory, which excludes no program on another node, even "
 			      "with --locks=cluster: lock a file, or run the program on one node"},
@@ -69,12 +67,6 @@ void fsd_hint_give(struct fsd *fs, enum fsd_hint_kind kind, pid_t tid, const cha
 		return;
 	fsd_hint_describe(&of, tid, path);
 	fsd_hint_give_case(fs, kind, &of);
-}
-
-void fsd_hint_if_lock_file(struct fsd *fs, struct wrep_file *file, pid_t tid)
-{
-	if (fsd_hint_is_open(fs, FSD_HINT_LOCK_FILE) && wrep_file_is_local_lock(file))
-		fsd_hint_give(fs, FSD_HINT_LOCK_FILE, tid, wrep_file_name(file));
 }
 
 const struct fsd_hint *fsd_hint_given(enum fsd_hint_kind kind)

@@ -13,7 +13,6 @@ enum fsd_hint_kind {
 	FSD_HINT_WRITER,    /* it met the write fence, and did not retry */
 	FSD_HINT_FCNTL,	    /* on a regular file */
 	FSD_HINT_FLOCK,	    /* on a database */
-	FSD_HINT_LOCK_FILE, /* locked, or made with O_EXCL */
 	FSD_HINT_DIRECTORY, /* locked; the only kind with --locks=cluster */
 	FSD_HINT_KINDS,
 };
@@ -38,8 +37,6 @@ void fsd_hint_give(struct fsd *fs, enum fsd_hint_kind kind, pid_t tid, const cha
  * a process that may end between them. */
 void fsd_hint_describe(struct fsd_hint_case *out, pid_t tid, const char *path);
 void fsd_hint_give_case(struct fsd *fs, enum fsd_hint_kind kind, const struct fsd_hint_case *of);
-/* Gives FSD_HINT_LOCK_FILE if `file`, which the thread uses as a lock, is a local lock file. */
-void fsd_hint_if_lock_file(struct fsd *fs, struct wrep_file *file, pid_t tid);
 /* The hint of that kind, which never changes; NULL: there is none. */
 const struct fsd_hint *fsd_hint_given(enum fsd_hint_kind kind);
 

@@ -41,8 +41,6 @@ static void judge_lock(void *arg, uint64_t number, pid_t pid, const struct wrep_
 		fsd_hint_give(fs, FSD_HINT_DIRECTORY, pid, wrep_dir_path(inode->dir));
 	else if (wrep_file_is_ordinary(inode->file) && wrep_lease_is_needed(inode->file, bytes))
 		fsd_hint_give(fs, FSD_HINT_FCNTL, pid, wrep_file_name(inode->file));
-	else
-		fsd_hint_if_lock_file(fs, inode->file, pid);
 	fsd_inode_unref(fs, inode);
 }
 
@@ -50,19 +48,17 @@ static void judge_lock(void *arg, uint64_t number, pid_t pid, const struct wrep_
 static bool may_find_locks(struct fsd *fs)
 {
 	const bool files = fsd_hint_is_open(fs, FSD_HINT_FCNTL);
-	const bool lock_files = fsd_hint_is_open(fs, FSD_HINT_LOCK_FILE);
 	/* One is the daemon's own (mount/clone.h). */
 	bool may = fsd_hint_is_open(fs, FSD_HINT_DIRECTORY) && fsd_directory_opens(fs) > 1;
 	uint64_t cursor = 0, number;
 
-	while (!may && (files || lock_files) && fsd_handles_next_open(fs, &cursor, &number)) {
+	while (!may && files && fsd_handles_next_open(fs, &cursor, &number)) {
 		struct fsd_inode *inode = fsd_inode_find(fs, number);
 
 		if (!inode)
 			continue;
-		may = (files && wrep_file_is_ordinary(inode->file) &&
-		       wrep_lease_is_needed(inode->file, &(struct wrep_bytes){0, 0})) ||
-		      (lock_files && wrep_file_is_local_lock(inode->file));
+		may = wrep_file_is_ordinary(inode->file) &&
+		      wrep_lease_is_needed(inode->file, &(struct wrep_bytes){0, 0});
 		fsd_inode_unref(fs, inode);
 	}
 	return may;

@@ -45,7 +45,6 @@ static void report_scope(const struct fsd_pend *pend, struct wrep_file *file, in
 	} else if (!result && !(pend->flags & LOCK_UN)) {
 		if (fsd_hint_is_open(pend->fs, FSD_HINT_FLOCK) && wrep_file_is_database(file))
 			fsd_hint_give(pend->fs, FSD_HINT_FLOCK, pend->tid, wrep_file_name(file));
-		fsd_hint_if_lock_file(pend->fs, file, pend->tid);
 	}
 }
 

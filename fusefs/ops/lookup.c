@@ -198,7 +198,8 @@ static double name_timeout(const struct fsd *fs, const struct fsd_inode *inode)
 	return file && !fs->strict_reads && wrep_file_is_database(file) ? FSD_KEPT_S : 0;
 }
 
-static int look_up_path(struct fsd *fs, fuse_ino_t parent, const char *name, struct fsd_inode **out)
+static int look_up_path(struct fsd *fs, pid_t tid, fuse_ino_t parent, const char *name,
+			struct fsd_inode **out)
 {
 	char path[FSD_PATH_SIZE];
 	struct wrep_file *file;
@@ -214,9 +215,10 @@ static int look_up_path(struct fsd *fs, fuse_ino_t parent, const char *name, str
 	rv = wrep_lookup(fs->wrep, path, &file);
 	if (rv)
 		return rv;
-	/* These unlisted files wait in the top directory, without the protection of the directory that they are meant for. */
+	/* These unlisted files wait in the top directory, without the protection of the directory that they are meant for. Only
+	 * the main thread renames one by its name (daemon/former_locals.h). */
 	if (parent == FUSE_ROOT_ID &&
-	    (wrep_file_kind(file) == WREP_LOCAL ? wrep_path_is_unnamed(name)
+	    (wrep_file_kind(file) == WREP_LOCAL ? wrep_path_is_unnamed(name) && tid != getpid()
 						: wrep_path_is_staging(name))) {
 		wrep_file_unref(file);
 		return -EACCES;
@@ -227,7 +229,8 @@ static int look_up_path(struct fsd *fs, fuse_ino_t parent, const char *name, str
 
 /* The inode that `name` means now, with a reference. A file's own "." is asked for when it is opened by a
  * file handle and the kernel does not know it. */
-static int look_up(struct fsd *fs, fuse_ino_t parent, const char *name, struct fsd_inode **out)
+static int look_up(struct fsd *fs, pid_t tid, fuse_ino_t parent, const char *name,
+		   struct fsd_inode **out)
 {
 	int rv;
 
@@ -236,7 +239,7 @@ static int look_up(struct fsd *fs, fuse_ino_t parent, const char *name, struct f
 		return *out ? 0 : -ESTALE;
 	}
 	wrep_paths_hold(fs->wrep);
-	rv = look_up_path(fs, parent, name, out);
+	rv = look_up_path(fs, tid, parent, name, out);
 	wrep_paths_let_go(fs->wrep);
 	return rv;
 }
@@ -342,7 +345,7 @@ static int start_beside_repair(struct fsd_pend *pend)
 	struct fsd_inode *inode;
 	int rv = 0;
 
-	if (look_up(pend->fs, pend->parent, pend->name, &inode))
+	if (look_up(pend->fs, pend->tid, pend->parent, pend->name, &inode))
 		return 0;
 	if (inode->file)
 		rv = wrep_file_await_repair(inode->file, REPAIR_WAIT_MS, &pend->op);
@@ -404,7 +407,7 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 	struct fsd *fs = fsd_of(req);
 	const uint32_t moves = fsd_moved_count();
 	struct fsd_inode *inode = NULL;
-	int rv = look_up(fs, parent, name, &inode);
+	int rv = look_up(fs, fuse_req_ctx(req)->pid, parent, name, &inode);
 	bool is_kept;
 
 	/* A snapshot transfer has begun since the lookup was admitted. */
@@ -473,7 +476,7 @@ void fsd_lookup_renamed(struct fsd *fs, fuse_ino_t parent, const char *name)
 {
 	struct fsd_inode *inode;
 
-	if (look_up(fs, parent, name, &inode))
+	if (look_up(fs, 0, parent, name, &inode))
 		return;
 	fsd_callers_visit(alias_forget, inode->id);
 	fsd_name_cache_renamed(inode);
@@ -570,7 +573,8 @@ static void reply_ready(struct fsd_pend *pend, int result)
 static int start_waiting(struct fsd_pend *pend)
 {
 	struct fsd_inode *inode = NULL;
-	const bool is_known = look_up(pend->fs, pend->parent, pend->name, &inode) != -EAGAIN;
+	const bool is_known =
+		look_up(pend->fs, pend->tid, pend->parent, pend->name, &inode) != -EAGAIN;
 
 	if (inode)
 		fsd_inode_unref(pend->fs, inode);

@@ -18,7 +18,6 @@
 #include "core/cache.h"
 #include "core/catch_up.h"
 #include "core/handle.h"
-#include "core/hints.h"
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/request.h"
@@ -276,8 +275,6 @@ static void reply_create(struct fsd_pend *pend, int result)
 		fuse_reply_err(pend->req, -result);
 		return;
 	}
-	if (pend->flags & O_EXCL)
-		fsd_hint_if_lock_file(fs, handle->inode->file, pend->tid);
 	fsd_name_cache_leads_to(fs, pend->parent, pend->name, handle->inode);
 	if (wrep_file_is_database(handle->inode->file))
 		fsd_alias_keeps(handle->inode, pend->parent, pend->name);

@@ -119,11 +119,11 @@ class Balanced:
         node.kill9()
         instance.wait_ended()
         self.kills.append((node.name, begun, time.monotonic()))
+        self.site.recover(self.instances[self.cluster.wait_leader(60, other_than=node)])
         self.let_users_work()
         node.start(timeout=120)
         result = run([PROGRAM, "wait", node.mnt, "--timeout", "120"], 130)
         assert result.code == 0, result
-        self.site.recover(instance)
         instance.launch()
         instance.wait_listening()
 

@@ -7,8 +7,10 @@ import re
 import secrets
 import shutil
 import subprocess
+import time
 
 from balancer import OPERATION, Browser, Failed
+from harness import until
 from sites import Site, User
 
 ACCOUNT = "nobody"  # Gitea refuses to run as root
@@ -206,9 +208,11 @@ class Gitea(Site):
         return users + [Developer(name, port, self.tokens[name], self.workspace.base / name) for name in DEVELOPERS]
 
     def recover(self, instance):
-        """Git leaves its lock files behind when it is killed. They are local, so no other node's are removed."""
-        locks = ["-name", "objects", "-prune", "-o", "-name", "*.lock", "-exec", "rm", "{}", "+"]
-        instance.run("find", self.shared / "repositories", "-ignore_readdir_race", *locks)
+        """A killed git leaves lock files, which keep all nodes out. A running one holds none for a minute."""
+        find = ["find", self.shared / "repositories", "-ignore_readdir_race", "-name", "objects", "-prune", "-o"]
+        find += ["-name", "*.lock", "!", "-newermt", f"@{time.time()}"]
+        find += ["(", "-mmin", "+1", "-exec", "rm", "{}", "+", "-o", "-print", ")"]
+        until("the lock files from before the crash are gone", lambda: not instance.run(*find), 180, 1)
 
     def verify(self, instance):
         repository = self.shared / "repositories" / f"{REPOSITORY}.git"

@@ -58,7 +58,7 @@ class Site:
         raise NotImplementedError
 
     def recover(self, instance):
-        """What a machine does after a crash, before it starts the server."""
+        """What the operator does on a remaining machine, after another has crashed."""
 
     def verify(self, instance):
         """Asserts that the shared files are sound."""

@@ -87,7 +87,6 @@ def measure_files(stage, leaders):
     works = {
         "an item of a library scan": lambda top: ("scan", top, items),
         "replacing a small file by a rename": lambda top: ("replace", top, "settings.new", items),
-        "the same by the rename of a lock file": lambda top: ("replace", top, "settings.lock", items),
         "a git push of one commit": lambda top: ("push", top, clones[top], items // 10 + 1),
     }
     for words, job in works.items():

@@ -169,7 +169,8 @@ def survey(root):
     found = {}
     for folder, folders, files in os.walk(root, onerror=fail):
         for path in (Path(folder, name) for name in folders + files):
-            if not path.name.endswith((*SIDE_FILES, ".lock", ".ballast")) and not SUPER_JOURNAL.search(path.name):
+            is_own = path.name.endswith((*SIDE_FILES, ".ballast")) or path.name.startswith("etilqs_")
+            if not is_own and not SUPER_JOURNAL.search(path.name):
                 try:
                     found[str(path.relative_to(root))] = describe(root, path)
                 except sqlite3.Error as error:

@@ -30,9 +30,9 @@ class RegularFiles(Workload):
                 self.journal.saw(f"a reader on {self.home}", self.name, name, None, ids[0])
 
     def replace(self, name):
-        """A *.lock file is local until its rename, as git's are."""
+        """A file that is named like SQLite's temporary ones is local until its rename."""
         with self.attempt(name) as attempt:
-            new = self.root / f"{attempt.id}.{self.choice.choice(('new', 'lock'))}"
+            new = self.root / f"{self.choice.choice(('', 'etilqs_'))}{attempt.id}.new"
             try:
                 Attempt(attempt.id).write(new, content.record(attempt.id, self.choice.choice((64, 5000, 300000))))
                 attempt.decide(os.rename, new, self.root / name)

@@ -69,7 +69,7 @@ class SharedFiles(Workload):
 
     def update_branch(self, attempt, record):
         lock = self.root / f"{BRANCH}.lock"
-        # With --locks=cluster all nodes share the lock file. Its mode tells which node has made it.
+        # All nodes share the lock file. Its mode tells which node has made it.
         mode = 0o640 | list(self.mounts).index(self.home)
         with suppress(FileNotFoundError):
             if stat.S_IMODE(lock.stat().st_mode) == mode:

@@ -9,7 +9,7 @@ from history import ACKNOWLEDGED, REFUSED, UNKNOWN
 
 # After one of these, the system call has changed nothing. Any other error leaves its outcome unknown.
 REFUSING_ERRNOS = (errno.EROFS, errno.EBUSY, errno.ENOENT, errno.EEXIST, errno.ENOTEMPTY, errno.EXDEV)
-RENAME_REFUSING_ERRNOS = (*REFUSING_ERRNOS, errno.ESTALE)  # another node has changed the target of a lock file
+RENAME_REFUSING_ERRNOS = (*REFUSING_ERRNOS, errno.ESTALE)  # another node has changed one of the names
 REFUSING_CODES = (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_FULL)
 CORRUPT_CODES = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CONSTRAINT)
 

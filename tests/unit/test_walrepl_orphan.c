@@ -166,11 +166,11 @@ static void migration_reports_local_files_that_would_be_replicated(void **state)
 	wrep_close(w);
 	assert_int_equal(mkdirat(state_fd, "local/refs", 0700), 0);
 	put_state("local/refs/posix-shm", "a commit", 1);
-	put_state("local/Cargo.lock", "versions", 1);
+	put_state("local/refs/posix", "a database, by its side file", 1);
 	put_state("local/app.lock", "7", 1);
 	assert_int_equal(migrate(false), 0);
 	assert_non_null(strstr(report, "name=refs/posix-shm "));
-	assert_non_null(strstr(report, "name=Cargo.lock "));
+	assert_non_null(strstr(report, "name=refs/posix "));
 	assert_null(strstr(report, "app.lock"));
 	assert_state_file("local/refs/posix-shm", "a commit");
 	start();

@@ -20,25 +20,9 @@
 
 #define SECOND_WAL "-wal2"
 
-static const char *const builtin[] = {"*.lock", "*.lck", "*.pid", ".~*", "etilqs_*", NULL};
+/* SQLite's temporary files, and the daemon's own (unnamed.h). */
+static const char *const builtin[] = {"etilqs_*", ".~dqlitefs-*", NULL};
 #define BUILTIN (sizeof(builtin) / sizeof(builtin[0]) - 1)
-#define LOCK_GLOBS 3 /* the first ones */
-
-/* These are content, although they match "*.lock": the versions that a package manager has chosen, and the mark of a web
- * application that its installer has run. */
-static const char *const content_locks[] = {
-	"*.gemfile.lock", "Berksfile.lock", "Brewfile.lock", "Cargo.lock", "Chart.lock", "Forc.lock", "Gemfile*.lock", "Gopkg.lock",
-	"MODULE.bazel.lock", "Manifest.lock", "Move.lock", "Pipfile.lock", "Podfile.lock", "Puppetfile.lock", "Scarb.lock",
-	"buf.lock", "bun.lock", "composer.lock", "conan.lock", "deno.lock", "devbox.lock", "devenv.lock", "dvc.lock", "flake.lock",
-	"glide.lock", "helmfile.lock", "install.lock", "installed.lock", "mise.lock", "mix.lock", "nimble.lock", "packrat.lock",
-	"paket.lock", "pdm.lock", "pixi.lock", "poetry.lock", "pubspec.lock", "rebar.lock", "renv.lock", "requirements*.lock",
-	"shard.lock", "spack.lock", "spago.lock", "stack*.yaml.lock", "symfony.lock", "uv.lock", "yarn.lock", NULL};
-
-/* Lock files are regular files where locks hold across the cluster. */
-static size_t first_builtin(const struct wrep *w)
-{
-	return w->config.cluster_locks && w->config.replicates_files ? LOCK_GLOBS : 0;
-}
 
 static bool begins_like_database(struct wrep *w, const char *name)
 {
@@ -221,7 +205,6 @@ const char *wrep_local_glob(const struct wrep *w, size_t i)
 {
 	const char *const *more = w->config.local_names;
 
-	i += first_builtin(w);
 	if (i < BUILTIN)
 		return builtin[i];
 	for (i -= BUILTIN; i && more && *more; i--)
@@ -248,16 +231,6 @@ bool wrep_name_may_be_local(struct wrep *w, const char *name)
 	       wrep_name_resolve(w, name, NULL) == WREP_LOCAL;
 }
 
-bool wrep_name_is_content_lock(const char *name)
-{
-	/* git locks a branch "yarn" by the file "yarn.lock". */
-	static const char *const refs[] = {"*refs/heads/*", "*refs/remotes/*", "*refs/tags/*", NULL};
-	const char *slash = strrchr(name, '/'), *dot = strrchr(name, '.');
-
-	return dot && strcmp(dot, ".lock") == 0 && matches(content_locks, slash ? slash + 1 : name) &&
-	       !matches(refs, name);
-}
-
 bool wrep_name_is_for_database(const char *const *match, const char *name)
 {
 	enum wrep_kind kind;
@@ -268,28 +241,9 @@ bool wrep_name_is_for_database(const char *const *match, const char *name)
 bool wrep_name_is_for_local(const struct wrep *w, const char *name)
 {
 	const char *slash = strrchr(name, '/'), *last = slash ? slash + 1 : name;
-	const bool is_content = w->config.replicates_files && wrep_name_is_content_lock(name);
 
 	return !wrep_name_is_for_database(w->config.match, name) &&
-	       (matches(builtin + (is_content ? LOCK_GLOBS : first_builtin(w)), last) ||
-		matches(w->config.local_names, last));
-}
-
-bool wrep_name_is_for_local_lock(const struct wrep *w, const char *name)
-{
-	const char *slash = strrchr(name, '/'), *last = slash ? slash + 1 : name;
-
-	return w->config.replicates_files && wrep_name_is_for_local(w, name) &&
-	       !matches(builtin + LOCK_GLOBS, last) && !matches(w->config.local_names, last);
-}
-
-bool wrep_name_is_process_file(const struct wrep *w, const char *name)
-{
-	static const char *const globs[] = {"*.lock", "*.lck", "*.pid", ".~lock.*", NULL};
-	const char *slash = strrchr(name, '/');
-
-	return matches(globs, slash ? slash + 1 : name) && !wrep_name_is_content_lock(name) &&
-	       !wrep_name_is_for_database(w->config.match, name);
+	       (matches(builtin, last) || matches(w->config.local_names, last));
 }
 
 bool wrep_name_is_local(struct wrep *w, const char *name)

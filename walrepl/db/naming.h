@@ -28,14 +28,8 @@ bool wrep_name_is_reserved(struct wrep *w, const char *name);
 bool wrep_name_has_changed(struct wrep *w, const char *name, const struct wrep_db *db);
 /* Is a file that is made under that name a local one? */
 bool wrep_name_is_local(struct wrep *w, const char *name);
-/* Is it the path of a file such as Cargo.lock, which is named like a lock file but holds content? */
-bool wrep_name_is_content_lock(const char *name);
 /* Does a glob say that what is called so is local, always? */
 bool wrep_name_is_for_local(const struct wrep *w, const char *name);
-/* Is that only because it is the name of a lock file? */
-bool wrep_name_is_for_local_lock(const struct wrep *w, const char *name);
-/* Does a file of this name only say that a process runs or holds a lock: a PID file, or a lock file without content? */
-bool wrep_name_is_process_file(const struct wrep *w, const char *name);
 /* Can there be one: is it no name of a database's file? (A socket, or what was made under other options.) */
 bool wrep_name_may_be_local(struct wrep *w, const char *name);
 /* Is a file in the data directory, or else on the tmpfs, named like a database's, although no restored database needs it? */

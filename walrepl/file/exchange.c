@@ -14,7 +14,6 @@
 #include "db/table.h"
 #include "file/file.h"
 #include "local/local.h"
-#include "local/lock_file.h"
 #include "names/names.h"
 #include "sqlite/names.h"
 #include "txn/proposal.h"
@@ -68,19 +67,6 @@ static int admit_name(struct wrep *w, const struct side *s, const char *to)
 	return wrep_name_is_reserved(w, to) ? -EPERM : 0;
 }
 
-/* Checks a lock file of the name, as for a rename's target (local/lock_file.h). `seen` stays unset if the caller holds none. */
-static int check_lock_file(struct wrep *w, const struct side *s, const struct wrep_op *op,
-			   struct wrep_rename_condition *seen)
-{
-	char held[WREP_PATH_MAX + 1];
-	int rc;
-
-	if (!wrep_lock_file_is_held(w, s->path, op->tid, held))
-		return 0;
-	rc = wrep_lock_file_admit(w, held, s->path, seen);
-	return !rc && seen->is_set && s->db && seen->id != s->db->id ? WREP_OUTDATED : rc;
-}
-
 static int commit_data(const struct side *s, uint64_t *committed_id, struct wrep_op *op)
 {
 	int rc;
@@ -94,14 +80,11 @@ static int commit_data(const struct side *s, uint64_t *committed_id, struct wrep
 static int exchange_replicated(struct wrep *w, const struct side sides[2], struct wrep_op *op)
 {
 	const struct wrep_move m = {sides[0].path, sides[1].path, true};
-	struct wrep_rename_condition seen[2] = {0};
 	struct wrep_entry e;
 	int rc = wrep_writers_may_go_on(w) ? 0 : -EROFS;
 
 	for (int i = 0; i < 2 && !rc; i++) {
 		rc = admit_name(w, &sides[i], sides[!i].path);
-		if (!rc)
-			rc = check_lock_file(w, &sides[i], op, &seen[i]);
 		if (!rc)
 			rc = commit_data(&sides[i], &op->notes.exchanged_ids[i], op);
 	}
@@ -115,9 +98,7 @@ static int exchange_replicated(struct wrep *w, const struct side sides[2], struc
 		return rc;
 	e.exchanges = true;
 	e.db_id = id_of(&sides[0]);
-	e.precondition.version_below = seen[0].is_set ? seen[0].version + 1 : 0;
-	e.condition = (struct wrep_rename_condition){true, id_of(&sides[1]),
-						     seen[1].is_set ? seen[1].version : INT64_MAX};
+	e.condition = (struct wrep_rename_condition){true, id_of(&sides[1]), INT64_MAX};
 	e.precondition.replaced_dir = sides[1].dir ? sides[1].dir->id : 0;
 	return wrep_propose(w, sides[0].db, &e, O_EXCL, op);
 }

@@ -1,5 +1,5 @@
-/* Many programs write a lock file, which is local to this node (local/local.h), and rename it over the file that it
- * locks: git does, for each of its files. The target changes from one content to the other at once, on every node:
+/* A local file (local/local.h) gets a replicated name: one that --local names is renamed, or one of O_TMPFILE is linked. The
+ * target changes from one content to the other at once, on every node:
  *
  *   1. a CREATE entry makes a staging file, which no listing shows
  *   2. the content of the local file is written to the staging file, and committed
@@ -7,10 +7,9 @@
  *   4. the local file loses its name, and its open handles continue with the replicated file
  *
  * The local file is only read until step 3 has taken effect. After a failure or a crash at any earlier step it is
- * intact, and the rename can be repeated. For a lock file, step 3 is conditional (local/lock_file.h).
+ * intact, and the rename can be repeated.
  *
- * Where only the leader writes, a small file takes steps 1 and 2 by one entry (txn/content.h). If it is a closed lock file whose
- * target does not exist, that entry creates the target itself, and stands for step 3 too.
+ * Where only the leader writes, a small file takes steps 1 and 2 by one entry (txn/content.h).
  *
  * A staging name holds the node's id and the lowest slot that no other promotion of this node uses. A staging file
  * that could not be removed (leadership moved, the daemon died) is therefore met again, and removed, by the next
@@ -37,7 +36,6 @@
 #include "db/users.h"
 #include "file/file.h"
 #include "local/local.h"
-#include "local/lock_file.h"
 #include "local/undecided.h"
 #include "names/names.h"
 #include "record/entry.h"
@@ -251,7 +249,6 @@ static void renamed(struct wrep_op *op, int result)
 		fail(p, result);
 		return;
 	}
-	wrep_lock_file_gone(p->w, p->from);
 	result = hand_over(p);
 	close_staging(p);
 	finish(p, result);
@@ -272,7 +269,6 @@ static void committed(struct wrep_op *op, int result)
 	op = then(p, renamed);
 	op->tid = p->asked->tid;
 	op->target = p->asked->target;
-	op->lock_file = wrep_is_lock_file(p->from) ? p->from : NULL;
 	proceed(p, wrep_db_rename(p->staged->db, &p->rename, op));
 }
 
@@ -393,29 +389,17 @@ static void created(struct wrep_op *op, int result)
 		copy(p);
 }
 
-/* The entry that `op` has waited for has just created `name`, so no other file can have that yet. */
-static int find_created(struct wrep_promotion *p, const char *name)
-{
-	return wrep_lookup(p->w, name, &p->staged) || p->staged->kind != WREP_DB ? -EIO : 0;
-}
-
+/* The entry has just created the staging name, so no other file can have that yet. */
 static void created_whole(struct wrep_op *op, int result)
 {
 	struct wrep_promotion *p = (struct wrep_promotion *)op;
 
 	if (result)
 		created(op, result);
-	else if (find_created(p, p->staging))
+	else if (wrep_lookup(p->w, p->staging, &p->staged) || p->staged->kind != WREP_DB)
 		fail(p, -EIO);
 	else
 		committed(op, 0);
-}
-
-static void create_whole(struct wrep_promotion *p, const char *name, uint64_t dir_id, step_fn *step)
-{
-	const struct wrep_whole_file file = {name, dir_id, &p->st, p->content};
-
-	proceed(p, wrep_content_propose(p->w, &file, O_EXCL, then(p, step)));
 }
 
 /* Step 1. */
@@ -427,34 +411,14 @@ static void create_staging(struct wrep_promotion *p)
 	struct wrep_op *op;
 
 	if (p->is_whole) {
-		create_whole(p, p->staging, 0, created_whole);
+		const struct wrep_whole_file file = {p->staging, 0, &p->st, p->content};
+
+		proceed(p, wrep_content_propose(p->w, &file, O_EXCL, then(p, created_whole)));
 		return;
 	}
 	op = then(p, created);
 	proceed(p, S_ISLNK(p->st.st_mode) ? wrep_link_create(p->w, &link, &as, op)
 					  : wrep_database_create(p->w, p->staging, &as, false, op));
-}
-
-/* If the name has been taken meanwhile, the usual steps judge that. */
-static void created_target(struct wrep_op *op, int result)
-{
-	struct wrep_promotion *p = (struct wrep_promotion *)op;
-
-	if (result == -EEXIST)
-		create_staging(p);
-	else if (result || find_created(p, p->rename.name))
-		finish(p, result ? result : -EIO);
-	else
-		renamed(op, 0);
-}
-
-static bool target_is_free(struct wrep_promotion *p)
-{
-	struct wrep_file *there = NULL;
-	const int rc = wrep_lookup(p->w, p->rename.name, &there);
-
-	wrep_file_unref(there);
-	return rc == -ENOENT && !p->asked->target.id;
 }
 
 /* ---- the local file ------------------------------------------------------------------------------ */
@@ -498,17 +462,12 @@ static int prepare_content(struct wrep_promotion *p)
 int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned flags,
 		 struct wrep_op *op)
 {
-	/* An open file may have a flock, and only a RENAME entry announces that the cluster takes that over (lock/lock.h). */
-	const bool is_closed_lock = wrep_is_lock_file(from) && wrep_local_is_idle(f, 0);
-	struct wrep_rename_condition unused;
 	struct wrep *w = f->w;
 	struct wrep_promotion *p;
 	int rc;
 
 	if (!wrep_writers_may_begin(w))
 		return -EROFS;
-	if (wrep_lock_file_admit(w, from, to, &unused)) /* saves the staging file */
-		return -ESTALE;
 	p = calloc(1, sizeof *p);
 	rc = p ? wrep_local_freeze(f) : -ENOMEM;
 	if (rc) {
@@ -526,8 +485,6 @@ int wrep_promote(struct wrep_file *f, const char *from, const char *to, unsigned
 		rc = prepare_content(p);
 	if (rc)
 		finish(p, rc);
-	else if (p->is_whole && is_closed_lock && target_is_free(p))
-		create_whole(p, to, p->rename.precondition.target_dir, created_target);
 	else
 		create_staging(p);
 	return WREP_PENDING;

@@ -13,7 +13,6 @@
 #include "file/pair.h"
 #include "local/links.h"
 #include "local/local.h"
-#include "local/lock_file.h"
 #include "local/orphan.h"
 #include "names/names.h"
 #include "record/entry.h"
@@ -73,23 +72,6 @@ static int unlink_side_file(struct wrep_db *db, enum wrep_kind kind, const char 
 	return rc;
 }
 
-/* Submits the UNLINK `e`, unless the caller holds an outdated lock file of `name` (local/lock_file.h). */
-static int propose_removal(struct wrep_db *db, const char *name, struct wrep_entry *e,
-			   struct wrep_op *op)
-{
-	struct wrep_rename_condition seen = {0};
-	char lock_file[WREP_PATH_MAX + 1];
-	int rc;
-
-	if (wrep_lock_file_is_held(db->w, name, op->tid, lock_file) &&
-	    wrep_lock_file_admit(db->w, lock_file, name, &seen))
-		return -ESTALE;
-	if (seen.is_set && !e->precondition.version_below)
-		e->precondition.version_below = seen.version + 1;
-	rc = wrep_assume_source(db->w, name, e);
-	return rc ? rc : wrep_name_remove(db, name, e, op);
-}
-
 /* It may go although its file is lost: nothing is opened for it. */
 static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op *op)
 {
@@ -107,7 +89,9 @@ static int unlink_database(struct wrep_db *db, const char *name, struct wrep_op 
 	else
 		rc = wrep_copiers_admit_removal(db, op->tid, &e.precondition.version_below);
 	pthread_mutex_unlock(&db->lock);
-	return rc ? rc : propose_removal(db, name, &e, op);
+	if (!rc)
+		rc = wrep_assume_source(db->w, name, &e);
+	return rc ? rc : wrep_name_remove(db, name, &e, op);
 }
 
 /* The kernel has found a file, but a directory may have been exchanged for that. */

@@ -2,24 +2,16 @@
 #include "unnamed.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdio.h>
-#include <sys/random.h>
 #include "links.h"
 #include "local/local.h"
 
 int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct wrep_op *op)
 {
-	char name[sizeof WREP_UNNAMED_PREFIX + 16];
-	uint64_t number;
+	char name[WREP_UNNAMED_SIZE];
+	const int rc = w->config.replicates_files ? wrep_unnamed_choose(name) : -EOPNOTSUPP;
 
-	if (!w->config.replicates_files)
-		return -EOPNOTSUPP;
-	/* The name is random, so that no other user can reach the file of a private directory. */
-	if (getrandom(&number, sizeof number, 0) < 0)
-		return -errno;
-	(void)snprintf(name, sizeof name, WREP_UNNAMED_PREFIX "%" PRIx64, number);
-	return wrep_local_create(w, name, WREP_LOCAL_ORDINARY, as, op);
+	return rc ? rc : wrep_local_create(w, name, WREP_LOCAL_ORDINARY, as, op);
 }
 
 int wrep_link_any(struct wrep *w, struct wrep_file *f, const char *to, struct wrep_op *op)

@@ -8,7 +8,7 @@
 #define WREP_DPKG_GLOB "*.dpkg-new"
 
 /* fsync of the directory `path` ("": the top): makes the names of the local files in it durable. Waits for the disk if they
- * have changed. 0 or -errno; -ENOSYS: the only local files of this mount are those of running programs, such as locks, so
+ * have changed. 0 or -errno; -ENOSYS: the only local files of this mount are those of running programs, such as sockets, so
  * it never has anything to do. [any thread, no lock held] */
 int wrep_locals_sync(struct wrep *w, const char *path);
 
@@ -26,6 +26,12 @@ int wrep_top_stat(struct wrep *w, struct stat *st);
  * thread] */
 bool wrep_locals_keep_directory(struct wrep *w);
 
+/* Replicates the files that wrep_open() has set aside because no option keeps them local any more. `mount_fd` is the top of the
+ * mount, and the calls through it may wait as an application's do. A file stays aside if its name is taken or this node cannot
+ * write: `report` then gets one line about all of them. [a thread that the mount does not wait for] */
+void wrep_locals_replicate(struct wrep *w, int mount_fd,
+			   void (*report)(void *arg, const char *line), void *arg);
+
 struct wrep_migration {
 	int data_fd, state_fd; /* DATA and DATA/.dqlitefs; they stay the caller's */
 	bool only_checks;      /* changes and reports nothing, and fails for what it can foresee */
@@ -41,7 +47,7 @@ struct wrep_migration {
  * the directory, and no replica is open on it.
  *
  * Moves each side file that was copied into the mount to .dqlitefs/overwritten-K/, with its owner. Reports all files there,
- * and the local files that would be replicated if they were made now. After a kill or an error nothing is lost, and the call
+ * and the local databases and side files that would be replicated now. After a kill or an error nothing is lost, and the call
  * can be repeated. 0, or -errno with `errmsg`. [any thread] */
 [[nodiscard]] int wrep_locals_migrate(const struct wrep_migration *m,
 				      char errmsg[RLOG_ERRMSG_SIZE]);

@@ -28,9 +28,6 @@
 int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
 	       struct wrep_op *op);
 
-/* Is it a lock file that is local, and would not be with `cluster_locks`? */
-bool wrep_file_is_local_lock(struct wrep_file *file);
-
 /* Does an application's fcntl lock on these bytes hold across the cluster with `cluster_locks`, by a lease? SQLite's locks
  * need none, on a database or an empty file. */
 bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes);

@@ -7,6 +7,7 @@
 #include "walrepl.h"
 
 #define WREP_UNNAMED_PREFIX ".~dqlitefs-unnamed-"
+#define WREP_UNNAMED_SIZE (sizeof WREP_UNNAMED_PREFIX + 16)
 
 /* Is `path` the hidden name of an O_TMPFILE file? */
 static inline bool wrep_path_is_unnamed(const char *path)
@@ -14,6 +15,8 @@ static inline bool wrep_path_is_unnamed(const char *path)
 	return strncmp(path, WREP_UNNAMED_PREFIX, strlen(WREP_UNNAMED_PREFIX)) == 0;
 }
 
+/* Chooses such a name. It is random, so that no other user can reach the file of a private directory. 0 or -errno. */
+int wrep_unnamed_choose(char name[WREP_UNNAMED_SIZE]);
 /* Creates an O_TMPFILE file, as wrep_create() but never WREP_PENDING. -EOPNOTSUPP: it could never be linked. [any thread] */
 int wrep_unnamed_create(struct wrep *w, const struct wrep_new_file *as, struct wrep_op *op);
 /* As wrep_hard_link(), also for an O_TMPFILE file. */

@@ -284,7 +284,6 @@ struct wrep_op {
 	struct wrep_pinned_name source, target;
 	bool meets_file; /* private, like the next: a creation opens a file that exists */
 	uid_t creator;
-	const char *lock_file;	      /* private: the rename is that of this lock file */
 	struct wrep_op *next;	      /* private */
 	int state;		      /* private */
 	struct wrep_request *request; /* private; NULL: it cannot wait */
@@ -570,8 +569,8 @@ int wrep_unlink(struct wrep *w, const char *name, struct wrep_op *op);
  * or 0. While an application has it open, which a moment later it may not any more, this waits a little. The same for a
  * directory, with all that is in it; it takes the place of an empty one only.
  * -EBUSY when it stays open, -EEXIST, -EISDIR, -ENOTDIR, -ENOTEMPTY, -EINVAL (a directory into itself), -EPERM (a database's
- * side file, or no name for what it is), -ESTALE (another node has changed the target of a lock file: local/lock_file.h),
- * -EROFS (this node may not write), WREP_PENDING. What is no database's is renamed here alone.
+ * side file, or no name for what it is), -EROFS (this node may not write), WREP_PENDING.
+ * What is no database's is renamed here alone.
  * With RENAME_EXCHANGE each of two files or directories gets the name of the other: -ENOENT if one is missing, -EXDEV if only
  * one is local. */
 int wrep_rename(struct wrep *w, const char *from, const char *to, unsigned flags,

@@ -59,9 +59,9 @@ LIST_HEAD(wrep_local_list, wrep_local);
 
 struct wrep_locals {
 	struct wrep *w;
-	int fd;				    /* .dqlitefs/local */
-	struct wrep_lock_files *lock_files; /* has its own lock */
-	struct rlog_allowance lines;	    /* about what applications cause at will */
+	int fd;			     /* .dqlitefs/local */
+	char aside[NOTE_NAME_SIZE];  /* the aside-K that this start has filled, or "" */
+	struct rlog_allowance lines; /* about what applications cause at will */
 	pthread_mutex_t lock;
 	struct wrep_local *by_path GUARDED_BY(lock);
 	struct wrep_map linked GUARDED_BY(lock);
@@ -168,6 +168,13 @@ nlink_t wrep_local_count_names(const struct wrep_locals *l, const struct stat *s
 /* Makes and opens the directory in which the side file `name` is to be saved, under its last part. `top` gets the
  * overwritten-K in which that name is free. Returns the descriptor, or -errno. */
 int wrep_local_open_saved(int state_fd, const char *name, char top[NOTE_NAME_SIZE]);
+/* Does the regular file `path`, which lies in `dir_fd`, begin like a database, or have a side file? */
+bool wrep_local_is_database(int dir_fd, const char *path);
+
+/* ---- aside.c --------------------------------------------------------------------------------- */
+
+/* Moves the files that no option keeps local out of the mount, and logs what earlier starts have set aside. [wrep_open()] */
+void wrep_local_set_aside(struct wrep_locals *l);
 
 /* ---- file.c ---------------------------------------------------------------------------------- */
 

@@ -6,7 +6,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "local/inside.h"
-#include "local/lock_file.h"
 #include "local/tree.h"
 #include "scope.h"
 
@@ -50,6 +49,5 @@ int wrep_local_link(struct wrep_file *f, const char *to)
 		return rc;
 	wrep_local_touch_parent(f->w, to);
 	wrep_label_above(f->w, to);
-	wrep_lock_file_made(f->w, to, NULL);
 	return 0;
 }

@@ -4,7 +4,7 @@
  * way. A tag says why the file is local, and where its backing file is:
  *
  *   tag            what it is                                       backing file           after a restart
- *   ORDINARY       a lock file, a socket, a name of --local-names,  .dqlitefs/local/PATH   is there
+ *   ORDINARY       a socket, a pipe, a name of --local,             .dqlitefs/local/PATH   is there
  *                  or an empty new file (undecided.h)
  *   PLACEHOLDER    a database that this node may not create         has no name            is gone
  *   ORPHAN         a side file without its database (orphan.h)      .dqlitefs/stray-N      is there
@@ -13,7 +13,7 @@
  * A database that gets the name of an ordinary local file hides that file, and nothing is lost.
  *
  * This header has what all of them can do. The rules by which they meet replicated files are in undecided.h, orphan.h and
- * lock_file.h, and tree.h says how they follow their directories.
+ * aside.c, and tree.h says how they follow their directories.
  *
  * Any thread may call these functions. The table's lock is a leaf, so any other lock may be held. Those that
  * give an ordinary file a name also take w->lock.

@@ -24,9 +24,9 @@
 #include <unistd.h>
 #include "base/attr.h"
 #include "base/io.h"
-#include "db/naming.h"
 #include "durable.h"
 #include "local/inside.h"
+#include "local/walk.h"
 #include "locals.h"
 #include "pages/playback.h"
 #include "scope.h"
@@ -35,47 +35,8 @@
 
 #define SAVED_PREFIX "overwritten-"
 #define DRAFT "overwritten~"
-#define READ (O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
 
 /* ---- files and directories ------------------------------------------------------------------------ */
-
-static const char *last_part(const char *path)
-{
-	const char *slash = strrchr(path, '/');
-
-	return slash ? slash + 1 : path;
-}
-
-/* Opens the directory `name`, or returns -errno. If it `makes` it, that is durable, with the owner of its parent. */
-static int enter(int at_fd, const char *name, bool makes)
-{
-	struct stat parent;
-
-	if (makes && mkdirat(at_fd, name, 0700) < 0 && errno != EEXIST)
-		return -errno;
-	AUTO_CLOSE int fd = openat(at_fd, name, READ | O_DIRECTORY);
-
-	if (fd < 0 || (makes && (fstat(at_fd, &parent) < 0 ||
-				 fchown(fd, parent.st_uid, parent.st_gid) < 0 || fsync(at_fd) < 0)))
-		return -errno;
-	return TAKE_FD(fd);
-}
-
-/* As enter(), for the directory in which `path` lies below `top`. Follows no link: applications can make those in local/. */
-static int enter_parent(int at_fd, const char *top, const char *path, bool makes)
-{
-	char parts[WREP_PATH_MAX + 1], *part = parts, *slash;
-	int fd = enter(at_fd, top, makes);
-
-	(void)snprintf(parts, sizeof parts, "%s", path);
-	for (; fd >= 0 && (slash = strchr(part, '/')); part = slash + 1) {
-		AUTO_CLOSE const int above = fd;
-
-		*slash = '\0';
-		fd = enter(above, part, makes);
-	}
-	return fd;
-}
 
 static bool exists(int dir_fd, const char *name)
 {
@@ -143,7 +104,7 @@ static const char *name_in(const char *text)
 	if (!rest || *rest++ != ' ')
 		return NULL;
 	if (!wrep_names_path_valid(rest, strlen(rest)))
-		rest = last_part(rest);
+		rest = wrep_local_last_part(rest);
 	return wrep_names_path_valid(rest, strlen(rest)) ? rest : NULL;
 }
 
@@ -173,20 +134,22 @@ static int describe(const struct wrep_migration *m, struct copied *c, const char
 /* Step 1 for a file that waits. A local file that has its name, or that of a directory above it, stays. */
 static int show(const struct wrep_migration *m, const struct copied *c, int fd)
 {
-	AUTO_CLOSE const int dir_fd = enter_parent(m->state_fd, LOCAL_TREE, c->name, true);
+	AUTO_CLOSE const int dir_fd =
+		wrep_local_enter_parent(m->state_fd, LOCAL_TREE, c->name, true);
 
 	if (dir_fd < 0)
 		return dir_fd == -ENOTDIR ? 0 : dir_fd;
-	return copy(m->state_fd, fd, dir_fd, last_part(c->name));
+	return copy(m->state_fd, fd, dir_fd, wrep_local_last_part(c->name));
 }
 
 /* Step 1 for any other file. Without room the database is left out: it is not at risk. */
 static int save_database(const struct wrep_migration *m, const struct copied *c, int saved_fd)
 {
-	AUTO_CLOSE const int dir_fd = enter_parent(m->data_fd, ".", c->base, false);
-	AUTO_CLOSE const int fd = dir_fd < 0 ? -1 : openat(dir_fd, last_part(c->base), READ);
+	AUTO_CLOSE const int dir_fd = wrep_local_enter_parent(m->data_fd, ".", c->base, false);
+	AUTO_CLOSE const int fd =
+		dir_fd < 0 ? -1 : openat(dir_fd, wrep_local_last_part(c->base), WREP_LOCAL_READ);
 	const int rc = fd >= 0 && is_database(fd)
-			       ? copy(m->state_fd, fd, saved_fd, last_part(c->base))
+			       ? copy(m->state_fd, fd, saved_fd, wrep_local_last_part(c->base))
 			       : 0;
 
 	return rc == -ENOSPC ? 0 : rc;
@@ -196,9 +159,9 @@ int wrep_local_open_saved(int state_fd, const char *name, char top[NOTE_NAME_SIZ
 {
 	for (unsigned k = 1;; k++) {
 		(void)snprintf(top, NOTE_NAME_SIZE, SAVED_PREFIX "%u", k);
-		AUTO_CLOSE int fd = enter_parent(state_fd, top, name, true);
+		AUTO_CLOSE int fd = wrep_local_enter_parent(state_fd, top, name, true);
 
-		if (fd < 0 ? fd != -ENOTDIR : !exists(fd, last_part(name)))
+		if (fd < 0 ? fd != -ENOTDIR : !exists(fd, wrep_local_last_part(name)))
 			return TAKE_FD(fd);
 	}
 }
@@ -213,9 +176,9 @@ static int save(const struct wrep_migration *m, const struct copied *c, int fd)
 		return dir_fd;
 	const int rc = c->waits ? show(m, c, fd) : save_database(m, c, dir_fd);
 
-	if (!rc &&
-	    (fsync(fd) < 0 || renameat(m->state_fd, c->backing, dir_fd, last_part(c->name)) < 0 ||
-	     fsync(dir_fd) < 0))
+	if (!rc && (fsync(fd) < 0 ||
+		    renameat(m->state_fd, c->backing, dir_fd, wrep_local_last_part(c->name)) < 0 ||
+		    fsync(dir_fd) < 0))
 		return -errno;
 	return rc;
 }
@@ -231,7 +194,7 @@ static int convert(const struct wrep_migration *m, const char *note, uint64_t *n
 		return rc;
 	(void)snprintf(c.backing, sizeof c.backing, "%.*s",
 		       (int)(strlen(note) - strlen(NOTE_SUFFIX)), note);
-	AUTO_CLOSE const int fd = openat(m->state_fd, c.backing, READ);
+	AUTO_CLOSE const int fd = openat(m->state_fd, c.backing, WREP_LOCAL_READ);
 
 	if (fd < 0)
 		rc = errno == ENOENT ? 0 : -errno;
@@ -250,59 +213,65 @@ static int convert(const struct wrep_migration *m, const char *note, uint64_t *n
 
 /* ---- the report ----------------------------------------------------------------------------------- */
 
-/* Reports the regular file at `path` below `top`, which is local/ or overwritten-K/. */
-static void report_file(const struct wrep_migration *m, const char *top, int dir_fd,
-			const char *path)
+struct listing {
+	const struct wrep_migration *m;
+	const char *top; /* local or overwritten-K */
+};
+
+static const char *describe_saved(int dir_fd, const char *path)
 {
-	char line[3 * WREP_PATH_MAX];
-	const char *text =
-		"a file is on this node only: to replicate it, rename it in the mount, and rename it "
-		"back; ignore this if an option keeps it local";
+	AUTO_CLOSE const int fd = openat(dir_fd, wrep_local_last_part(path), WREP_LOCAL_READ);
 
-	if (strcmp(top, LOCAL_TREE) != 0) {
-		AUTO_CLOSE const int fd = openat(dir_fd, last_part(path), READ);
-
-		text = fd >= 0 && is_database(fd)
-			       ? "saved this node's version of a database beside a copied side file, "
-				 "which may belong to another version: open only a copy of the two"
-			       : "saved a side file that was copied into the mount, because its "
-				 "database may lack its rows: if so, copy this file into the mount, "
-				 "and then its database; in the end, remove the saved files";
-	} else if ((!wrep_names_is_side(path) && !wrep_name_is_content_lock(path)) ||
-		   (m->stays_local && m->stays_local(m->arg, path))) {
-		return;
-	}
-	(void)snprintf(line, sizeof line, "%s name=%s saved=" WREP_STATE_DIR "/%s/%s", text, path,
-		       top, path);
-	m->report(m->arg, line);
+	if (fd >= 0 && is_database(fd))
+		return "saved this node's version of a database beside a copied side file, "
+		       "which may belong to another version: open only a copy of the two";
+	return "saved a side file that was copied into the mount, because its "
+	       "database may lack its rows: if so, copy this file into the mount, "
+	       "and then its database; in the end, remove the saved files";
 }
 
-/* Reports the files in and below the directory `name`. `path` holds its path below `top`, with a slash. 0 or -errno. */
-static int report_tree(const struct wrep_migration *m, const char *top, int at_fd, const char *name,
-		       char path[WREP_PATH_MAX + 2])
+bool wrep_local_is_database(int dir_fd, const char *path)
 {
-	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(at_fd, name);
-	const size_t len = strlen(path);
-	const struct dirent *entry;
-	struct stat st;
-	int rc = 0;
+	AUTO_CLOSE const int fd = openat(dir_fd, wrep_local_last_part(path), WREP_LOCAL_READ);
+	char side[WREP_FILE_NAME_SIZE];
 
-	if (!dir)
-		return errno == ENOENT || errno == ENOTDIR ? 0 : -errno;
-	while (!rc && (entry = readdir(dir))) {
-		if (len + strlen(entry->d_name) > WREP_PATH_MAX || !strcmp(entry->d_name, ".") ||
-		    !strcmp(entry->d_name, ".."))
-			continue;
-		if (fstatat(dirfd(dir), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-			return -errno;
-		(void)snprintf(path + len, WREP_PATH_MAX + 2 - len, "%s%s", entry->d_name,
-			       S_ISDIR(st.st_mode) ? "/" : "");
-		if (S_ISDIR(st.st_mode))
-			rc = report_tree(m, top, dirfd(dir), entry->d_name, path);
-		else if (S_ISREG(st.st_mode) && !m->only_checks)
-			report_file(m, top, dirfd(dir), path);
+	for (enum wrep_kind kind = WREP_WAL; kind <= WREP_JOURNAL; kind++) {
+		wrep_names_file(wrep_local_last_part(path), kind, side);
+		if (*side && exists(dir_fd, side))
+			return true;
 	}
-	return rc;
+	return fd >= 0 && is_database(fd);
+}
+
+/* NULL: the file is meant to be local, or aside.c takes care of it. */
+static const char *describe_local(const struct wrep_migration *m, int dir_fd, const char *path)
+{
+	if (m->stays_local && m->stays_local(m->arg, path))
+		return NULL;
+	if (wrep_names_is_side(path))
+		return "a file is on this node only: to replicate it, rename it in the mount, and "
+		       "rename it back; ignore this if an option keeps it local";
+	if (wrep_local_is_database(dir_fd, path))
+		return "a database is on this node only: to replicate it, replace it with a copy by "
+		       "SQLite's .backup; ignore this if an option keeps it local";
+	return NULL;
+}
+
+static void report_file(void *listing, int dir_fd, const char *path, const struct stat *st)
+{
+	const struct listing *l = listing;
+	char line[3 * WREP_PATH_MAX];
+
+	if (!S_ISREG(st->st_mode) || l->m->only_checks)
+		return;
+	const char *text = strcmp(l->top, LOCAL_TREE) != 0 ? describe_saved(dir_fd, path)
+							   : describe_local(l->m, dir_fd, path);
+
+	if (!text)
+		return;
+	(void)snprintf(line, sizeof line, "%s name=%s saved=" WREP_STATE_DIR "/%s/%s", text, path,
+		       l->top, path);
+	l->m->report(l->m->arg, line);
 }
 
 static int fail(const char *name, int rc, char errmsg[RLOG_ERRMSG_SIZE])
@@ -317,7 +286,6 @@ int wrep_locals_migrate(const struct wrep_migration *m, char errmsg[RLOG_ERRMSG_
 {
 	AUTO_CLOSEDIR DIR *dir = wrep_opendir_at(m->state_fd, ".");
 	uint64_t number, needed_bytes = 0;
-	char path[WREP_PATH_MAX + 2];
 	const struct dirent *entry;
 
 	if (!dir)
@@ -337,9 +305,9 @@ int wrep_locals_migrate(const struct wrep_migration *m, char errmsg[RLOG_ERRMSG_
 		const char *rest = wrep_local_parse_number(name, SAVED_PREFIX, &number);
 		int rc = 0;
 
-		path[0] = '\0';
 		if (rest ? !*rest : !m->only_side_files && !strcmp(name, LOCAL_TREE))
-			rc = report_tree(m, name, m->state_fd, name, path);
+			rc = wrep_local_walk(m->state_fd, name, report_file,
+					     &(struct listing){m, name});
 		if (!rc)
 			continue;
 		fail(name, rc, errmsg);

@@ -2,14 +2,16 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "local/inside.h"
-#include "local/lock_file.h"
 #include "local/tree.h"
 #include "scope.h"
+#include "unnamed.h"
 
 void wrep_local_touch_parent(struct wrep *w, const char *path)
 {
@@ -21,6 +23,16 @@ void wrep_local_touch_parent(struct wrep *w, const char *path)
 		(void)snprintf(parent, sizeof parent, "%.*s", (int)(slash - path), path);
 	/* A directory has the times of its backing directory, where no local file lies. A failure leaves them as they are. */
 	(void)utimensat(w->config.data_fd, parent, now, AT_SYMLINK_NOFOLLOW);
+}
+
+int wrep_unnamed_choose(char name[WREP_UNNAMED_SIZE])
+{
+	uint64_t number;
+
+	if (getrandom(&number, sizeof number, 0) < 0)
+		return -errno;
+	(void)snprintf(name, WREP_UNNAMED_SIZE, WREP_UNNAMED_PREFIX "%" PRIx64, number);
+	return 0;
 }
 
 /* Creates an ordinary local file. Returns 0, or -EEXIST if it was there, with a reference in `*out`; or -errno, and `*out`
@@ -80,7 +92,6 @@ int wrep_local_create(struct wrep *w, const char *name, enum wrep_local_tag tag,
 	if (is_new) {
 		wrep_local_touch_parent(w, name);
 		wrep_label_above(w, name);
-		wrep_lock_file_made(w, name, as->flags & O_EXCL ? op : NULL);
 	}
 	if (rc)
 		wrep_file_unref(f);
@@ -121,11 +132,9 @@ int wrep_local_symlink(struct wrep *w, const char *name, const char *target,
 		rc = -errno;
 	pthread_mutex_unlock(&l->lock);
 	wrep_label_above(w, name);
-	if (rc)
-		return rc;
-	wrep_local_touch_parent(w, name);
-	wrep_lock_file_made(w, name, NULL);
-	return 0;
+	if (!rc)
+		wrep_local_touch_parent(w, name);
+	return rc;
 }
 
 /* ---- removal and renaming ------------------------------------------------------------------------- */
@@ -151,8 +160,6 @@ int wrep_local_unlink(struct wrep_file *f, struct wrep_op *op)
 
 	if (rc && lingers)
 		wrep_local_unpin(l, f->local);
-	if (!rc)
-		wrep_lock_file_gone(f->w, f->local->path);
 	if (!rc && op)
 		wrep_local_touch_parent(f->w, f->local->path);
 	return rc;
@@ -199,7 +206,6 @@ static int move(struct wrep_locals *l, struct wrep_local *one, const char *to, u
 		return rc;
 	wrep_local_touch_parent(l->w, one->path);
 	wrep_local_touch_parent(l->w, to);
-	wrep_lock_file_gone(l->w, one->path);
 	wrep_local_set_path(l, one, TAKE_POINTER(path));
 	one->orphan.is_moved = one->tag == WREP_LOCAL_ORPHAN;
 	return 0;
@@ -222,10 +228,8 @@ int wrep_local_rename(struct wrep_file *f, const char *to, unsigned flags, struc
 		wrep_local_unpin(l, replaced->local);
 	pthread_mutex_unlock(&l->lock);
 	wrep_file_unref(replaced);
-	if (!rc && !is_same) {
+	if (!rc && !is_same)
 		wrep_label_above(f->w, to);
-		wrep_lock_file_made(f->w, to, NULL);
-	}
 	return rc;
 }
 
@@ -248,10 +252,8 @@ static void note_new_name(struct wrep_file *f)
 {
 	char name[WREP_PATH_MAX + 1];
 
-	if (!wrep_local_name(f, name))
-		return;
-	wrep_local_touch_parent(f->w, name);
-	wrep_lock_file_made(f->w, name, NULL);
+	if (wrep_local_name(f, name))
+		wrep_local_touch_parent(f->w, name);
 }
 
 int wrep_local_exchange(struct wrep_file *a, struct wrep_file *b, struct wrep_op *op)

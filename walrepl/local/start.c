@@ -13,7 +13,6 @@
 #include "base/report.h"
 #include "db/naming.h"
 #include "local/inside.h"
-#include "local/lock_file.h"
 #include "local/tree.h"
 #include "locals.h"
 #include "scope.h"
@@ -157,7 +156,7 @@ static bool stays_local(void *w, const char *path)
 }
 
 /* The previous release can leave copied side files at the current format level too, where no migration runs. A former --local can
- * leave files that look replicated. */
+ * leave databases that look replicated. */
 static int save_copied(struct wrep *w)
 {
 	const struct wrep_migration m = {.data_fd = w->config.data_fd,
@@ -201,13 +200,11 @@ static int prepare(struct wrep_locals *l)
 
 	if (rc)
 		return rc;
-	l->lock_files = wrep_lock_files_new();
-	if (!l->lock_files)
-		return -ENOMEM;
 	l->fd = open_directory(l->w->config.state_fd);
 	if (l->fd < 0)
 		return -errno;
 	remove_unnamed(l);
+	wrep_local_set_aside(l);
 	return load_orphans(l);
 }
 
@@ -248,7 +245,6 @@ void wrep_locals_close(struct wrep *w)
 	pthread_mutex_unlock(&l->lock);
 	if (l->fd >= 0)
 		close(l->fd);
-	wrep_lock_files_free(l->lock_files);
 	pthread_mutex_destroy(&l->lock);
 	free(l);
 	w->locals = NULL;

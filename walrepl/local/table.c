@@ -403,7 +403,7 @@ bool wrep_local_name(struct wrep_file *f, char name[WREP_PATH_MAX + 1])
 	return !one->is_gone && snprintf(name, WREP_PATH_MAX + 1, "%s", one->path) <= WREP_PATH_MAX;
 }
 
-/* Does a local file, such as a lock file, exist at `path`? While none does, a replicated directory may have the name. */
+/* Does a local file, by its name, exist at `path`? While none does, a replicated directory may have the name. */
 static bool is_local_file(struct wrep *w, const char *path)
 {
 	struct wrep_file *f;

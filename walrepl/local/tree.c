@@ -15,7 +15,6 @@
 #include "db/naming.h"
 #include "durable.h"
 #include "local/inside.h"
-#include "local/lock_file.h"
 #include "local/tree.h"
 #include "locals.h"
 #include "scope.h"
@@ -257,7 +256,6 @@ void wrep_locals_end_in(struct wrep *w, const char *path)
 		if (wrep_path_is_below(one->path, path))
 			wrep_local_take_out(l, one);
 	}
-	wrep_lock_files_gone_below(w, path);
 }
 
 static void move_entries(struct wrep_locals *l, struct wrep_local_list *list,
@@ -321,8 +319,6 @@ int wrep_local_move_tree(struct wrep_locals *l, const struct wrep_move *m)
 		wrep_remove_tree(l->fd, m->to);
 		if (renameat(l->fd, m->from, l->fd, m->to) < 0)
 			return -errno;
-		wrep_lock_files_gone_below(l->w, m->from);
-		wrep_lock_files_gone_below(l->w, m->to);
 	}
 	move_entries(l, &l->others, m);
 	return 0;
@@ -357,6 +353,5 @@ int wrep_locals_exchange_step(struct wrep *w, const struct wrep_move *m)
 	if (renameat(l->fd, m->from, l->fd, m->to) < 0)
 		return -errno;
 	move_entries(l, &l->others, m);
-	wrep_lock_files_gone_below(w, m->from);
 	return 0;
 }

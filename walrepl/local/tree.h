@@ -25,7 +25,7 @@ void wrep_label_above(struct wrep *w, const char *path);
 /* Labels every tree, when the node begins to serve. [applier] */
 void wrep_label_all(struct wrep *w);
 
-/* Do the options make more files local than temporary ones, such as lock files and sockets? */
+/* Do the options make more files local than temporary ones, such as sockets? */
 bool wrep_locals_hold_data(const struct wrep *w);
 /* Does the directory contain a local file that prevents its removal? */
 bool wrep_locals_are_in(struct wrep *w, const char *path);

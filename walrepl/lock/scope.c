@@ -62,14 +62,6 @@ int wrep_flock_share_file(struct wrep_file *file, struct wrep_op *op)
 	return -ENOLCK;
 }
 
-bool wrep_file_is_local_lock(struct wrep_file *file)
-{
-	char name[WREP_PATH_MAX + 1];
-
-	return wrep_local_is(wrep_file_now(file), WREP_LOCAL_ORDINARY) &&
-	       wrep_local_name(file, name) && wrep_name_is_for_local_lock(file->w, name);
-}
-
 bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes)
 {
 	const bool is_sqlites = bytes->first >= WREP_PENDING_BYTE &&

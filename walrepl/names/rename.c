@@ -77,7 +77,6 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "fresh/stale.h"
-#include "local/lock_file.h"
 #include "local/orphan.h"
 #include "local/undecided.h"
 #include "names/former.h"
@@ -243,16 +242,9 @@ int wrep_rename_entry(struct wrep *w, const char *from, const char *to, unsigned
 static int submit(struct wrep_db *db, const struct wrep_entry *asked, struct wrep_op *op)
 {
 	struct wrep_entry e = *asked;
-	const char *to = e.name;
-	const char *lock_file = op->lock_file;
-	char held[WREP_PATH_MAX + 1];
 
 	if (!wrep_writers_may_go_on(db->w))
 		return -EROFS;
-	if (!lock_file && wrep_lock_file_is_held(db->w, to, op->tid, held))
-		lock_file = held;
-	if (lock_file && wrep_lock_file_admit(db->w, lock_file, to, &e.condition))
-		return -ESTALE;
 	e.db_id = db->id;
 	return wrep_propose(db->w, db, &e, O_EXCL, op);
 }

@@ -54,7 +54,7 @@ enum wrep_commit_mode {
  * padded with zeros. */
 #define WREP_PLAIN_PAGE_BYTES 4096u
 
-/* What a conditional RENAME expects of its target (local/lock_file.h). */
+/* What a conditional RENAME expects of its target. */
 struct wrep_rename_condition {
 	bool is_set;
 	uint64_t id;	  /* of the file that has the name; 0: the name is free */

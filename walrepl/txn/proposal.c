@@ -188,7 +188,7 @@ int wrep_propose(struct wrep *w, struct wrep_db *db, const struct wrep_entry *as
 	if (op->source.is_set && op->source.id != e->db_id)
 		return WREP_OUTDATED;
 	if (op->target.is_set && e->condition.is_set && op->target.id != e->condition.id)
-		return -ESTALE; /* a lock file's condition names another file */
+		return -ESTALE; /* the entry's own condition names another file */
 	pin_versions(e, op);
 	if (op->in_vain && !knows_leader(w))
 		return -EROFS;

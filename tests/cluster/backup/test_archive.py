@@ -292,15 +292,15 @@ def test_command_takes_files_elsewhere(node, workspace):
 def test_moment_inside_the_rename_of_a_local_file_shows_no_staging_file(node, workspace):
     archive, out = workspace.base / "archive", workspace.base / "out"
     node.path("visible").write_text("one")
-    node.path("visible").rename(node.path(".~visible"))  # it stays replicated, and listed
+    node.path("visible").rename(node.path(".~visible"))  # it begins like a staging file
     archiver = Archiver(workspace, node, archive)
     archiver.wait_base()
     first = node.status()["commit_index"]
-    node.path("text.lock").write_text("two")
-    node.path("text.lock").rename(node.path("text"))
+    node.path("etilqs_text").write_text("two")
+    node.path("etilqs_text").rename(node.path("text"))
     sql_file(workspace.base / "source.db", "CREATE TABLE t(x)")
-    node.path("a.lock").write_bytes((workspace.base / "source.db").read_bytes())
-    node.path("a.lock").rename(node.path("a.db"))
+    node.path("etilqs_a").write_bytes((workspace.base / "source.db").read_bytes())
+    node.path("etilqs_a").rename(node.path("a.db"))
     last = node.status()["commit_index"]
     archiver.wait_has(last)
     assert archiver.end() == 0 and last - first >= 6

@@ -91,6 +91,7 @@ def test_what_was_backed_up_is_restored(shared_cluster, workspace):
     with open(odd, "wb") as file:
         file.write(os.urandom(1_200_000))
     (place / "app.pid").write_text("4711")
+    (place / "etilqs_1").write_text("local")
     file = workspace.base / "backup.tar.zst"
     assert backup(leader, file).code == 0
     before = tree(place)
@@ -105,7 +106,7 @@ def test_what_was_backed_up_is_restored(shared_cluster, workspace):
         shutil.rmtree(path) if path.is_dir() else path.unlink(missing_ok=True)  # a -journal goes with its database
     result = restore(leader, file)
     assert result.code == 0 and not result.err, result
-    del before["app.pid"]
+    del before["etilqs_1"]
     assert tree(place) == before
     assert os.stat(place / "sub" / "text").st_mtime_ns == 6_000_000_007
     for name, content in (("place/a.db", "7"), ("place/plain", "8")):
@@ -193,7 +194,7 @@ def test_pipes_and_what_is_damaged(shared_cluster, workspace):
 
 def test_replicated_files_with_local_names(workspace):
     """A backup has them and no local file, and a restore replicates them again."""
-    cluster = Cluster(workspace, 2).start()
+    cluster = Cluster(workspace, 2, ["--local=*.lock", "--local=*.lck", "--local=*.pid"]).start()
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     here, there = leader.path("named"), follower.path("named")
     here.mkdir()

@@ -176,7 +176,7 @@ def test_both_ways_give_the_same_backup(node, workspace, soak):
     sql(node, "plain", "CREATE TABLE t(x)")
     node.path("a/large").write_bytes(os.urandom((33 if soak else 2) << 20))
     node.path("link").symlink_to("a/large")
-    node.path("app.pid").write_text("local")
+    node.path("etilqs_1").write_text("local")
     found = []
     for options in ("", "--via-copy"):
         file = workspace.base / f"backup{options}.tar"

@@ -156,14 +156,14 @@ def test_stream_succeeds_beside_a_socket_and_growing_logs(workspace, node, monke
 
 def test_new_and_local_files_do_not_start_the_backup_over(workspace, node, stops):
     sql(node, "a.db", "PRAGMA journal_mode=wal; CREATE TABLE t(x)")
-    node.path("app.pid").write_text("local")
+    node.path("etilqs_1").write_text("local")
     backup = Backup(workspace, node, stops)
     for name in ("draft", "brief"):
         node.path(name).write_text("late")
     node.path("draft").rename(node.path("late"))
     node.path("brief").unlink()
     backup.capture()
-    node.path("app.pid").unlink()
+    node.path("etilqs_1").unlink()
     node.path("new").write_text("new")
     printed, out = backup.finish()
     assert len(printed.splitlines()) == 1 and (out / "late").read_text() == "late", printed

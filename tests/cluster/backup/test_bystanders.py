@@ -71,7 +71,7 @@ def test_each_kind_of_draft_reaches_a_private_directory(node, tmp_path):
     private = node.path("private")
     private.mkdir(0o700)
     make_database(private / "a.db", ["one", "two"])
-    for name in "deploy.lock", "first":
+    for name in "etilqs_1", "first":
         (private / "new").write_text(name)
         (private / "new").rename(private / name)
     (private / "second").hardlink_to(private / "first")
@@ -87,12 +87,12 @@ def test_each_kind_of_draft_reaches_a_private_directory(node, tmp_path):
 @pytest.mark.parametrize("mode", [0o700, 0o755])
 def test_stored_file_that_cannot_get_its_name_back_is_kept(node, tmp_path, mode):
     node.path("app").mkdir(mode)
-    words = "restore", pack(tmp_path / "a.tar", {"app/deploy.lock": b""}), node.mnt, "--force"
+    words = "restore", pack(tmp_path / "a.tar", {"app/etilqs_1": b""}), node.mnt, "--force"
     result = traced(tmp_path, "renameat,renameat2", "error=ENOSPC:when=2", *words)
     (kept,) = (path for path in node.mnt.rglob("*") if path.is_file())
     assert (result.code, kept.read_text()) == (1, "") and kept.name in result.err, result
     succeeds(*words)
-    assert (os.listdir(node.mnt), node.path("app/deploy.lock").read_text()) == (["app"], "")
+    assert (os.listdir(node.mnt), node.path("app/etilqs_1").read_text()) == (["app"], "")
 
 
 def events_by_name(watch):

@@ -55,7 +55,7 @@ def test_hard_links_come_back_from_every_copy(workspace, node):
     archiver.wait_base()
     plant(node.path("log"))
     node.path("base/m/text").unlink()
-    os.link(node.path("base/a/text"), node.path("deploy.lock"))
+    os.link(node.path("base/a/text"), node.path("etilqs_1"))
     assert archiver.end() == 0
     wanted = shape(node.mnt)
     assert "temporary copy" not in succeeds("backup", node.mnt, base / "backup.tar").out
@@ -73,7 +73,7 @@ def test_hard_links_come_back_from_every_copy(workspace, node):
         succeeds("restore", base / source, node.mnt, *options)
         assert shape(node.mnt) == wanted, source
 
-    (base / "export/deploy.lock").unlink()  # an import would make it a local file
+    (base / "export/etilqs_1").unlink()  # an import would make it a local file
     empty(node.mnt)
     succeeds("import", base / "export", node.mnt)
     groups, content = shape(base / "export")

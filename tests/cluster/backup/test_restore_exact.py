@@ -57,7 +57,7 @@ def test_forced_restore_names_the_files_that_stay(workspace, node):
     write(node, "old")
     file = backup_of(workspace, node)
     assert len(succeeds("restore", file, node.mnt, "--force").out.splitlines()) == 1
-    write(node, "app.pid", "a\nb", *(f"repo/{number:02}" for number in range(11)))
+    write(node, "etilqs_1", "a\nb", *(f"repo/{number:02}" for number in range(11)))
     lines = succeeds("restore", file, node.mnt, "--force").out.splitlines()
     assert "--exact" in lines[1] and lines[3:] == [*(f"  repo/{number:02}" for number in range(9)), "  and 2 more"]
     assert len(os.listdir(node.path("repo"))) == 11
@@ -66,7 +66,7 @@ def test_forced_restore_names_the_files_that_stay(workspace, node):
 def test_exact_restore_keeps_local_files_other_mounts_and_its_source(workspace, node):
     write(node, "kept/file")
     file = backup_of(workspace, node)
-    write(node, "run/app.pid", "run/newer", "Cargo.lock", ".bound-by-dqlitefs/srv-later/upload")
+    write(node, "run/etilqs_1", "run/newer", "Cargo.lock", ".bound-by-dqlitefs/srv-later/upload")
     os.mknod(node.path("socket"), stat.S_IFSOCK | 0o600)
     shutil.copy(file, node.path("backup.tar"))
     node.path("view").mkdir()
@@ -77,7 +77,7 @@ def test_exact_restore_keeps_local_files_other_mounts_and_its_source(workspace, 
         ok("umount", node.path("view"))
     assert result.code == 0 and "removed 2 files" in result.out and "srv-later stays" in result.err, result
     left = {str(path.relative_to(node.mnt)) for path in node.mnt.rglob("*") if not path.is_dir()}
-    assert left == {"kept/file", "run/app.pid", "socket", "backup.tar", ".bound-by-dqlitefs/srv-later/upload"}
+    assert left == {"kept/file", "run/etilqs_1", "socket", "backup.tar", ".bound-by-dqlitefs/srv-later/upload"}
 
 
 def test_exact_restore_removes_nothing_unless_it_can_finish(workspace, node):
@@ -91,9 +91,9 @@ def test_exact_restore_removes_nothing_unless_it_can_finish(workspace, node):
         refusal = fails("cannot remove b.db: an application has it open", "restore", file, node.mnt, "--exact").err
         assert f"(pid {connection.process.pid})" in refusal
     node.path("name").unlink()
-    write(node, "name/app.pid", "name/newer")
-    fails("name/app.pid is a local file", "restore", file, node.mnt, "--exact")
-    assert all(node.path(name).exists() for name in ("newer", "b.db", "name/newer", "name/app.pid"))
+    write(node, "name/etilqs_1", "name/newer")
+    fails("name/etilqs_1 is a local file", "restore", file, node.mnt, "--exact")
+    assert all(node.path(name).exists() for name in ("newer", "b.db", "name/newer", "name/etilqs_1"))
     for option in ["--only", "a.db"], ["--if-empty"], ["--check"]:
         assert dqlitefs("restore", file, node.mnt, "--exact", *option).code == 2
 

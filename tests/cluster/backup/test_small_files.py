@@ -226,7 +226,7 @@ def test_kernel_forgets_the_missing_names_and_the_listing(cluster, node, tmp_pat
 def test_files_with_rules_of_their_own_keep_them(cluster, node, tmp_path):
     source = fill(tmp_path / "source", 6)
     make_database(source / "f002.db", ["row"])
-    (source / "f003.pid").write_text("1")
+    (source / "etilqs_3").write_text("1")
     (source / "f004").chmod(0o4755)
     (source / "link").hardlink_to(source / "f005")
     node.path("f001").write_text("of an application")
@@ -234,9 +234,9 @@ def test_files_with_rules_of_their_own_keep_them(cluster, node, tmp_path):
     result = fails("left out f001: the mount has another file", "import", source, node.mnt)
     assert "left out f000" in result.err and node.path("f000").is_dir()
     node.path("f000").rmdir()
-    assert "f003.pid was imported as a local file" in result.err and "1 database and 6 other files" in result.out
+    assert "etilqs_3 was imported as a local file" in result.err and "1 database and 6 other files" in result.out
     assert node.path("f001").read_text() == "of an application"
-    assert [each for each in cluster.nodes if each.path("f003.pid").exists()] == [node]
+    assert [each for each in cluster.nodes if each.path("etilqs_3").exists()] == [node]
     node.path("f001").unlink()
     succeeds("import", source, node.mnt)
     assert describe(node.mnt) == describe(source) and node.path("link").stat().st_nlink == 2

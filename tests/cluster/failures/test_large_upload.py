@@ -72,7 +72,7 @@ def begin(workspace, disks, db):
 @pytest.mark.parametrize("how", ["whole", "synced", "removed", "local", "two"])
 def test_upload_that_does_not_fit_hurts_only_itself(begin, how):
     cluster, leader, term, writer = begin(160, 160, 160)
-    names = {"local": ["clip.lock"], "two": ["clip", "other"]}.get(how, ["clip"])
+    names = {"local": ["etilqs_clip"], "two": ["clip", "other"]}.get(how, ["clip"])
     uploaders = [upload(leader, name, how) for name in names]
     assert sum(map(refused_after_mib, uploaders)) >= 20
     check_unharmed(cluster, leader, term, writer)

@@ -126,8 +126,8 @@ def test_each_kind_of_file_is_repaired_or_has_a_remedy(workspace, harm, count):
         assert [lasting_state(node) for node in cluster.nodes] == before
         for node in cluster.nodes:
             assert int((node.data / ".dqlitefs/lock").read_text()) == node.process.pid
-            node.path("local.pid").write_text("1")
-            node.path("local.pid").unlink()
+            node.path("etilqs_1").write_text("1")
+            node.path("etilqs_1").unlink()
         leader = restart(cluster)
         assert int(cluster.wait_same("rounds.db", "SELECT count(*) FROM t")) == number
         assert int(cluster.wait_same("kept.db", "SELECT length(a) FROM t")) == 20000

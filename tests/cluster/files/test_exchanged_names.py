@@ -109,25 +109,25 @@ def test_writes_to_both_files_come_first_and_handles_go_on(tops):
 
 def test_local_files_are_exchanged_only_with_each_other(tops):
     top = tops[0]
-    for name in (".~a", ".~b", "file"):
+    for name in ("etilqs_a", "etilqs_b", "file"):
         (top / name).write_text(name)
     os.mkfifo(top / "pipe")
-    for names in ((".~a", "file"), ("file", "pipe"), (".~a", "pipe")):
+    for names in (("etilqs_a", "file"), ("file", "pipe"), ("etilqs_a", "pipe")):
         assert exchange(top, *names) == errno.EXDEV
     (top / "pipe").unlink()
-    with open(top / ".~a", "ab") as held:
-        assert exchange(top, ".~a", ".~b") == 0
+    with open(top / "etilqs_a", "ab") as held:
+        assert exchange(top, "etilqs_a", "etilqs_b") == 0
         held.write(b" more")
-    assert content(top) == {".~a": b".~b", ".~b": b".~a more", "file": b"file"}
+    assert content(top) == {"etilqs_a": b"etilqs_b", "etilqs_b": b"etilqs_a more", "file": b"file"}
 
 
 def test_local_files_follow_their_directories(tops):
     for name in "ab":
         (tops[0] / name).mkdir()
-        (tops[0] / name / ".~local").write_text(name)
+        (tops[0] / name / "etilqs_local").write_text(name)
     (tops[0] / "c").write_text("c")
     assert exchange(tops[1], "a", "b") == exchange(tops[2], "c", "a") == 0
-    assert content(tops[0]) == {"a": b"c", "b": {".~local": b"a"}, "c": {".~local": b"b"}}
+    assert content(tops[0]) == {"a": b"c", "b": {"etilqs_local": b"a"}, "c": {"etilqs_local": b"b"}}
 
 
 def test_database_in_a_transaction_is_not_exchanged(shared_cluster, tops):
@@ -173,7 +173,7 @@ def test_power_cut_leaves_both_names_or_both_exchanged(workspace, soak):
     lead(node)
     top = fill(node.path("top"))
     for side in "ab":
-        (top / side / "dir/.~local").write_text(side)
+        (top / side / "dir/etilqs_local").write_text(side)
     sync_tree(node.data / ".dqlitefs" / "local")
     steps, first = [(0, 0, content(top))], node.disk.ops()
     for names in CHAIN:
@@ -188,7 +188,7 @@ def test_exchange_waits_for_space_at_each_of_its_renames(workspace, tmp_path_fac
     node, full = node_that_fills(workspace, tmp_path_factory)
     top = fill(node.path("top"))
     for place, side in itertools.product((top, fill(tmp_path)), "ab"):
-        (place / side / "dir/.~local").write_text(side)
+        (place / side / "dir/etilqs_local").write_text(side)
 
     def begin(names, passing):
         before = node.log_text().count("no space for a name")
@@ -231,7 +231,7 @@ def test_snapshot_transfer_brings_exchanges(workspace, tmp_path):
     cluster = Cluster(workspace, options=["--log-size", "8M"]).start()
     leader, node = cluster.wait_leader(), cluster.followers()[0]
     for top, side in itertools.product((fill(node.path("top")), fill(tmp_path)), "ab"):
-        (top / side / "dir/.~local").write_text(side)
+        (top / side / "dir/etilqs_local").write_text(side)
     with away(node, leader) as seen:
         assert not any(exchange(top, *names) for top in (leader.path("top"), tmp_path) for names in CHAIN)
     wait_serving(node, seen)

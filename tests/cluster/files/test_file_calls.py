@@ -175,8 +175,8 @@ changes = {
     "chown": lambda name: os.chown(name, 0, 0),
     "chown_nobody": lambda name: os.chown(name, -1, -1),
 }
-files = [(f"{how}-{uid}-{mode:o}{end}", how, uid, mode) for how in changes for uid, mode, end in
-         [(0, 0o6777, ""), (1234, 0o6777, ""), (1234, 0o6777, ".pid")]]
+files = [(f"{start}{how}-{uid}-{mode:o}", how, uid, mode) for how in changes for uid, mode, start in
+         [(0, 0o6777, ""), (1234, 0o6777, ""), (1234, 0o6777, "etilqs_")]]
 files += [(f"inert-{mode:o}", "direct", 1234, mode) for mode in (0o2666, 0o4666)]
 """
 MAKE = """
@@ -200,7 +200,7 @@ for name, how, uid, mode in files:
 """
 SHOW = """
 for name, *_ in files:
-    if not name.endswith(".pid"):
+    if not name.startswith("etilqs_"):
         print(name, oct(os.stat("set-id/" + name).st_mode))
 """
 
@@ -212,7 +212,7 @@ def test_set_id_bits_go_as_on_a_local_disk(three):
     assert {"direct-1234-6777 0o100777", "direct-0-6777 0o106777"} <= set(expected)
     assert python(three.followers()[0], CHANGES + MAKE, timeout=90).splitlines() == expected
     for node in three.nodes:
-        assert python(node, CHANGES + SHOW).splitlines() == [line for line in expected if ".pid" not in line]
+        assert python(node, CHANGES + SHOW).splitlines() == [line for line in expected if "etilqs_" not in line]
 
 
 def test_set_id_bits_go_at_once_where_only_the_leader_writes(workspace):
@@ -295,7 +295,7 @@ def fallocate(node, name, *options):
     return result.err.split(": ")[-1].strip() if result.code else int(run(["stat", "-c%s", node.path(name)]).out)
 
 
-@pytest.mark.parametrize("name", ["allocated", "allocated.db", "allocated.pid"])
+@pytest.mark.parametrize("name", ["allocated", "allocated.db", "etilqs_allocated"])
 def test_fallocate_grows_a_file_and_never_shrinks_it(three, name):
     node = three.followers()[0]
     assert fallocate(node, name, "-l", "10000") == 10000
@@ -303,9 +303,9 @@ def test_fallocate_grows_a_file_and_never_shrinks_it(three, name):
     assert fallocate(node, name, "--keep-size", "-l", "1M") == 10000
     assert fallocate(node, name, "-o", "20000", "-l", "1") == 20001
     assert fallocate(node, name, "--zero-range", "-l", "100") == "Operation not supported"
-    refusal = "No space left on device" if name.endswith(".pid") else "File too large"
+    refusal = "No space left on device" if name.startswith("etilqs_") else "File too large"
     assert fallocate(node, name, "-l", "1P") == refusal
-    for other in [node] if name.endswith(".pid") else three.nodes:
+    for other in [node] if name.startswith("etilqs_") else three.nodes:
         assert other.path(name).read_bytes() == bytes(20001)
 
 

@@ -237,7 +237,7 @@ def test_exclusive_creation_has_one_winner_before_anything_is_written(programs):
 
 
 def test_exclusive_creation_of_a_local_name_stays_local(programs):
-    assert together(programs, "close(open('job.lock', O_WRONLY | O_CREAT | O_EXCL))") == [None] * 3
+    assert together(programs, "close(open('etilqs_job', O_WRONLY | O_CREAT | O_EXCL))") == [None] * 3
 
 
 @pytest.mark.parametrize("mode", ["O_WRONLY | O_APPEND", "O_RDWR"])

@@ -118,7 +118,7 @@ def test_random_calls_on_local_files_act_as_on_a_local_disk(places, tmp_path, so
     make_directories(tmp_path, places[0])
     chance = chance_for(soak)
     for _ in range(3000 if soak else 50):
-        call = random_call(chance, [name.replace("/", "/.~") for name in NAMES])
+        call = random_call(chance, [name.replace("/", "/etilqs_") for name in NAMES])
         assert error_of(call, places[0]) == error_of(call, tmp_path)
         assert files(places[0]) == files(tmp_path)
     assert not files(places[1])
@@ -126,12 +126,12 @@ def test_random_calls_on_local_files_act_as_on_a_local_disk(places, tmp_path, so
 
 def test_local_file_gets_no_replicated_name_beside_a_local_one(places):
     top = places[0]
-    with open(top / ".~a", "w") as file:
-        os.link(top / ".~a", top / ".~b")
-        assert error_of(os.link, top / ".~a", top / "c") == errno.EXDEV
-        assert error_of(os.rename, top / ".~b", top / "c") == errno.EXDEV
-        os.unlink(top / ".~a")
-        os.rename(top / ".~b", top / "c")
+    with open(top / "etilqs_a", "w") as file:
+        os.link(top / "etilqs_a", top / "etilqs_b")
+        assert error_of(os.link, top / "etilqs_a", top / "c") == errno.EXDEV
+        assert error_of(os.rename, top / "etilqs_b", top / "c") == errno.EXDEV
+        os.unlink(top / "etilqs_a")
+        os.rename(top / "etilqs_b", top / "c")
         file.write("content")
     assert (places[1] / "c").read_text() == "content"
 
@@ -147,38 +147,14 @@ def test_socket_is_published_by_a_link(places, monkeypatch):
         client.connect("control")
 
 
-def test_lock_file_replaces_the_first_of_two_names(places):
-    """As git does in a repository that `cp -al` has copied."""
+def test_local_file_replaces_the_first_of_two_names(places):
     one, two, _ = places
     (one / "index").write_text("old")
     os.link(one / "index", one / "copy")
-    with open(one / "index.lock", "x") as file:
+    with open(one / "etilqs_index", "x") as file:
         file.write("new")
-    os.rename(one / "index.lock", one / "index")
+    os.rename(one / "etilqs_index", one / "index")
     assert [(two / name).read_text() for name in ("index", "copy")] == ["new", "old"]
-
-
-@pytest.mark.parametrize("lock, removes_first_name", [("index.lock", True), ("other.lock", False)])
-def test_lock_file_sees_a_remote_write_through_another_name(places, lock, removes_first_name):
-    one, two, _ = places
-    (one / "first").write_text("old")
-    os.link(one / "first", one / "index")
-    with open(one / lock, "x") as file:
-        file.write("new")
-    append(two / "first", " and more")
-    if removes_first_name:
-        os.unlink(one / "first")
-    assert error_of(os.rename, one / lock, one / "index") == errno.ESTALE
-    assert (one / "index").read_text() == "old and more"
-
-
-def test_holder_of_a_lock_file_removes_the_first_of_two_names(places):
-    one, two, _ = places
-    (one / "ref").write_text("old")
-    os.link(one / "ref", one / "copy")
-    with open(one / "ref.lock", "x"):
-        os.unlink(one / "ref")
-    assert os.listdir(two) == ["copy"]
 
 
 def test_tools_keep_hard_links(places, tmp_path):

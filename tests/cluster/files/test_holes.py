@@ -120,8 +120,8 @@ input()
 
 def test_local_file_keeps_its_holes_when_it_is_renamed(three):
     leader = three.wait_leader()
-    python(leader, STORE, "promoted.lock", "local")
-    shell(leader, "mv promoted.lock promoted")
+    python(leader, STORE, "etilqs_promoted", "local")
+    shell(leader, "mv etilqs_promoted promoted")
     check_sparse(three.nodes, "promoted", b"local")
 
 

@@ -1,4 +1,4 @@
-"""Files that stay on their node: locks, sockets, SQLite's temporary files, and with --files=local all others."""
+"""Files that stay on their node: those of --local, sockets, SQLite's temporary files, and with --files=local all others."""
 
 import os
 import textwrap
@@ -6,6 +6,8 @@ import textwrap
 import pytest
 
 from harness import PYTHON, Cluster, Node, run, sql, until
+
+LOCAL = ["--local=*.state", "--local=*.pid", "--local=.~*"]
 
 
 def python(node, script, *words, timeout=30):
@@ -23,7 +25,7 @@ def names(node, path="."):
 
 @pytest.fixture
 def node(workspace, uring):
-    node = Node(workspace, "n1", options=[f"--fuse-uring={uring}", "--local", "*.state"]).start()
+    node = Node(workspace, "n1", options=[f"--fuse-uring={uring}", *LOCAL]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     return node
 
@@ -34,9 +36,9 @@ def test_local_file_does_what_one_on_a_disk_does(node):
         node,
         """
         import fcntl, mmap, os, stat
-        with open("app.lock", "w") as f:  # O_TRUNC
+        with open("app.state", "w") as f:  # O_TRUNC
             f.write("first")
-        with open("app.lock", "a+") as f:
+        with open("app.state", "a+") as f:
             f.write(" second")
             f.flush()
             os.fsync(f.fileno())
@@ -44,19 +46,19 @@ def test_local_file_does_what_one_on_a_disk_does(node):
             assert f.read() == "first second"
             fcntl.flock(f, fcntl.LOCK_EX | fcntl.LOCK_NB)
             fcntl.lockf(f, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        fd = os.open("app.lock", os.O_RDWR)
+        fd = os.open("app.state", os.O_RDWR)
         with mmap.mmap(fd, 5) as m:
             m[0:5] = b"FIRST"
             m.flush()
         assert os.pread(fd, 100, 0) == b"FIRST second"
         os.ftruncate(fd, 3)
-        assert os.stat("app.lock").st_size == 3 == os.fstat(fd).st_size
-        os.chmod("app.lock", 0o640)
-        os.utime("app.lock", (1, 2))
-        about = os.stat("app.lock")
+        assert os.stat("app.state").st_size == 3 == os.fstat(fd).st_size
+        os.chmod("app.state", 0o640)
+        os.utime("app.state", (1, 2))
+        about = os.stat("app.state")
         assert stat.S_IMODE(about.st_mode) == 0o640 and about.st_mtime == 2
-        os.rename("app.lock", "b.state")
-        assert os.pread(fd, 100, 0) == b"FIR" and not os.path.exists("app.lock")
+        os.rename("app.state", "b.state")
+        assert os.pread(fd, 100, 0) == b"FIR" and not os.path.exists("app.state")
         assert os.stat("b.state").st_ino == os.fstat(fd).st_ino
         open("c.state", "w").close()
         os.rename("c.state", "b.state")  # over another one, which is open
@@ -66,8 +68,8 @@ def test_local_file_does_what_one_on_a_disk_does(node):
         os.write(fd, b"still")
         assert os.fstat(fd).st_size == 5
         try:
-            os.open("x.lock", os.O_CREAT | os.O_EXCL | os.O_RDWR)
-            os.open("x.lock", os.O_CREAT | os.O_EXCL | os.O_RDWR)
+            os.open("x.state", os.O_CREAT | os.O_EXCL | os.O_RDWR)
+            os.open("x.state", os.O_CREAT | os.O_EXCL | os.O_RDWR)
         except FileExistsError:
             pass
         else:
@@ -129,17 +131,6 @@ def test_local_files_survive_a_restart_and_hide_from_no_one(node):
     until("the node leads", lambda: node.status()["role"] == "leader")
     assert names(node) == [".~a", "d"] and names(node, "d") == [".~b"]
     assert run(["cat", node.path("d/.~b")]).out == "2"
-    # by another --match its name may be a database's: the file is not lost
-    node.stop()
-    options, node.options = node.options, [*node.options, "--match", ".~a"]
-    node.start()
-    until("the node leads", lambda: node.status()["role"] == "leader")
-    assert names(node) == ["d"]
-    node.stop()
-    node.options = options
-    node.start()
-    until("the node leads", lambda: node.status()["role"] == "leader")
-    assert run(["cat", node.path(".~a")]).out == "1"
 
 
 @pytest.mark.parametrize("uring", [pytest.param("off", marks=pytest.mark.soak), "on"])
@@ -172,14 +163,14 @@ def test_other_files_are_refused_unless_they_are_to_be_local(node):
 
 
 def test_each_node_has_its_own(workspace):
-    cluster = Cluster(workspace).start()
+    cluster = Cluster(workspace, options=LOCAL).start()
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     assert run(["mkdir", leader.path("d")]).code == 0
     until("it is there", lambda: os.path.basename("d") in names(follower))
     for node in (leader, follower):
-        python(node, "import sys; open('d/x.lock', 'w').write(sys.argv[1])", node.name)
+        python(node, "import sys; open('d/x.state', 'w').write(sys.argv[1])", node.name)
     for node in (leader, follower):
-        assert run(["cat", node.path("d/x.lock")]).out == node.name
+        assert run(["cat", node.path("d/x.state")]).out == node.name
     # a directory that the leader removes takes along what others keep in it
     assert run(["rm", "-r", leader.path("d")]).code == 0
     until("it is gone", lambda: names(follower) == [])
@@ -190,7 +181,7 @@ def test_each_node_has_its_own(workspace):
 
 @pytest.mark.parametrize("path", ["z/.~a", "z/below/.~a"])
 def test_crash_keeps_the_local_files_of_a_directory_that_was_made_again(workspace, path):
-    node = Node(workspace, "n1").start()
+    node = Node(workspace, "n1", options=LOCAL).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     python(
         node,
@@ -213,7 +204,7 @@ def test_crash_keeps_the_local_files_of_a_directory_that_was_made_again(workspac
 
 
 def test_replayed_rmdir_removes_the_local_files_of_a_directory_that_stays_gone(workspace):
-    node = Node(workspace, "n1").start()
+    node = Node(workspace, "n1", options=LOCAL).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     python(node, "import os; os.mkdir('z'); os.rmdir('z'); os.mkdir('y')")
     node.kill9()
@@ -227,7 +218,7 @@ def test_replayed_rmdir_removes_the_local_files_of_a_directory_that_stays_gone(w
 
 
 def test_replayed_rmdir_removes_its_own_local_files_although_the_directory_is_made_again(workspace):
-    node = Node(workspace, "n1").start()
+    node = Node(workspace, "n1", options=LOCAL).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     python(node, "import os; os.mkdir('z'); open('z/.~a', 'w').write('left')")
     tree, aside = node.data / ".dqlitefs/local/z", node.dir / "aside"
@@ -242,7 +233,7 @@ def test_replayed_rmdir_removes_its_own_local_files_although_the_directory_is_ma
 
 @pytest.mark.parametrize("name", ["old.pid", "x" * 251 + ".pid"], ids=["short", "longest"])
 def test_local_file_gives_way_to_a_directory_any_number_of_times(workspace, name):
-    cluster = Cluster(workspace, 2).start()
+    cluster = Cluster(workspace, 2, LOCAL).start()
     one, two = cluster.nodes
     python(one, "import os; os.mkdir('run')")
     until("the directory has arrived", lambda: "run" in names(two))

@@ -77,7 +77,7 @@ def test_longest_names_survive_rename_transfer_and_restart(workspace):
     wanted = fill(writer.mnt, workspace.base)
     check(leader.mnt, wanted)
     with inside(writer.mnt):
-        Path(f"{DEEP}/.~{'p' * 52}").write_bytes(b"local")
+        Path(f"{DEEP}/etilqs_{'p' * 47}").write_bytes(b"local")
         os.rename("d" * 255, "short")
         os.mkdir("a")
         too_long(os.rename, "short", "a/" + "d" * 254)
@@ -92,7 +92,7 @@ def test_longest_names_survive_rename_transfer_and_restart(workspace):
     cluster.wait_equal()
     for node in cluster.nodes:
         check(node.mnt, wanted)
-    check(writer.mnt, {f"{DEEP}/.~{'p' * 52}": b"local"})
+    check(writer.mnt, {f"{DEEP}/etilqs_{'p' * 47}": b"local"})
     succeeds("verify", leader.mnt)
     with inside(writer.mnt):
         for path in wanted:
@@ -123,7 +123,7 @@ def test_every_call_refuses_one_byte_more(shared_node, db):
     source.write_text("text")
     with inside(shared_node.mnt):
         os.makedirs(DEEP)
-        for directory, name in ((".", "n" * 256), (DEEP, "n" * 55), (DEEP, "n" * 51 + ".pid")):
+        for directory, name in ((".", "n" * 256), (DEEP, "n" * 55), (DEEP, "etilqs_" + "n" * 48)):
             with inside(shared_node.mnt):
                 os.chdir(directory)
                 for call in (os.stat, os.mkdir, os.rmdir, os.unlink, os.mkfifo, os.readlink):
@@ -136,7 +136,7 @@ def test_every_call_refuses_one_byte_more(shared_node, db):
 
 def test_local_file_outlasts_a_move_beyond_the_limit(node):
     """The Raft log decides a rename, and knows no local files."""
-    name = f"run/.~{'p' * 202}"
+    name = f"run/etilqs_{'p' * 197}"
     with inside(node.mnt):
         os.makedirs(DEEP)
         os.mkdir("run")
@@ -161,8 +161,8 @@ def test_longest_names_come_back_from_every_copy(workspace, node):
     archiver.wait_base()
     with inside(node.mnt):
         Path("draft").write_bytes(b"replicated")
-        os.rename("draft", f"{DEEP}/{'g' * 49}.lock")
-    wanted[f"{DEEP}/{'g' * 49}.lock"] = b"replicated"
+        os.rename("draft", f"{DEEP}/etilqs_{'g' * 47}")
+    wanted[f"{DEEP}/etilqs_{'g' * 47}"] = b"replicated"
     assert archiver.end() == 0
     assert dqlitefs("backup", node.mnt, base / "backup.tar").code == 0
     succeeds("export", node.mnt, base / "export")

@@ -48,8 +48,8 @@ print(os.path.basename(os.readlink(f"/proc/self/fd/{fd}")))
     ),
     "local_file": (
         """
-open("a.lock", "w").write("content")
-os.rename("a.lock", "a")
+open("etilqs_a", "w").write("content")
+os.rename("etilqs_a", "a")
 print(os.fstat(os.open("a", os.O_PATH)).st_size)
 """,
         "7",

@@ -324,18 +324,18 @@ def test_lock_file_takes_the_place_of_what_it_locks(cluster):
     wait_same_files(cluster.nodes)
 
 
-def test_file_may_be_renamed_to_what_locks_are_called(cluster):
-    """git-annex writes its lock files under other names. What was this node's alone by that name is replaced."""
+def test_file_may_be_renamed_to_a_local_name(cluster):
+    """What was this node's alone by that name is replaced."""
     leader, follower = cluster.wait_follows(), cluster.followers()[0]
     for node in (leader, follower):
-        python(node, "open('index.lck', 'w').write('of this node')")
-    python(leader, "import os; open('x.tmp', 'w').write('new'); os.rename('x.tmp', 'index.lck')")
-    assert run(["cat", leader.path("index.lck")]).out == "new"
+        python(node, "open('etilqs_index', 'w').write('of this node')")
+    python(leader, "import os; open('x.tmp', 'w').write('new'); os.rename('x.tmp', 'etilqs_index')")
+    assert run(["cat", leader.path("etilqs_index")]).out == "new"
     wait_same_files(cluster.nodes)
-    python(leader, "import os; os.unlink('index.lck'); os.close(os.open('index.lck', os.O_CREAT | os.O_EXCL))")
-    until("it is gone elsewhere", lambda: run(["cat", follower.path("index.lck")]).out != "new")
+    python(leader, "import os; os.unlink('etilqs_index'); os.close(os.open('etilqs_index', os.O_CREAT | os.O_EXCL))")
+    until("it is gone elsewhere", lambda: run(["cat", follower.path("etilqs_index")]).out != "new")
     for node in (leader, follower):
-        run(["rm", "-f", node.path("index.lck")])
+        run(["rm", "-f", node.path("etilqs_index")])
 
 
 def test_file_becomes_a_database_and_the_other_way_round(cluster):

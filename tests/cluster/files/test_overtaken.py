@@ -60,16 +60,17 @@ def test_calls_go_on_with_the_file_that_was_found(paths, change, content):
 
 @pytest.mark.parametrize("change", [replace, recreate])
 @pytest.mark.parametrize("content", ["old", ""])
-def test_local_file_that_was_found_can_be_read_until_it_is_forgotten(shared_node, change, content):
-    path = shared_node.mnt / "overtaken.pid"
+def test_local_file_that_was_found_can_be_read_until_it_is_forgotten(workspace, change, content):
+    (node,) = Cluster(workspace, 1, ["--local=*.pid"]).start().nodes
+    path = node.mnt / "overtaken.pid"
     path.write_text(content)
     with looked_up(path) as found:
         change(path)
         assert (found.read_text(), path.read_text()) == (content, "new")
         found.write_text("mine")
         assert (found.read_text(), path.read_text()) == ("mine", "new")
-        assert keeps_removed(shared_node, path.name)
-    until("it is closed", lambda: not keeps_removed(shared_node, path.name))
+        assert keeps_removed(node, path.name)
+    until("it is closed", lambda: not keeps_removed(node, path.name))
 
 
 def test_found_file_outlasts_one_that_nobody_uses(shared_cluster):

@@ -15,7 +15,7 @@ MAKERS = {
     "file": lambda path: path.write_text("text"),
     "link": lambda path: path.symlink_to("nowhere"),
     "data.db": lambda path: sql_file(path, "CREATE TABLE t(x)", busy_ms=5000),
-    ".~local": lambda path: path.write_text("local"),
+    "etilqs_local": lambda path: path.write_text("local"),
     "dir": os.mkdir,
 }
 SPECIAL = {"pipe", "socket"}
@@ -79,7 +79,7 @@ def test_crash_after_the_removal_leaves_the_pipe_under_the_name(workspace, tmp_p
     assert types(top)["file"] == stat.S_IFIFO
 
 
-@pytest.mark.parametrize("kind", ["pipe", "socket", ".~local"])
+@pytest.mark.parametrize("kind", ["pipe", "socket", "etilqs_local"])
 @pytest.mark.parametrize("where", ["", "times"])
 def test_local_names_change_the_times_of_their_directory(shared_cluster, kind, where):
     top = shared_cluster.nodes[0].path(where)

@@ -178,7 +178,7 @@ try:
 except OSError as error:
     assert error.errno == errno.ENODATA
 os.setxattr("f", "user.x", b"created", os.XATTR_CREATE)
-open("first/.~local", "w").close()
+open("first/etilqs_local", "w").close()
 os.rename("first", "second")  # writes a manifest that knows the attribute, for an earlier index
 """
     python(node, script)
@@ -236,12 +236,12 @@ def test_local_file_replaces_a_replicated_file_with_a_local_name(three):
     script = """
 import os
 open("shared", "w").write("old")
-os.rename("shared", "shared.pid")
-open("new.pid", "w").write("new")
-os.rename("new.pid", "shared.pid")
+os.rename("shared", "etilqs_shared")
+open("etilqs_new", "w").write("new")
+os.rename("etilqs_new", "etilqs_shared")
 """
     python(three.nodes[1], script)
-    assert [run(["cat", node.path("shared.pid")]).out for node in three.nodes] == ["new"] * 3
+    assert [run(["cat", node.path("etilqs_shared")]).out for node in three.nodes] == ["new"] * 3
 
 
 PUBLISHER = """

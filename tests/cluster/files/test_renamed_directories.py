@@ -67,13 +67,13 @@ def attempt(source, target, flags=0):
     print(source, target, flags, errno.errorcode[ctypes.get_errno()] if failed else "done")
 for name in ("full", "full/deep", "empty", "other", "other/in"):
     os.mkdir(name)
-open("full/deep/a.lock", "w").close()
-open("file.lock", "w").close()
-for target in ("full", "full/deep", "full/deep/new", "other", "other/in/new", "file.lock", "no/new",
-               "file.lock/new", "x" * 256):
+open("full/deep/etilqs_a", "w").close()
+open("etilqs_file", "w").close()
+for target in ("full", "full/deep", "full/deep/new", "other", "other/in/new", "etilqs_file", "no/new",
+               "etilqs_file/new", "x" * 256):
     attempt("full", target)
 attempt("full/deep", "full")
-attempt("file.lock", "empty")
+attempt("etilqs_file", "empty")
 attempt("none", "new")
 attempt("full", "empty", 1)
 attempt("full", "empty")
@@ -100,7 +100,7 @@ def test_refusals_are_those_of_a_local_disk(shared_node, workspace):
 INHABITANT = """
 import json, os, sys
 os.chdir("p/in")
-directory, lock = os.open(".", os.O_RDONLY), open(".~this", "a+")
+directory, lock = os.open(".", os.O_RDONLY), open("etilqs_this", "a+")
 for line in sys.stdin:
     lock.write(json.loads(line)[0])
     lock.flush()
@@ -177,7 +177,7 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
     names += ["young/q/in/deep/y.db", "young/q/in/notes.txt", "young/q/in/x.db", "young/q/z.db"]
 
     def seen(node):
-        return sorted(name for name in listing(node) if "/.~" not in name)
+        return sorted(name for name in listing(node) if "/etilqs_" not in name)
 
     for node in cluster.nodes:
         until(f"{node} has it", lambda: seen(node) == names)
@@ -185,12 +185,12 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
     wanted = {"young/q/in/x.db": "1", "young/q/in/deep/y.db": "2", "young/q/z.db": "3"}
     check_values(cluster.nodes, wanted)
     for node, one in inhabitants.items():
-        files = [".~this", "deep", "notes.txt", "x.db"]
+        files = ["deep", "etilqs_this", "notes.txt", "x.db"]
         by_descriptor, by_path, content, same, there, above = one.ask("b")
         assert [f for f in by_descriptor if "-" not in f] == files, by_descriptor
         assert [f for f in by_path if "-" not in f] == files, by_path
         assert (content, same, there, above) == ("ab", True, True, ["q"]), node
-        assert ok("cat", "young/q/in/.~this", node=node) == "ab"
+        assert ok("cat", "young/q/in/etilqs_this", node=node) == "ab"
         one.end()
     assert author.ask("2") == 2
     author.end()
@@ -252,7 +252,7 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
 
     # one that was away has to fetch, and finds its own files where they belong
     away = cluster.followers()[0]
-    ok("sh", "-c", f"echo mine >{now}/in/.~of", node=away)
+    ok("sh", "-c", f"echo mine >{now}/in/etilqs_of", node=away)
     ok("sh", "-c", "echo 1 >file; mkdir folder; echo 2 >folder/file", node=leader)
     cluster.wait_equal()
     away.kill9()
@@ -267,7 +267,7 @@ def test_directory_is_renamed_with_all_that_is_in_it_on_every_node(workspace):
     fetches.wait()
     wanted = {"far/r" + name[1:]: value for name, value in wanted.items()}
     check_values(cluster.nodes, wanted)
-    assert ok("cat", "far/r/in/.~of", node=away) == "mine\n"
+    assert ok("cat", "far/r/in/etilqs_of", node=away) == "mine\n"
     assert ok("ls", "-A", now, node=away) == ""
     assert ok("cat", "file/x", "folder", node=away) == "3\n4\n"
     for node in cluster.nodes:
@@ -280,7 +280,7 @@ os.makedirs("p/in")
 os.chdir("p/in")
 for n in range(100):
     os.mkdir(f"dir{n}")
-    open(f"{n}.lock", "w").close()
+    open(f"etilqs_{n}", "w").close()
 open("a.db", "w").close()
 names = set(os.listdir("."))
 moves = "for n in $(seq 15); do mv -T p q; mv -T q p; done"
@@ -306,7 +306,7 @@ mover = subprocess.Popen(["sh", "-c", "while mv -T p q && mv -T q p; do :; done"
 atexit.register(mover.kill)  # else a failure looks like a hang
 seen = set()
 for n in range(1000):
-    for name in ("empty", "text.txt", "new.db", "this.lock"):
+    for name in ("empty", "text.txt", "new.db", "etilqs_this"):
         with open(name, "w") as file:
             file.write("x" if name[0] == "t" else "")
     os.mkdir("dir")
@@ -314,7 +314,7 @@ for n in range(1000):
     os.rename("empty", "dir/other")
     os.chmod("text.txt", 0o600)
     assert len(os.listdir(".")) == 5, os.listdir(".")
-    for name in ("dir/other", "text.txt", "new.db", "this.lock", "link"):
+    for name in ("dir/other", "text.txt", "new.db", "etilqs_this", "link"):
         os.unlink(name)
     os.rmdir("dir")
     seen.add(os.getcwd())
@@ -347,7 +347,7 @@ def test_power_cut_in_every_operation_leaves_one_of_the_two_names(workspace, soa
             if about[0] == "d":
                 found[path] = ""
             else:
-                found[path] = ok("cat", path, node=node) if path.endswith(".~w") else values(node, path)
+                found[path] = ok("cat", path, node=node) if path.endswith("etilqs_w") else values(node, path)
         return found
 
     for name in ("a", "a/b", "c", "d"):
@@ -355,7 +355,7 @@ def test_power_cut_in_every_operation_leaves_one_of_the_two_names(workspace, soa
     make(node, "a/b/x.db", 1)
     make(node, "a/y.db", 2, "DELETE")
     make(node, "d/z.db", 3)
-    ok("sh", "-c", "echo 4 >a/b/.~w", node=node)
+    ok("sh", "-c", "echo 4 >a/b/etilqs_w", node=node)
     sync_tree(node.data / ".dqlitefs" / "local")
     steps, first = [(0, 0, content())], node.disk.ops()
     for command in (
@@ -374,7 +374,7 @@ def test_power_cut_in_every_operation_leaves_one_of_the_two_names(workspace, soa
         steps.append((began, node.disk.ops(), content()))
     assert steps[-1][2] == {
         **dict.fromkeys(("a", "a/d", "a/d/e"), ""),
-        **{"a/d/e/.~w": "4\n", "a/d/e/x.db": "1,11", "a/d/z.db": "3", "a/y.db": "2"},
+        **{"a/d/e/etilqs_w": "4\n", "a/d/e/x.db": "1,11", "a/d/z.db": "3", "a/y.db": "2"},
     }
     last = node.disk.ops()
     node.lose_power()

@@ -18,7 +18,7 @@ def test_rename_carries_mapped_content(workspace, mode):
     cluster = Cluster(workspace, options=[f"--mode={mode}"]).start()
     node, reader = cluster.wait_follows(), cluster.followers()[0]
     node.path("folder").mkdir()
-    for source, target in ("file", "a"), ("file.lock", "b"), ("other", "c"), ("folder/file", "moved/file"):
+    for source, target in ("file", "a"), ("etilqs_file", "b"), ("other", "c"), ("folder/file", "moved/file"):
         writer = Program(node)
         writer.do(FILL.format(source))
         if source == "other":  # the mapping is not the renaming process's

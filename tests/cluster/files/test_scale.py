@@ -94,7 +94,7 @@ def test_renames_of_small_directories_write_no_manifest_and_survive(workspace: W
         mv old new; mkdir a b; rmdir b
         for name in a b; do mkdir draft; echo $name >draft/$name; mv -T draft $name; done
         mkdir draft; echo last >draft/last
-        for name in a b draft; do echo $name >$name/.~local; done
+        for name in a b draft; do echo $name >$name/etilqs_local; done
     """
     ok("sh", "-ec", script, node=node)
     expected = tree(node)

@@ -54,8 +54,8 @@ def test_file_with_a_suffix_outlives_whatever_happens_to_its_neighbor(places, ba
     here, there = places
     wanted = {base + suffix: suffix.encode() for suffix in SUFFIXES}
     for name, content in wanted.items():
-        (here / f"{name}.lock").write_bytes(content)
-        (here / f"{name}.lock").rename(here / name)
+        (here / "etilqs_new").write_bytes(content)
+        (here / "etilqs_new").rename(here / name)
     (there / base).touch()
     assert sorted(os.listdir(here)) == sorted([base, *wanted])
     (here / base).write_text("text")

@@ -103,8 +103,8 @@ def test_trailing_and_missing_bytes_are_kept(play):
         for i, data in enumerate((image[:16], image[:-1], image[:18] + b"\\x09" * 6 + image[24:])):
             put(f"odd{i}", data)
             expect(f"odd{i}", data)
-        put("part.lock", image[:5000])
-        os.rename("part.lock", "part")
+        put("etilqs_part", image[:5000])
+        os.rename("etilqs_part", "part")
         expect("part", image[:5000])
         put("signed", image + b"signature")
         for size in 4, 700, 0:
@@ -218,7 +218,7 @@ def test_existing_database_stays_protected(play):
 def test_unnamed_file_appears_whole_and_stays_open(play):
     play("""
         top = sorted(os.listdir(".."))
-        for name, data in ("empty", b""), ("text", b"abc" * 800000), ("a.db", image), ("a.lock", b"1"):
+        for name, data in ("empty", b""), ("text", b"abc" * 800000), ("a.db", image), ("etilqs_a", b"1"):
             before = sorted(os.listdir())
             fd = os.open(".", os.O_TMPFILE | os.O_RDWR, 0o640)
             os.write(fd, data)
@@ -227,11 +227,11 @@ def test_unnamed_file_appears_whole_and_stays_open(play):
                 fails(errno.EEXIST, link, fd, before[0])
             link(fd, name)
             assert os.path.samestat(st := os.fstat(fd), os.stat(name)) and (st.st_nlink, st.st_mode) == (1, 0o100640)
-            if name != "a.lock":
+            if name != "etilqs_a":
                 expect(name, data)
             os.write(fd, bytes(5))
             os.close(fd)
-            assert on(0 if name == "a.lock" else 1, name).read_bytes() == data + bytes(5)
+            assert on(0 if name == "etilqs_a" else 1, name).read_bytes() == data + bytes(5)
         is_database("a.db")
     """)
 

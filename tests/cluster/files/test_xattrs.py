@@ -66,9 +66,9 @@ def test_names_and_room_are_as_told(node):
         os.symlink("x", "link")
         fails(errno.EPERM, lambda: os.setxattr("link", "user.a", b"", follow_symlinks=False))
         fails(errno.EOPNOTSUPP, os.setxattr, "..", "user.a", b"")
-        open("x.lock", "w").close()
-        fails(errno.EOPNOTSUPP, os.setxattr, "x.lock", "user.a", b"")
-        assert os.listxattr("..") == os.listxattr("x.lock") == []
+        open("etilqs_x", "w").close()
+        fails(errno.EOPNOTSUPP, os.setxattr, "etilqs_x", "user.a", b"")
+        assert os.listxattr("..") == os.listxattr("etilqs_x") == []
         os.rename("x", "y")
         assert os.getxattr("first", "user.first") == b"1"
         assert sorted(os.listxattr("y")) == ["user.large", "user.more"]

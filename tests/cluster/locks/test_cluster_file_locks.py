@@ -7,7 +7,7 @@ import pytest
 
 import former
 from children import finish, python, start
-from harness import Cluster, Workspace, sql, until
+from harness import Cluster, Node, Workspace, sql, until
 from lock_agents import BUSY, DONE, Agent, start_cluster
 from same_files import wait_everywhere
 
@@ -187,12 +187,13 @@ def test_process_that_has_lost_its_lock_changes_no_file(workspace, agents):
     wait_everywhere(brief, "log", "old again")
 
 
-def test_lock_file_that_the_other_mode_has_left_is_replicated_or_refused(node, agents):
-    python(node, "open('full.pid', 'w').write('1'); open('empty.lock', 'w')")
+def test_file_that_stays_local_after_its_option_is_replicated_or_refused(workspace, agents):
+    node = Node(workspace, "n1", options=["--files=local"]).start()
+    python(node, "open('full', 'w').write('1'); open('full-journal', 'w').write('1'); open('empty.lock', 'w')")
     node.stop()
-    node.options.append(CLUSTER)
+    node.options = [CLUSTER]
     node.start()
-    (full,), (empty,) = agents(node, name="full.pid"), agents(node, name="empty.lock")
+    (full,), (empty,) = agents(node, name="full"), agents(node, name="empty.lock")
     assert [full("lock('w')"), full("flock(fd, EX)")] == ["ENOLCK"] * 2
     assert "the file is local, from a mount with other options" in node.log_text()
     assert empty("lock('w')") == DONE

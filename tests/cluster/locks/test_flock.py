@@ -57,9 +57,9 @@ def test_shared_and_exclusive_locks_on_a_new_file_hold_across_nodes(three, agent
     ]
 
 
-@pytest.mark.parametrize("name", ["replicated", "local.lock"])
+@pytest.mark.parametrize("name", ["replicated", "etilqs_local"])
 def test_lock_is_free_as_soon_as_the_unlock_or_the_last_close_has_returned(three, agents, name):
-    a, b = agents(three.nodes[1], three.nodes[1 if name == "local.lock" else 2], name=name)
+    a, b = agents(three.nodes[1], three.nodes[1 if name == "etilqs_local" else 2], name=name)
     assert a("flock(fd, EX), os.close(os.dup(fd))") == "(None, None)"
     assert b("flock(fd, EX | NB)") == BUSY
     assert a("flock(fd, UN)") == DONE
@@ -68,7 +68,7 @@ def test_lock_is_free_as_soon_as_the_unlock_or_the_last_close_has_returned(three
         assert a("flock(again := os.open(sys.argv[1], os.O_RDONLY), EX | NB), os.close(again)") == "(None, None)"
 
 
-@pytest.mark.parametrize("name", ["signals", "signals.lock"])
+@pytest.mark.parametrize("name", ["signals", "etilqs_signals"])
 def test_wait_ends_with_a_signal_and_leaves_nothing(three, agents, name):
     holder, interrupted, killed, patient = agents(*[three.nodes[1]] * 4, name=name)
     assert holder("flock(fd, EX)") == DONE
@@ -163,14 +163,14 @@ def test_unlock_commits_other_files_of_a_process_that_the_daemon_cannot_see(work
 def test_locks_on_local_files_and_databases_hold_within_their_node(three, agents):
     sql(three.nodes[0], "app.db", "CREATE TABLE t(x)", busy_ms=10000)
     three.wait_shown("app.db")
-    for name in "app.db", "app.lock":
+    for name in "app.db", "etilqs_app":
         a, beside_a, b = agents(three.nodes[0], three.nodes[0], three.nodes[1], name=name)
         assert [agent("flock(fd, EX | NB)") for agent in (a, beside_a, b)] == [DONE, BUSY, DONE]
 
 
-def test_locked_lock_file_that_is_renamed_excludes_other_nodes(three, agents):
-    (a,) = agents(three.nodes[1], name="widened.lock")
-    assert a("flock(fd, EX), os.write(fd, b'x'), os.rename('widened.lock', 'widened')") == "(None, 1, None)"
+def test_locked_local_file_that_is_renamed_excludes_other_nodes(three, agents):
+    (a,) = agents(three.nodes[1], name="etilqs_widened")
+    assert a("flock(fd, EX), os.write(fd, b'x'), os.rename('etilqs_widened', 'widened')") == "(None, 1, None)"
     leader = three.wait_follows()
     until("the cluster knows", lambda: "cluster" in [lock["scope"] for lock in leader.status()["flocks"]])
     wait_everywhere(three, "widened", "x")

@@ -1,200 +1,142 @@
-"""Local files that become replicated ones: a lock file that is renamed, and a new file that stays empty.
+"""Lock files and PID files are regular files in every mode, so they exclude the programs of all nodes."""
 
-A call that succeeds leaves the file on every node. A call that fails leaves everything as it was.
-"""
-
+import os
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from children import finish, python, start
-from harness import PROGRAM, Cluster, Node, Workspace, run, sql, until
-from preloads import preloaded
-from same_files import staging_files, wait_everywhere
+from harness import PROGRAM, Cluster, Workspace, run, sql_file, until
+from same_files import files_below, wait_everywhere
 
-REPLACE = """
-import os, sys
-for n in range(int(sys.argv[2])):
-    with open(sys.argv[1] + ".lock", "x") as lock:
-        lock.write(f"content {n}")
-    os.rename(sys.argv[1] + ".lock", sys.argv[1])
-    assert open(sys.argv[1]).read() == f"content {n}", n
-    assert not os.path.exists(sys.argv[1] + ".lock")
-"""
+NAMES = ["plant.pid", "luarocks.lock", "write.lck", ".~notes", "refs/heads/main.lock"]
 
 
-@pytest.fixture(scope="module")
-def following():
-    """Three nodes whose leadership follows the writer."""
+@pytest.fixture(scope="module", params=["", "--mode=single", "--mode=all"], ids=["default", "single", "all"])
+def three(request):
     with Workspace() as workspace:
-        yield Cluster(workspace, options=["--max-file", "1M"]).start()
+        yield Cluster(workspace, options=request.param.split()).start()
 
 
-def test_lock_file_renamed_while_leadership_moves_keeps_its_content(following):
-    writers = [start(node, REPLACE, f"HEAD-{node.name}", "12") for node in following.nodes]
-    for writer in writers:
-        finish(writer)
-    for node in following.nodes:
-        wait_everywhere(following, f"HEAD-{node.name}", "content 11")
+def writers(cluster):
+    """A node for each of three programs."""
+    leader = cluster.wait_follows()
+    return [leader] * 3 if "--mode=single" in leader.options else cluster.nodes
 
 
-def test_lock_file_is_not_outdated_by_the_rename_before_it(workspace, tmp_path_factory):
-    """Each rename returns before the thread that has delivered it looks at the lock files."""
-    node = Node(workspace, "n1", prefix=["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'late_loop')}"]).start()
-    finish(start(node, REPLACE, "HEAD", "20"))
-    assert node.path("HEAD").read_text() == "content 19"
+def test_file_of_any_name_is_on_all_nodes_and_in_the_export(three, tmp_path):
+    node = writers(three)[1]
+    node.path("named/refs/heads").mkdir(parents=True)
+    for name in NAMES:
+        node.path(f"named/{name}").write_text(name)
+        wait_everywhere(three, f"named/{name}", name)
+    must(run([PROGRAM, "export", three.followers()[0].mnt, tmp_path / "out"]))
+    assert files_below(tmp_path / "out/named") == {name: name.encode() for name in NAMES}
 
 
-def test_lock_file_renamed_during_backups_keeps_its_content(node, tmp_path):
-    sql(node, "app.db", "CREATE TABLE t(x)")
-    endless = REPLACE + "    if os.path.exists(sys.argv[3]): break\n"
-    writer = start(node, endless, "HEAD", "1000000", tmp_path / "stop")
-    until("the writer has begun", node.path("HEAD").exists)
-    for n in range(3):
-        result = run([PROGRAM, "backup", node.mnt, tmp_path / f"{n}.tar"])
-        assert result.code == 0, result
-    (tmp_path / "stop").touch()
-    finish(writer)
-
-
-def test_lock_file_whose_rename_fails_is_intact(following):
-    content, error = "b'x' * (2 << 20)", "EFBIG"
-    leader = following.wait_follows()
-    python(
-        leader,
-        f"""
-        import errno, os
-        open("kept", "w").write("previous")
-        open("kept.lock", "wb").write({content})
-        try:
-            os.rename("kept.lock", "kept")
-            raise AssertionError("renamed")
-        except OSError as error:
-            assert error.errno == errno.{error}, error
-        assert open("kept.lock", "rb").read() == {content}
-        assert open("kept").read() == "previous"
-        os.unlink("kept.lock")
-        """,
-    )
-    assert staging_files(leader) == []
-
-
-def test_lock_file_that_is_open_continues_as_the_replicated_file(following):
-    python(
-        following.followers()[0],
-        """
-        import os
-        fd = os.open("open.lock", os.O_RDWR | os.O_CREAT, 0o640)
-        os.write(fd, b"before")
-        number = os.fstat(fd).st_ino
-        os.rename("open.lock", "open")
-        os.write(fd, b" and after")
-        assert os.stat("open").st_ino == os.fstat(fd).st_ino == number
-        os.close(fd)
-        """,
-    )
-    wait_everywhere(following, "open", "before and after")
-
-
-def test_lock_file_of_another_node_is_not_touched(following):
-    leader, follower = following.wait_follows(), following.followers()[0]
-    python(follower, "open('both.lock', 'x').close()")
-    python(leader, REPLACE, "both", "1")
-    wait_everywhere(following, "both", "content 0")
-    python(follower, "import os; assert open('both.lock').read() == ''; os.unlink('both.lock')")
-
-
-def test_lock_file_that_holds_a_database_becomes_one(following, tmp_path):
-    leader, follower = following.wait_follows(), following.followers()[0]
-    assert run(["sqlite3", tmp_path / "made", "CREATE TABLE t(x); INSERT INTO t VALUES (7)"]).code == 0
-    assert run(["cp", tmp_path / "made", leader.path("new.lock")]).code == 0
-    python(leader, "import os; os.rename('new.lock', 'new.db'); assert not os.path.exists('new.lock')")
-    until("the follower has it", lambda: run(["test", "-e", follower.path("new.db")]).code == 0)
-    assert run(["sqlite3", follower.path("new.db"), "SELECT x FROM t"]).out == "7\n"
-
-
-def test_empty_lock_file_is_replicated_by_its_rename(following):
-    python(following.followers()[0], "import os; open('mark.lock', 'x').close(); os.rename('mark.lock', 'mark')")
-    wait_everywhere(following, "mark", "")
-
-
-def test_symbolic_link_called_like_a_lock_is_replicated_by_its_rename(following):
-    python(
-        following.followers()[0],
-        """
-        import os
-        for target in "first", "second":
-            open(target, "w").write(target)
-            os.symlink(target, "current.lock")
-            os.rename("current.lock", "current")
-            assert os.readlink("current") == target and not os.path.lexists("current.lock")
-        os.symlink("nowhere", "study.lock")
-        os.rename("study.lock", "study.lock.released")
-        os.unlink("study.lock.released")
-        """,
-    )
-    wait_everywhere(following, "current", "second")
-
-
-def test_socket_and_named_pipe_can_be_renamed(shared_node):
-    python(
-        shared_node,
-        """
-        import os, socket, stat
-        server = socket.socket(socket.AF_UNIX)
-        server.bind("socket.new")
-        server.listen()
-        os.rename("socket.new", "socket")
-        socket.socket(socket.AF_UNIX).connect("socket")
-        os.mkfifo("pipe.new")
-        os.rename("pipe.new", "pipe")
-        assert stat.S_ISFIFO(os.stat("pipe").st_mode)
-        os.unlink("socket")
-        os.unlink("pipe")
-        """,
-    )
-
-
-def test_staging_file_left_behind_is_hidden_and_removed_by_the_next_rename(workspace):
-    node = Node(workspace, "n1").start()
-    until("the node leads", lambda: node.status()["role"] == "leader")
-    left = f".~dqlitefs-staging-{int(node.status()['node'], 16):x}-0"
-    python(node, "import os, sys; open('x', 'w').write('half of it'); os.rename('x', sys.argv[1])", left)
-    assert staging_files(node) == [left]
-    assert run(["ls", "-A", node.mnt]).out == ""
-    python(node, REPLACE, "HEAD", "1")
-    assert staging_files(node) == []
-    assert run(["ls", "-A", node.mnt]).out == "HEAD\n"
-
-
-EMPTY = """
-import errno, os, sys
-fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT, 0o644)
-print("open")
-input()
-try:
-    getattr(os, sys.argv[2])(fd)
-    print("done")
-except OSError as error:
-    print(errno.errorcode[error.errno])
+HOLD = """
+import fcntl, sys
+file = open(sys.argv[1], "w")
+fcntl.flock(file, fcntl.LOCK_EX)
+print("locked")
 input()
 """
 
 
-def call_after_leadership_has_moved(cluster, name, call):
-    """Creates an empty file on the leader, then has another node lead. The child, and the outcome of its call."""
-    leader, follower = cluster.wait_follows(), cluster.followers()[0]
-    child = start(leader, EMPTY, name, call)
-    assert child.stdout.readline() == "open\n"
-    assert run([PROGRAM, "transfer", leader.mnt, "--to", follower.address, "--keep", "0"]).code == 0
-    assert cluster.wait_follows() is follower
-    child.stdin.write("\n")
-    child.stdin.flush()
-    return child, child.stdout.readline().strip()
+def test_flock_on_a_lock_file_excludes_all_nodes(three):
+    holder = start(writers(three)[0], HOLD, "nightly.lock")
+    assert holder.stdout.readline() == "locked\n"
+    wait_everywhere(three, "nightly.lock", "")
+
+    def attempts():
+        return [run(["flock", "-n", "-E", "75", node.path("nightly.lock"), "true"]).code for node in three.nodes]
+
+    assert attempts() == [75] * 3
+    finish(holder)
+    assert attempts() == [0] * 3
 
 
-@pytest.mark.parametrize("call", ["close", "fsync"])
-def test_empty_file_is_on_all_nodes_although_leadership_has_moved(following, call):
-    child, outcome = call_after_leadership_has_moved(following, f"done-{call}", call)
-    assert outcome == "done"
-    wait_everywhere(following, f"done-{call}", "")
-    finish(child)
+COUNT = """
+import time
+from os import rename
+input()
+accepted = 0
+while accepted < 5:
+    try:
+        lock = open("counter.lock", "x")
+    except FileExistsError:
+        time.sleep(0.01)
+        continue
+    with lock:
+        lock.write(str(int(open("counter").read()) + 1))
+    rename("counter.lock", "counter")
+    accepted += 1
+"""
+
+
+def test_increments_under_an_exclusive_lock_file_all_count(three):
+    writers(three)[0].path("counter").write_text("0")
+    with ThreadPoolExecutor(3) as pool:
+        list(pool.map(finish, [start(node, COUNT) for node in writers(three)]))
+    wait_everywhere(three, "counter", "15")
+
+
+def test_sqlite_locks_with_a_dot_file(three):
+    for number, node in enumerate(writers(three)):
+        script = f"CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES({number}); SELECT group_concat(x) FROM t"
+        rows = sql_file(node.path("dotted.db"), script, busy_ms=20000, options=["-vfs", "unix-dotfile"])
+    assert rows == "0,1,2" and not node.path("dotted.db.lock").exists()
+
+
+def test_follower_that_cannot_write_needs_the_option_for_a_pid_file(workspace):
+    cluster = Cluster(workspace, options=["--mode=single", "--local=*.pid"]).start()
+    follower = cluster.followers()[0]
+    assert "Read-only file system" in run(["sh", "-c", "echo 1 >app.lock"], cwd=follower.mnt).err
+    for node in cluster.nodes:
+        python(node, f"open('app.pid', 'x').write('{node.name}')")
+    assert [node.path("app.pid").read_text() for node in cluster.nodes] == [node.name for node in cluster.nodes]
+
+
+def git(*words):
+    env = {**os.environ, "GIT_CONFIG_GLOBAL": "/dev/null", "GIT_CONFIG_SYSTEM": "/dev/null"}
+    return run(["git", "-c", "user.name=t", "-c", "user.email=t@example.org", *words], timeout=60, env=env)
+
+
+def must(result):
+    assert result.code == 0, result
+    return result.out
+
+
+def test_git_loses_no_accepted_push_while_refs_are_packed_and_deleted(three, tmp_path, soak):
+    must(git("init", "-q", "--bare", "--template=", "-b", "main", writers(three)[0].path("repo.git")))
+    for node in three.nodes:
+        until(f"{node} has the repository", lambda: git("-C", node.path("repo.git"), "rev-parse").code == 0)
+
+    def push(number, node):
+        """Its accepted commits, and the branches that it has made and left."""
+        work, remote, accepted = tmp_path / str(number), node.path("repo.git"), []
+        must(git("init", "-q", "--template=", "-b", "main", work))
+        for attempt in range(200):
+            if git("-C", work, "fetch", "-q", remote, "main").code == 0:
+                must(git("-C", work, "reset", "-q", "--hard", "FETCH_HEAD"))
+            must(git("-C", work, "commit", "-q", "--allow-empty", "-m", f"{number} {attempt}"))
+            if git("-C", work, "push", "-q", remote, "main").code:
+                continue
+            accepted.append(must(git("-C", work, "rev-parse", "HEAD")).strip())
+            for branch in f"kept-{number}-{len(accepted)}", f"gone-{number}":
+                git("-C", remote, "update-ref", f"refs/heads/{branch}", accepted[-1])
+            git("-C", remote, "pack-refs", "--all")
+            git("-C", remote, "update-ref", "-d", f"refs/heads/gone-{number}")
+            if len(accepted) == (3 if soak else 1):
+                return {f"kept-{number}-{n + 1}": commit for n, commit in enumerate(accepted)}
+        raise AssertionError(f"{node} had only {len(accepted)} pushes accepted")
+
+    with ThreadPoolExecutor(3) as pool:
+        pushed = list(pool.map(push, range(3), writers(three)))
+    kept = {branch: commit for made in pushed for branch, commit in made.items()}
+    three.wait_equal()
+    for node in three.nodes:
+        repository = node.path("repo.git")
+        assert set(kept.values()) <= set(must(git("-C", repository, "rev-list", "main")).split())
+        assert must(git("-C", repository, "rev-parse", *kept)).split() == list(kept.values())
+    must(git("-C", repository, "fsck"))

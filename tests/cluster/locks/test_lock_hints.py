@@ -9,7 +9,7 @@ import pytest
 from children import python, start
 from conditions import check_notice, provokes, seen_everywhere
 from harness import LEADER_ONLY, PROGRAM, Cluster, Workspace, run, sql, until
-from lock_agents import DONE, Agent, start_cluster
+from lock_agents import Agent, start_cluster
 
 WRITER = """
 import sqlite3, sys
@@ -54,20 +54,17 @@ def assert_told_once(node, kind, process, file):
 
 @provokes("assumes-one-machine")
 def test_each_lock_that_holds_on_one_node_is_told_once(three):
-    node, other, quiet = three.nodes
+    node, _, quiet = three.nodes
     sql(node, "guarded.db", "CREATE TABLE t(x)", busy_ms=60000)
-    agents = {name: Agent(node, name) for name in ("LOCK", "guarded.db", "server.pid")}
+    agents = {name: Agent(node, name) for name in ("LOCK", "guarded.db")}
     for _ in range(2):
         assert agents["guarded.db"]("flock(fd, EX), flock(fd, UN)") == "(None, None)"
-        assert agents["server.pid"]("flock(fd, EX)") == DONE
     assert agents["LOCK"]("os.lockf(fd, os.F_LOCK, 0), flock(os.open('.', os.O_RDONLY), EX)") == "(None, None)"
     harmless = Agent(quiet, "job")
     assert harmless("flock(fd, EX), os.close(os.open('new', os.O_CREAT | os.O_EXCL))") == "(None, None)"
-    for kind, name in ("flock", "guarded.db"), ("lock-file", "server.pid"), ("fcntl", "LOCK"):
+    for kind, name in ("flock", "guarded.db"), ("fcntl", "LOCK"):
         assert_told_once(node, kind, agents[name].process, name)
     assert_told_once(node, "directory", agents["LOCK"].process, ".")
-    python(other, "open('index.lock', 'x')")
-    assert hint(other, "lock-file")["file"] == "index.lock"
     assert quiet.status()["locks"] == {"mode": "node", "differs_on": [], "hints": []}
     check_notice(node, "assumes-one-machine")
     assert not quiet.status()["notices"]
@@ -75,7 +72,8 @@ def test_each_lock_that_holds_on_one_node_is_told_once(three):
 
 def test_no_hints_where_only_the_leader_writes(workspace):
     leader = Cluster(workspace, options=[LEADER_ONLY]).start().wait_follows()
-    python(leader, "import fcntl; fcntl.flock(open('job.lock', 'x'), fcntl.LOCK_EX)")
+    sql(leader, "guarded.db", "CREATE TABLE t(x)")
+    python(leader, "import fcntl; fcntl.flock(open('guarded.db'), fcntl.LOCK_EX)")
     assert leader.status()["locks"]["hints"] == []
 
 

@@ -63,8 +63,8 @@ def test_after_a_failover_only_a_lock_that_may_conflict_waits(apart, agents):
     holder, waiter = agents(leader, survivor, name="written")
     (reader,) = agents(survivor, name="page")
     assert holder("flock(fd, EX)") == DONE
-    survivor.path("renamed.lock").write_text("no other node knows whether this was locked")
-    survivor.path("renamed.lock").rename(survivor.path("renamed"))
+    survivor.path("etilqs_renamed").write_text("no other node knows whether this was locked")
+    survivor.path("etilqs_renamed").rename(survivor.path("renamed"))
     (doubter,) = agents(survivor, name="renamed")
     leader.kill9()
     waiter.wait_for("SH")

@@ -151,7 +151,7 @@ def test_local_files_follow_their_directory_through_a_crash(trio, crash):
     for name in ("remade", "old-removed", "new-removed", "moves", "moves/inner"):
         (there / name).mkdir(exist_ok=True)
         trio.wait_caught_up()
-        (here / name / ".~a").write_text(name)
+        (here / name / "etilqs_a").write_text(name)
     node.kill9()
     if crash == "during":
         mark(node).touch()
@@ -164,7 +164,7 @@ def test_local_files_follow_their_directory_through_a_crash(trio, crash):
     seen = Fetches(node)
     node.start()
     wait_serving(node, seen)
-    expected = {"remade/.~a": b"remade", "outer/.~a": b"moves/inner", "outer/moved/.~a": b"moves"}
+    expected = {"remade/etilqs_a": b"remade", "outer/etilqs_a": b"moves/inner", "outer/moved/etilqs_a": b"moves"}
     assert files_below(here) == expected
     # Earlier releases look for them by path.
     assert os.listdir(node.data / ".dqlitefs/local") == ["top"]
@@ -185,7 +185,7 @@ def test_local_files_of_an_unknown_directory_are_kept(trio, crash):
     (here / "remade").rmdir()
     for name in known + doubtful:
         (here / name).mkdir(exist_ok=True)
-        (here / name / ".~a").write_text(name)
+        (here / name / "etilqs_a").write_text(name)
     node.kill9()
     for tree in (trees, *trees.iterdir()):  # as an earlier release leaves them
         os.removexattr(tree, label)
@@ -203,11 +203,11 @@ def test_local_files_of_an_unknown_directory_are_kept(trio, crash):
     seen = Fetches(node)
     node.start()
     wait_serving(node, seen)
-    assert [(here / name / ".~a").read_text() for name in doubtful[:2]] == doubtful[:2]
+    assert [(here / name / "etilqs_a").read_text() for name in doubtful[:2]] == doubtful[:2]
     saved = {path.read_text(): path.name for path in node.data.glob(".dqlitefs/saved/*")}
     assert set(saved) == set(doubtful if crash == "before" else known + doubtful)
-    assert f"name=top/new-moves/.~a saved=.dqlitefs/saved/{saved['new-moves']}" in seen.text()
-    assert crash == "during" or (here / "new-moves/.~a").read_text() == "old-moves"
+    assert f"name=top/new-moves/etilqs_a saved=.dqlitefs/saved/{saved['new-moves']}" in seen.text()
+    assert crash == "during" or (here / "new-moves/etilqs_a").read_text() == "old-moves"
 
 
 @pytest.mark.parametrize("is_open", [pytest.param(False, marks=pytest.mark.soak), True])
@@ -219,7 +219,7 @@ def test_last_step_without_space_is_repeated(trio, tmp_path_factory, is_open):
     leader.path("old").mkdir()
     leader.path("old/file").write_text("previous")
     trio.wait_equal()
-    node.path("old/.~a").write_text("local")
+    node.path("old/etilqs_a").write_text("local")
     (node.data / "left.db-wal").touch()
     holder = child(HOLDER, node.path("old"), *["file"] * is_open)
     with away(node, leader) as seen:
@@ -230,4 +230,4 @@ def test_last_step_without_space_is_repeated(trio, tmp_path_factory, is_open):
     wait_serving(node, seen)
     holder.communicate(timeout=60)
     assert seen.text().count("the quota refuses") == 2
-    assert files_below(node.path("new")) == {".~a": b"local", "file": b"changed!" * (1 + is_open)}
+    assert files_below(node.path("new")) == {"etilqs_a": b"local", "file": b"changed!" * (1 + is_open)}

@@ -91,7 +91,7 @@ def test_status_and_metrics_answer_and_name_a_hung_disk(workspace, db):
 def test_node_that_cannot_open_databases_is_not_ready_until_it_can(workspace, db):
     node = start_alone(Node(workspace, "n1", prefix=["prlimit", "--nofile=400:400"]))
     sql(node, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
-    script = "import os, sys\ntry:\n  for i in range(400): os.open(f'{sys.argv[1]}/{i}.lock', os.O_CREAT)\n"
+    script = "import os, sys\ntry:\n  for i in range(400): os.open(f'{sys.argv[1]}/etilqs_{i}', os.O_CREAT)\n"
     script += "except OSError: print('full', flush=True); sys.stdin.read()"
     holder = subprocess.Popen([PYTHON, "-c", script, node.mnt], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     workspace.children.append(holder)

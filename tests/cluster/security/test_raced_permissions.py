@@ -141,10 +141,10 @@ def test_owner_and_root_remove_databases_from_a_sticky_directory(held):
     assert python(node, TREE, "databases") == "[]"
 
 
-def test_directories_and_lock_files_replace_names_in_a_sticky_directory(held):
+def test_directories_and_local_files_replace_names_in_a_sticky_directory(held):
     node = held[0].nodes[1]
     calls = "mkdir('d'); mkdir('e'); rename('d', 'e'); rename('e', 'd')\n"
-    calls += "for text in 'ab': put('f.lock', text); rename('f.lock', 'f')"
+    calls += "for text in 'ab': put('etilqs_f', text); rename('etilqs_f', 'f')"
     assert python(node, CALL, "kinds", calls) == "ok"
     assert python(held[0].nodes[0], TREE, "kinds") == str([("d", BOB, True), ("f", BOB, "b")])
 

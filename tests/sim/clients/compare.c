@@ -39,10 +39,8 @@ static bool is_side_file(const char *name)
 
 bool is_local_name(const char *name)
 {
-	static const char *const globs[] = {"*.lock", "*.pid", ".~*"};
+	static const char *const globs[] = {"etilqs_*", ".~dqlitefs-*"};
 
-	if (sim_has_cluster_locks() && workloads_replicate_files())
-		return matches_any(name, &globs[2], 1);
 	return matches_any(name, globs, COUNT_OF(globs));
 }
 

@@ -1,4 +1,4 @@
-/* Files that stay on their node: lock files, pid files, links and named pipes.
+/* Files that stay on their node: SQLite's temporary files, links and named pipes.
  *
  * They lie in a replicated directory, which is renamed and removed around them. A program checks that it reads back what it has
  * written. compare.c checks that none of them is replicated.
@@ -11,9 +11,7 @@ static const char *const directories[] = {"run", "var"};
 
 static void random_path(char path[PATH_BYTES])
 {
-	/* With --locks=cluster, lock files and pid files are regular files. */
-	const char *const names[] = {sim_has_cluster_locks() ? ".~a" : "a.lock",
-				     sim_has_cluster_locks() ? ".~b" : "b.pid", ".~c"};
+	static const char *const names[] = {"etilqs_a", "etilqs_b", "etilqs_c"};
 
 	if (sim_one_in(3))
 		snprintf(path, PATH_BYTES, "%s", ONE_OF(names));

@@ -7,7 +7,6 @@
 #include "delegation/delegation.h"
 #include "fresh/gate.h"
 #include "fresh/watcher.h"
-#include "local/lock_file.h"
 #include "lock/fcntl_state.h"
 #include "lock/protocol.h"
 #include "record/entry.h"
@@ -34,7 +33,6 @@ const struct sim_plant clients_plants[] = {
 	{"entry-not-resent", "an entry that a change of leader has lost is not submitted again"},
 	{"append-at-stale-size", "an append uses the offset that the kernel has chosen"},
 	{"excl-not-arbitrated", "O_EXCL opens a file that another node has just created"},
-	{"lock-file-unchecked", "the rename of a lock file replaces another node's update"},
 	{"flock-on-one-node", "flock excludes only the programs of its node"},
 	{"reader-not-awaited", "a commit returns before the other nodes show it"},
 	{"reader-not-registered", "an open returns before the holder knows of the new reader"},
@@ -196,16 +194,6 @@ int __wrap_wrep_file_write(struct wrep_file *f, const void *buf, size_t len, uin
 {
 	op->appends &= !sim_planted("append-at-stale-size");
 	return __real_wrep_file_write(f, buf, len, off, op);
-}
-
-WRAP(wrep_lock_file_admit);
-int __wrap_wrep_lock_file_admit(struct wrep *w, const char *path, const char *target,
-				struct wrep_rename_condition *out)
-{
-	if (!sim_planted("lock-file-unchecked"))
-		return __real_wrep_lock_file_admit(w, path, target, out);
-	*out = (struct wrep_rename_condition){0};
-	return 0;
 }
 
 WRAP(wrep_flock_claims_ask);

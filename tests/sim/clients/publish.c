@@ -1,7 +1,7 @@
 /* A regular file that is replaced by a rename, again and again.
  *
- * The new content is written to a temporary file, which is replicated or, as git's index.lock, local. Readers on every node must
- * find a whole generation, never an older one, and never no file at all.
+ * The new content is written to a temporary file, which has a new name, a fixed one as git's index.lock, or a local one. Readers
+ * on every node must find a whole generation, never an older one, and never no file at all.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -25,18 +25,21 @@ static int publish(void)
 {
 	struct generation *g = generation_begin(&published, false);
 	struct bytes content = content_of(g->serial);
-	const bool locks = sim_one_in(3) && !lock_is_in_doubt;
+	const bool is_fixed = sim_one_in(3), is_local = is_fixed && g->serial % 2;
+	const bool locks = is_fixed && !is_local && !lock_is_in_doubt;
 	char temporary[PATH_BYTES];
 	int rv;
 
-	if (locks)
+	if (is_local)
+		snprintf(temporary, sizeof(temporary), "etilqs_" PUBLISHED);
+	else if (locks)
 		snprintf(temporary, sizeof(temporary), PUBLISHED ".lock");
 	else
 		snprintf(temporary, sizeof(temporary), PUBLISHED ".%u", g->serial);
 	rv = copy_file(temporary, content, NULL);
 	if (!rv) {
 		g->outcome = OUTCOME_UNKNOWN;
-		lock_is_in_doubt |= locks && sim_has_cluster_locks();
+		lock_is_in_doubt |= locks;
 		/* A program retries a rename that was refused, with the same temporary file. */
 		for (unsigned tries = 3;
 		     (rv = sys_rename(temporary, published.path, 0)) == -EROFS && --tries;)

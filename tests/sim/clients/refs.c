@@ -1,10 +1,8 @@
 /* Programs on all nodes update one file as git updates a branch.
  *
  * A program creates the lock file with O_EXCL, reads the file, writes the next version into the lock file, and renames that
- * over the file. The lock file is local, so it excludes only the programs of one node. The rename must fail if another node was
- * first. The file holds the id of its version, and history.c checks that the versions form one chain.
- *
- * With --locks=cluster the lock file is a regular file, and excludes all programs.
+ * over the file. The lock file excludes the programs of all nodes. The file holds the id of its version, and history.c checks that
+ * the versions form one chain.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -65,10 +63,6 @@ static bool remove_stale_lock(void)
 {
 	bool is_used = false;
 
-	if (!sim_has_cluster_locks()) {
-		sys_unlink(LOCK);
-		return true;
-	}
 	if (remover && !process_has_ended(remover))
 		return false;
 	for (unsigned i = 0; i < sim_node_count; i++)

@@ -9,23 +9,23 @@ from interpreters import Program
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        yield Cluster(workspace, options=["--mode=single"]).start()
+        yield Cluster(workspace, options=["--mode=single", "--local=*.lock"]).start()
 
 
-def test_rename_costs_one_entry_and_one_more_to_replace(three):
+def test_rename_costs_one_entry_beside_its_own(three):
     leader, there = three.leader(), three.followers()[0].path("d/f")
     program = Program(leader)
     program.do("mkdir('d'); chdir('d')")
-    for text, count in ("old", 1), ("", 2), ("new", 2):
+    for text in "old", "", "new":
         program.do(f"fd = open('f.lock', O_WRONLY | O_CREAT | O_EXCL, 0o640); write(fd, b'{text}'); close(fd)")
         before, modified = leader.status()["commit_index"], program.value("stat('f.lock').st_mtime_ns")
         program.do("rename('f.lock', 'f')")
-        assert leader.status()["commit_index"] - before == count
+        assert leader.status()["commit_index"] - before == 2
         assert there.read_text() == text and program.value("listdir()") == ["f"]
         assert (there.stat().st_mode & 0o777, there.stat().st_mtime_ns) == (0o640, modified)
 
 
-def test_open_lock_file_continues_as_its_target(three):
+def test_open_file_continues_as_its_target(three):
     program = Program(three.leader())
     program.do("fd = open('open.lock', O_WRONLY | O_CREAT); write(fd, b'one'); rename('open.lock', 'open')")
     program.do("write(fd, b' two'); close(fd)")
