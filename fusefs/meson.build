@@ -109,6 +109,7 @@ fusefs_sources = files(
   'daemon/encryption.c',
   'daemon/facts.c',
   'daemon/follow.c',
+  'daemon/former_locals.c',
   'daemon/handover.c',
   'daemon/hasty.c',
   'daemon/hidden.c',

@@ -37,6 +37,7 @@
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/encryption.h"
+#include "daemon/former_locals.h"
 #include "daemon/host.h"
 #include "daemon/joining.h"
 #include "daemon/last_mount.h"
@@ -636,6 +637,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 		if (!st.has_raft)
 			fsd_bare_pass_on_owner(fs, options, beneath_fd, st.made_cluster);
 		fsd_bare_settle(fs, options, beneath_fd);
+		fsd_former_locals_replicate(fs, options);
 		if (fs->daemon->identity.is_tiebreaker)
 			fsd_notice(
 				options, 'I',

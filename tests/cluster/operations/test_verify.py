@@ -17,7 +17,7 @@ def test_verify_reads_all_nodes_and_tells_what_is_damaged(workspace, db):
     sql(leader, "empty.db", "PRAGMA user_version=1")
     (leader.mnt / "sub").mkdir()
     (leader.mnt / "sub" / "picture").write_bytes(b"p" * 100000)
-    (leader.mnt / "mine.lock").write_text("of this node alone")
+    (leader.mnt / "etilqs_mine").write_text("of this node alone")
     cluster.wait_equal()
     result = verify(other)
     assert result.code == 0 and result.out.count("  sound\n") == 6, result

@@ -59,7 +59,6 @@ world_wraps += [
   'wrep_fresh_tick',
   'wrep_gate_commit',
   'wrep_lock',
-  'wrep_lock_file_admit',
   'wrep_lost_add',
   'wrep_propose',
   'wrep_shm_spoil',
