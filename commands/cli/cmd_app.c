@@ -25,7 +25,8 @@ static int stop(const char *mountpoint)
 		return FSD_EXIT_FAILED;
 	printf("maintenance is on, and 'dqlitefs run' starts nothing until: dqlitefs app start %s\n",
 	       fsd_shown(FSD_DIRECTORY_WORD(mountpoint), shown));
-	return 0;
+	fflush(stdout);
+	return fsd_maintenance_check_unsupervised(mountpoint) ? FSD_EXIT_FAILED : 0;
 }
 
 static int refuse_unfinished_restore(const char *mountpoint)
@@ -62,22 +63,21 @@ static bool tell_node(const char *mountpoint, json_t *request)
 	return answer;
 }
 
-/* Waits until the application runs, and returns the exit code. A missing `run` only warns: a script may start it afterwards. */
+/* Waits until the application runs and has its clients, and returns the exit code. */
 static int await_start(const char *mountpoint, uint64_t timeout_ms)
 {
 	const uint64_t begin_ms = rlog_clock_ms();
 	const enum fsd_arrival arrival = fsd_arrival_await(mountpoint, false, timeout_ms);
-	const uint64_t waited_ms = rlog_clock_ms() - begin_ms;
+	const uint64_t left_ms = timeout_ms - MIN(rlog_clock_ms() - begin_ms, timeout_ms);
 
-	if (arrival == FSD_ARRIVAL_RUNS) {
-		puts("the application runs");
-		fflush(stdout);
-		fsd_arrival_await_claim(mountpoint, NULL, timeout_ms - MIN(waited_ms, timeout_ms));
-	}
 	if (arrival == FSD_ARRIVAL_UNSUPERVISED)
 		fsd_complain(
-			"warning: the application stays down until you start its 'dqlitefs run' on every node");
-	return arrival == FSD_ARRIVAL_FAILED ? FSD_EXIT_FAILED : 0;
+			"the application stays down until you start its 'dqlitefs run' on every node");
+	if (arrival != FSD_ARRIVAL_RUNS)
+		return arrival == FSD_ARRIVAL_NOT_WANTED ? 0 : FSD_EXIT_FAILED;
+	puts("the application runs");
+	fflush(stdout);
+	return fsd_arrival_await_claim(mountpoint, NULL, left_ms) ? 0 : FSD_EXIT_FAILED;
 }
 
 /* Ends the maintenance that `app exec` has begun, although no machine may start now. Else an upgraded one could not either. */
@@ -141,6 +141,8 @@ static int exec(const char *mountpoint, char *const *command, bool is_for_all, c
 
 	dup2(STDERR_FILENO, STDOUT_FILENO); /* the output is the command's alone */
 	started = resumes ? start(mountpoint, false, timeout_ms, end_own_maintenance) : 0;
+	if (started && !code)
+		fsd_complain("%s itself has succeeded, so do not repeat it", command[0]);
 	return code ? code : started;
 }
 

@@ -23,8 +23,7 @@ struct options {
 
 struct node {
 	struct fsd_mountinfo mount;
-	bool is_found, is_tiebreaker, was_drained;
-	bool is_unproven; /* nothing has shown that the application survives a reboot */
+	bool is_found, is_tiebreaker, was_drained, is_unsupervised;
 	char leader[FSD_SHOWN_SIZE];
 };
 
@@ -68,9 +67,14 @@ static bool is_replaced(struct node *n, const struct options *o)
 		fsd_arrival_await(n->mount.mountpoint, true, o->timeout_ms);
 	json_auto_t *status = NULL;
 
-	n->is_unproven = arrival == FSD_ARRIVAL_UNSUPERVISED;
 	if (arrival == FSD_ARRIVAL_FAILED || !may_go(n, o))
 		return false;
+	n->is_unsupervised = arrival == FSD_ARRIVAL_UNSUPERVISED;
+	if (n->is_unsupervised) {
+		fsd_complain(
+			"this node is drained, but no node has a 'dqlitefs run' to take the application over: start that, or add --force; if the application is gone, run 'dqlitefs app forget'");
+		return false;
+	}
 	status = fsd_client_call(n->mount.source, fsd_client_brief_status());
 	if (!status)
 		return false;
@@ -85,17 +89,14 @@ static bool is_replaced(struct node *n, const struct options *o)
 /* Drains the node. If no other node takes over, undoes that unless forced: the application may be able to run only here. */
 static bool drain(struct node *n, const struct options *o)
 {
-	n->is_unproven = true;
 	if (!set_drained(n, true, o->is_forced))
 		return false;
 	if (o->is_forced)
 		return true;
-	if (is_replaced(n, o)) {
-		if (n->is_unproven)
-			fsd_complain(
-				"warning: the application is down, because no node has a 'dqlitefs run'");
+	if (is_replaced(n, o))
 		return true;
-	}
+	if (n->is_unsupervised) /* the application could not run here either */
+		return false;
 	if (!n->was_drained && set_drained(n, false, false))
 		fsd_complain(
 			"this node is not drained, and may take over again; --force drains it anyway");
@@ -121,7 +122,7 @@ static bool is_only_cluster(const char *path)
 	return is_only;
 }
 
-static void print_drained(const struct node *n)
+static void print_drained(const struct node *n, const struct options *o)
 {
 	const char *path = n->mount.mountpoint;
 	AUTO_FREE char *stop = fsd_units_command("stop", path);
@@ -130,7 +131,7 @@ static void print_drained(const struct node *n)
 	if (!stop)
 		printf("%s is the leader, and this node can be unmounted: dqlitefs umount %s\n",
 		       n->leader, fsd_shown(FSD_SHELL_WORD(path), shown));
-	else if (is_only_cluster(path) && !n->is_unproven)
+	else if (is_only_cluster(path) && !o->is_forced)
 		printf("%s is the leader, and this machine can be rebooted, or its node stopped: %s\n",
 		       n->leader, fsd_shown(stop, shown));
 	else
@@ -149,7 +150,7 @@ static int drain_one(const char *mountpoint, const struct options *o)
 		puts(n.is_tiebreaker ? "this node is no longer drained"
 				     : "this node may become the leader again");
 	else
-		print_drained(&n);
+		print_drained(&n, o);
 	return 0;
 }
 
@@ -225,7 +226,7 @@ static int drain_machine(const struct options *o)
 {
 	AUTO_STRV const char **all = NULL;
 	AUTO_FREE struct node *nodes = NULL;
-	bool ok, has_drained = false, is_proven = !o->is_forced;
+	bool ok, has_drained = false;
 
 	if (fsd_clusters_find(&all))
 		return FSD_EXIT_FAILED;
@@ -239,12 +240,10 @@ static int drain_machine(const struct options *o)
 	ok = o->undoes ? undo_each(all, nodes)
 		       : (o->is_forced ? force_each : drain_each)(all, nodes, o);
 	fsd_complain_of(NULL);
-	for (size_t i = 0; all[i]; i++) {
+	for (size_t i = 0; all[i]; i++)
 		has_drained |= print_state(all[i], &nodes[i]);
-		is_proven &= !nodes[i].is_unproven;
-	}
 	fflush(stdout); // NOLINT(clang-analyzer-unix.Malloc): the analyzer does not see AUTO_FREE
-	if (!o->undoes && ok && is_proven)
+	if (!o->undoes && ok && !o->is_forced)
 		puts("this machine can be rebooted");
 	else if (!o->undoes && !ok)
 		fsd_complain("a reboot is not safe: repair the cause and repeat the command%s%s",

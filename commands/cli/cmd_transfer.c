@@ -1,6 +1,7 @@
 /* dqlitefs transfer MOUNTPOINT [--to NODE] [--keep SECONDS]: hand leadership to another node. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include "address/address.h"
 #include "cli/command.h"
 #include "client/arrival.h"
@@ -11,6 +12,8 @@
 #include "conditions/inquiry.h"
 
 #define KEEP_MS 3000 /* less than programs wait that want to write elsewhere */
+#define NEWS_MS 5000 /* for this node to hear of the new leader */
+#define LOOK_US 50000
 
 static const struct fsd_duration_range keep_range = {.bare_unit_ms = FSD_SECOND_MS,
 						     .max_ms = FSD_DAY_MS};
@@ -44,13 +47,32 @@ static bool has_claim_failed(const char *mountpoint, const json_t *status, const
 	return false;
 }
 
+/* The new leader as a new reference, which must be `wanted` unless that is NULL. Returns NULL after an error message. */
+static json_t *await_leader(const char *data, json_t *answer, const json_t *wanted)
+{
+	const uint64_t until_ms = rlog_clock_ms() + NEWS_MS;
+	json_auto_t *news = json_incref(answer);
+
+	for (; rlog_clock_ms() < until_ms; usleep(LOOK_US)) {
+		json_t *leader = fsd_at(news, "leader");
+
+		if (json_is_object(leader) && (!wanted || fsd_is_same_node(leader, wanted)))
+			return json_incref(leader);
+		json_decref(news);
+		news = fsd_client_ask(data, fsd_client_brief_status());
+	}
+	fsd_complain("the leader has handed over, but %s: see 'dqlitefs status'",
+		     json_is_object(fsd_at(news, "leader")) ? "another node has taken over"
+							    : "no new one is known yet");
+	return NULL;
+}
+
 int fsd_cmd_transfer(int argc, char **argv)
 {
 	const char *mountpoint, *to = NULL;
-	char path[PATH_MAX], node[FSD_SHOWN_SIZE];
+	char path[PATH_MAX], node[FSD_SHOWN_SIZE], error[FSD_ERRMSG_SIZE];
 	struct fsd_mountinfo mount;
-	json_auto_t *status = NULL, *member = NULL;
-	json_t *answer, *leader;
+	json_auto_t *status = NULL, *member = NULL, *answer = NULL, *leader = NULL;
 	uint64_t keep_ms = KEEP_MS;
 	bool has_keep = false, is_forced;
 	int c;
@@ -85,15 +107,16 @@ int fsd_cmd_transfer(int argc, char **argv)
 							 member, "force", is_forced));
 	if (!answer)
 		return FSD_EXIT_FAILED;
-	leader = json_object_get(answer, "leader");
-	if (json_is_object(leader))
-		printf("leader %s at %s\n", fsd_client_text(leader, "node", node),
-		       FSD_MEMBER_SHOWN(status, leader));
-	else
-		printf("handed over; the leader is not known yet: see 'dqlitefs status'\n");
+	leader = await_leader(mount.source, answer,
+			      member ? fsd_members_find(status, json_string_value(member), error)
+				     : NULL);
+	if (!leader)
+		return FSD_EXIT_FAILED;
+	printf("leader %s at %s\n", fsd_client_text(leader, "node", node),
+	       FSD_MEMBER_SHOWN(status, leader));
 	fflush(stdout);
-	if (json_is_object(leader) && fsd_member_facts(status, fsd_at(status, "leader"), "claim"))
-		fsd_arrival_await_claim(path, leader, FSD_ARRIVAL_TIMEOUT_MS);
-	json_decref(answer);
+	if (fsd_member_facts(status, fsd_at(status, "leader"), "claim") &&
+	    !fsd_arrival_await_claim(path, leader, FSD_ARRIVAL_TIMEOUT_MS))
+		return FSD_EXIT_FAILED;
 	return 0;
 }

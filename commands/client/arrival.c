@@ -2,6 +2,7 @@
 #include "client/arrival.h"
 
 #include <stdio.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include "base/instance.h"
 #include "base/report_json.h"
@@ -14,7 +15,7 @@
 #define EXPLAIN_MS 3000
 /* A report can be this old. And without a health check, even an application that ends at once runs for a moment. */
 #define STEADY_MS FSD_APP_REPORT_MS
-#define CLAIM_BEGINS_MS 5000 /* after a move */
+#define CLAIM_BEGINS_MS 5000 /* after the application's start */
 #define FAILURES_MAX 2	     /* on each node */
 
 struct summary {
@@ -174,34 +175,43 @@ enum fsd_arrival fsd_arrival_await(const char *mountpoint, bool elsewhere, uint6
 	return arrival;
 }
 
-void fsd_arrival_await_claim(const char *mountpoint, const json_t *moved_to, uint64_t timeout_ms)
+static bool await_claim(struct fsd_query *q, const json_t *moved_to, uint64_t timeout_ms)
 {
-	const uint64_t begin_ms = rlog_clock_ms();
+	const uint64_t until_ms = rlog_clock_ms() + timeout_ms;
+	uint64_t due_ms = rlog_clock_ms() + CLAIM_BEGINS_MS;
+	json_auto_t *first = fsd_query_call(q, fsd_client_brief_status());
+	const json_t *node = moved_to ? moved_to : fsd_at(first, "leader");
 	char cause[FSD_SHOWN_SIZE] = "has not succeeded";
-	json_auto_t *first = NULL;
-	struct fsd_query q;
 
-	for (bool waits = !fsd_query_open(&q, mountpoint); waits; usleep(LOOK_US)) {
-		json_auto_t *status = fsd_query_ask(&q, fsd_client_brief_status());
-		const json_t *node, *claim;
+	if (!first || (!moved_to && !fsd_member_facts(first, node, "claim")))
+		return first;
+	for (;; usleep(LOOK_US)) {
+		json_auto_t *status = fsd_query_ask(q, fsd_client_brief_status());
+		const json_t *claim = fsd_member_facts(status, node, "claim");
+		const json_t *report = fsd_entry_about(fsd_at(status, "application"), node);
 
-		first = first ? first : json_incref(status);
-		node = moved_to ? moved_to : fsd_at(first, "leader");
-		claim = fsd_member_facts(status, node, "claim");
-		if (fsd_flag_at(claim, "succeeded") ||
-		    fsd_flag_at(fsd_entry_about(fsd_at(status, "application"), node),
-				"has_clients") ||
-		    (!moved_to && !fsd_member_facts(first, node, "claim")))
-			break;
+		if (fsd_flag_at(claim, "succeeded") || fsd_flag_at(report, "has_clients"))
+			return true;
 		if (fsd_string_at(claim, "last_failure"))
 			fsd_client_text(claim, "last_failure", cause);
-		waits = !fsd_string_at(claim, "failure") &&
-			rlog_clock_ms() < begin_ms + (claim ? timeout_ms : CLAIM_BEGINS_MS);
-		if (!waits)
-			fsd_complain(
-				"warning: clients have not followed: the --claim command %s on %s, so the application may move again; see: dqlitefs status %s",
-				cause, FSD_MEMBER_SHOWN(first, node),
-				FSD_DIRECTORY_WORD(q.mount.mountpoint));
+		if (claim || (fsd_is_same_node(fsd_at(status, "leader"), node) &&
+			      !fsd_says_at(report, "state", "running")))
+			due_ms = rlog_clock_ms() + CLAIM_BEGINS_MS;
+		if (fsd_string_at(claim, "failure") || rlog_clock_ms() >= MIN(due_ms, until_ms))
+			break;
 	}
+	fsd_complain(
+		"clients have not followed: the --claim command %s on %s, so the application may move again; see: dqlitefs status %s",
+		cause, FSD_MEMBER_SHOWN(first, node), FSD_DIRECTORY_WORD(q->mount.mountpoint));
+	return false;
+}
+
+bool fsd_arrival_await_claim(const char *mountpoint, const json_t *moved_to, uint64_t timeout_ms)
+{
+	struct fsd_query q;
+	const bool have_followed =
+		!fsd_query_open(&q, mountpoint) && await_claim(&q, moved_to, timeout_ms);
+
 	fsd_query_close(&q);
+	return have_followed;
 }

@@ -19,9 +19,9 @@ enum fsd_arrival {
  * address. The wait ends before `timeout_ms` if the application keeps failing on all nodes that count. */
 enum fsd_arrival fsd_arrival_await(const char *mountpoint, bool elsewhere, uint64_t timeout_ms);
 
-/* Waits until the leader's --claim command has brought the clients, and warns on stderr if it does not. `moved_to` is the member that
+/* Waits until the leader's --claim command has brought the clients. False after an error message. `moved_to` is the member that
  * has just taken over and is about to call it. With NULL, the application runs already, and may have no such command. */
-void fsd_arrival_await_claim(const char *mountpoint, const json_t *moved_to, uint64_t timeout_ms);
+bool fsd_arrival_await_claim(const char *mountpoint, const json_t *moved_to, uint64_t timeout_ms);
 
 /* Prints each machine's ban on stderr, and while the application is down also the other machines' reasons. */
 void fsd_arrival_explain(const char *mountpoint);

@@ -4,11 +4,13 @@
 #include <stdlib.h>
 #include <unistd.h>
 #include "base/instance.h"
+#include "base/strv.h"
 #include "client/client.h"
 
 #define LOOK_US 50000
 #define EXPLAIN_MS 2000 /* after so long, the wait is worth a line */
 #define SILENT_MS 5000	/* for a connected member to answer */
+#define CLOSE_MS 1000	/* the kernel tells the daemon of a closed file a moment later */
 #define STOP_MS 300000	/* `run` sends SIGKILL after its --grace, usually much sooner */
 
 /* Sends the request "maintenance". `wish` is a boolean, or NULL to change nothing. Sets `*answer` only on success. */
@@ -145,6 +147,37 @@ int fsd_maintenance_begin(const char *mountpoint, enum fsd_maintenance reason, u
 		rv = ask(&q, reason, json_true(), &after);
 	if (!rv)
 		rv = await_commands(&q, reason);
+	fsd_query_close(&q);
+	return rv;
+}
+
+static int await_unsupervised(struct fsd_query *q)
+{
+	const uint64_t until_ms = rlog_clock_ms() + CLOSE_MS;
+
+	for (;; usleep(LOOK_US)) {
+		json_auto_t *answer = fsd_query_call(q, json_pack("{s:s, s:b}", "command",
+								  "maintenance", "asks_use", 1));
+
+		if (!first_of(answer, "in_use"))
+			return answer ? 0 : -ENOTCONN;
+		if (rlog_clock_ms() < until_ms)
+			continue;
+		FSD_EACH_TEXT(address, fsd_at(answer, "in_use"))
+			fsd_complain(
+				"a program on %s still has files of the mount open, and no 'dqlitefs run' there can stop it: stop it yourself",
+				address);
+		return -EBUSY;
+	}
+}
+
+int fsd_maintenance_check_unsupervised(const char *mountpoint)
+{
+	struct fsd_query q;
+	int rv = fsd_query_open(&q, mountpoint);
+
+	if (!rv)
+		rv = await_unsupervised(&q);
 	fsd_query_close(&q);
 	return rv;
 }

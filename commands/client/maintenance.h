@@ -26,6 +26,9 @@ int fsd_maintenance_get(const char *mountpoint, enum fsd_maintenance reason, uns
  * stays set. */
 int fsd_maintenance_begin(const char *mountpoint, enum fsd_maintenance reason, unsigned *previous);
 
+/* Returns -EBUSY if the application seems to run without a `run`: "in_use" in daemon/app/maintenance_request.h. */
+int fsd_maintenance_check_unsupervised(const char *mountpoint);
+
 /* Clears `reason`. `*left`, unless NULL, gets the reasons that are still set, as bits. */
 int fsd_maintenance_end(const char *mountpoint, enum fsd_maintenance reason, unsigned *left);
 

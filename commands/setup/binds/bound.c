@@ -180,11 +180,15 @@ static bool regain_leadership(const struct fsd_job *job)
 	if (job->stage != FSD_STAGE_MOVED || !fsd_job_is_single(job) ||
 	    fsd_flag_at(status, "leads"))
 		return true;
-	return fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
-			       FSD_STRV("dqlitefs", "wait", job->mountpoint)) &&
-	       fsd_machine_run(FSD_OUTPUT_ON_FAILURE,
-			       FSD_STRV("dqlitefs", "transfer", job->mountpoint, "--to",
-					fsd_text_at(status, "node")));
+	if (!fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("dqlitefs", "wait", job->mountpoint)))
+		return false;
+	if (fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("dqlitefs", "transfer", job->mountpoint,
+							    "--to", fsd_text_at(status, "node"))))
+		return true;
+	/* The import needs no clients. */
+	json_decref(status);
+	status = fsd_job_status(job);
+	return fsd_flag_at(status, "leads");
 }
 
 /* Imports a directory. A first setup always imports again: the original is current until its end, and may have been used. */

@@ -5,9 +5,12 @@
 #include "daemon/app/fitness.h"
 #include "daemon/app/maintenance.h"
 #include "daemon/app/outdated.h"
+#include "daemon/app/peer_calls.h"
 #include "daemon/daemon.h"
 #include "daemon/questions.h"
 #include "daemon/settings.h"
+
+#define USE_MS 1000 /* for the members' replies */
 
 static json_t *ask_members(struct fsd *fs)
 {
@@ -35,6 +38,27 @@ static json_t *ask_members(struct fsd *fs)
 	}
 	return json_pack("{s:b, s:o, s:o, s:o, s:o}", "has_run", (int)has_run, "running", running,
 			 "silent", silent, "absent", absent, "unawaited", unawaited);
+}
+
+static json_t *members_in_use(struct fsd *fs, bool has_run)
+{
+	json_auto_t *call = json_pack("{s:{s:s}, s:i}", "call", "name", "use", "wait_ms", USE_MS);
+	json_auto_t *answer = fsd_peer_calls_answer(fs, call);
+	json_t *addresses = json_array();
+	struct rlog_status status;
+
+	rlog_status(wrep_log(fs->wrep), &status);
+	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
+	     m++) {
+		json_auto_t *node = fsd_hex_json(8, m->id);
+		const json_t *reply =
+			json_object_get(fsd_at(answer, "replies"), json_string_value(node));
+
+		if (fsd_flag_at(reply, "is_unsupervised") &&
+		    (!has_run || m->id == status.view.leader_id))
+			json_array_append_new(addresses, fsd_bytes_json(m->address));
+	}
+	return addresses;
 }
 
 /* Consumes `why`. The commands of release 0.10.0 take an error without "unsupported" for a format level that is too low. */
@@ -90,6 +114,9 @@ json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request)
 	if (rv)
 		return error_answer(json_string(fsd_setting_strerror(rv)));
 	answer = ask_members(fs);
+	if (fsd_flag_at(request, "asks_use"))
+		json_object_set_new(answer, "in_use",
+				    members_in_use(fs, fsd_flag_at(answer, "has_run")));
 	json_object_set_new(answer, "last_change",
 			    fsd_number_json(wrep_last_change_of_files(fs->wrep)));
 	json_object_set_new(answer, "outdated", fsd_outdated_json(fs));

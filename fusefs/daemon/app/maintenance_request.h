@@ -16,6 +16,8 @@
  *
  * "has_run": any member has a `run`. The lists have the members where a command may still run, those that are connected but have
  * not answered, those that are not connected, and those with another user's command (runs.h).
+ * "asks_use": true adds "in_use", the members that have open files but no `run`. If any member has one, only the leader counts,
+ * because the others may be mere readers.
  * Waits for the commit and for the members. [any thread that may wait] */
 json_t *fsd_maintenance_answer(struct fsd *fs, const json_t *request);
 

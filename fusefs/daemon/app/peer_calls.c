@@ -8,6 +8,7 @@
 #include "base/task.h"
 #include "base/values.h"
 #include "conditions/inquiry.h"
+#include "core/handle.h"
 #include "daemon/app/application.h"
 #include "daemon/app/last_lines.h"
 #include "daemon/app/move.h"
@@ -129,6 +130,9 @@ static json_t *perform(struct fsd *fs, const json_t *call)
 		return fsd_move_halt(fs, call);
 	if (fsd_says_at(call, "name", "own_files"))
 		return fsd_own_files_perform(fs);
+	if (fsd_says_at(call, "name", "use"))
+		return json_pack("{s:b}", "is_unsupervised",
+				 fsd_app_opens(fs) > 0 && !fsd_runs_state().has_run);
 	return json_pack("{s:s}", "error", "unknown call");
 }
 

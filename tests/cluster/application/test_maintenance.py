@@ -135,6 +135,31 @@ def test_only_root_and_the_owner_stop_the_application(workspace):
     assert "setting of the cluster, maintenance" in run([PROGRAM, "log", "--data", node.data]).out
 
 
+def test_stop_fails_while_a_program_without_a_supervisor_uses_the_mount(single):
+    leader, follower = single.wait_follows(), single.followers()[0]
+    sql(leader, "a.db", "CREATE TABLE t(x)")
+    single.wait_equal()
+    with open(follower.path("a.db")):
+        failed = app("stop", leader)
+        assert failed.code == 1 and f"a program on {follower.address} still has files" in failed.err, failed
+        assert "maintenance is on" in failed.out and leader.status()["maintenance"]
+        supervise(leader)
+        wait_held_back(leader)
+        assert app("stop", leader).code == 0, "beside a supervised application, it is a mere reader"
+
+
+def test_stop_fails_while_the_leader_is_in_use_and_lacks_a_supervisor(single):
+    leader, follower = single.wait_follows(), single.followers()[0]
+    supervise(follower, *SERVICE)
+    until("it stands by", lambda: "standby" in states(leader).values())
+    sql(leader, "a.db", "CREATE TABLE t(x)")
+    assert run([PROGRAM, "transfer", leader.mnt, "--to", leader.address, "--keep=600"]).code == 0
+    with open(leader.path("a.db")):
+        failed = app("stop", follower)
+    assert failed.code == 1 and f"a program on {leader.address} still has files" in failed.err, failed
+    assert app("stop", follower).code == 0
+
+
 def test_advised_command_runs_as_printed(workspace):
     node = Node(workspace, "it's a $node").start().wait_settled()
     words = shlex.split(app("stop", node).out.split("until: dqlitefs ")[1])

@@ -52,6 +52,23 @@ def test_app_start_succeeds_only_when_the_application_runs(pair):
     assert app("start", new).code == 0 and new.status()["application_state"] == "running"
 
 
+def test_commands_fail_but_undo_nothing_if_no_node_has_a_supervisor(single):
+    leader, follower = single.wait_follows(), single.followers()[0]
+    supervisor = begin(leader, "run", leader.mnt, *OPTIONS)
+    until("it runs", lambda: "running" in states(follower).values(), PATIENCE)
+    assert app("stop", leader).code == 0
+    supervisor.terminate()
+    supervisor.wait(PATIENCE)
+    result = app("start", leader)
+    assert result.code == 1 and "stays down" in result.err and not leader.status()["maintenance"], result
+    result = app("exec", leader, "--", "true")
+    assert result.code == 1 and "true itself has succeeded" in result.err, result
+    result = run([PROGRAM, "drain", follower.mnt], PATIENCE)
+    assert result.code == 1 and "app forget" in result.err and follower.status()["follow_writer"]["drained"], result
+    assert app("forget", leader).code == 0
+    assert run([PROGRAM, "drain", follower.mnt], PATIENCE).code == 0
+
+
 def test_at_most_one_of_two_simultaneous_drains_succeeds(single):
     single.wait_follows()
     drains = {node: begin(node, "drain", node.mnt) for node in single.followers()}

@@ -125,16 +125,18 @@ def test_app_exec_and_the_strict_check_say_that_clients_have_not_followed(first,
     standby = form_served(first, machines)
     provider.refused = {2}
     with ThreadPoolExecutor() as pool:
-        said = pool.submit(standby.machine.sh, f"dqlitefs app exec {first.quoted} -- true 2>&1")
+        said = pool.submit(standby.machine.run, f"dqlitefs app exec {first.quoted} -- true")
         wait("a call has failed", lambda: claim_of(standby).get("last_failure"))
         assert "[claim-failed]" in standby.machine.run(f"dqlitefs status {first.quoted} --check=strict").out
-        assert "clients have not followed: the --claim command exited with 22" in said.result()
+        refused(said.result(), "clients have not followed: the --claim command exited with 22")
+        refused(said.result(), "true itself has succeeded")
     wait("it is back with the clients", lambda: is_served(first) and claim_of(first).get("succeeded"))
     refusal = standby.machine.run(f"dqlitefs transfer {first.quoted} --to m3")
     refused(refusal, f"'dqlitefs drill {first.quoted}' moves the application to another")
     first.machine.sh(f"dqlitefs drill {first.quoted}")
     assert provider.server == 3 and "10.0.0.2" in conditions(first)["standby-failed"]
-    assert "warning" not in first.machine.sh(f"dqlitefs transfer {first.quoted} --to m1 2>&1") and provider.server == 1
+    first.machine.sh(f"dqlitefs transfer {first.quoted} --to m1")
+    assert provider.server == 1
 
 
 @pytest.mark.soak

@@ -160,8 +160,9 @@ def test_transfer_with_keep_is_an_ordinary_move_until_a_claim_has_failed(first, 
     form_served(first, machines)
     transfer = f"dqlitefs transfer {first.quoted} --to m2 --keep 3600"
     provider.refused = {2}
-    said = first.machine.sh(f"{transfer} 2>&1")
-    assert "by hand" not in said and "clients have not followed: the --claim command exited with 22" in said, said
+    moved = first.machine.run(transfer)
+    refused(moved, "clients have not followed: the --claim command exited with 22")
+    assert "by hand" not in moved.err and "(m2)" in moved.out, moved
     wait("it is back with the clients", lambda: is_served(first) and claim_of(first).get("succeeded"))
     assert not first.status()["follow_writer"]["pinned_ms"]
     refused(first.machine.run(transfer.replace("--to m2", "--to m3")), "prove the repair")

@@ -412,7 +412,7 @@ def test_compose_project_is_adopted_and_stops_without_its_directory(site):
     assert site.wait_instance(2)["last_failure"] == "it exited with code 3"
     site.sh(f"mv '{project}' /srv/away; dqlitefs app stop {MOUNT}")
     is_running = site.is_running()
-    site.sh(f"mv /srv/away '{project}'; systemctl stop {RUN}; dqlitefs app start {MOUNT}")
+    site.sh(f"mv /srv/away '{project}'; systemctl stop {RUN}; dqlitefs app start {MOUNT} --timeout 0")
     assert not is_running
 
 
