@@ -29,14 +29,16 @@ static void on_interrupt(int number)
 	raise(number);
 }
 
-static void warn_of_undecided_state(struct fsd_drill *d)
+/* Is all of the application's data replicated, or left by choice? False with a reason. */
+static bool has_all_data(struct fsd_drill *d)
 {
 	const json_t *entry = fsd_conditions_find(d->status, "state-undecided", NULL);
 	char line[FSD_SHOWN_SIZE];
 
 	d->move.left_behind = json_incref(fsd_at(entry, "message"));
 	if (entry)
-		fsd_complain("warning: %s", fsd_condition_line(d->status, entry, line));
+		fsd_drill_explain(d, "%s", fsd_condition_line(d->status, entry, line));
+	return !entry;
 }
 
 /* Warns if the cluster's check fails. A transfer needs no spare voter, but a real failover does. */
@@ -79,28 +81,11 @@ static void record_pass(struct fsd_drill *d)
 	const struct fsd_visit visit = {.node = fsd_text_at(d->move.to, "node")};
 	char error[FSD_SHOWN_SIZE];
 
-	if (json_is_true(d->move.reached) && !d->move.left_behind && !fsd_drill_new_failures(d) &&
+	if (json_is_true(d->move.reached) && !fsd_drill_new_failures(d) &&
 	    fsd_conditions_find(d->status, "tour-failed", visit.node) &&
 	    !fsd_tours_record(&d->query,
 			      &(struct fsd_tour_result){.visits = &visit, .visit_count = 1}, error))
 		fsd_complain("warning: the cluster does not remember this drill: %s", error);
-}
-
-/* Warns if the moved application is unreachable, or has undecided data. Only a running instance shows which databases it uses. */
-static void check_new_instance(struct fsd_drill *d)
-{
-	char why_not_reached[sizeof(d->move.reason)];
-
-	fsd_drill_await_reach(d);
-	strcpy(why_not_reached, d->move.reason);
-	d->move.reason[0] = '\0';
-	if (!fsd_drill_survey(d))
-		fsd_complain("warning: the new instance's databases are not checked: %s",
-			     d->move.reason);
-	else if (!d->move.left_behind)
-		warn_of_undecided_state(d);
-	strcpy(d->move.reason, why_not_reached);
-	record_pass(d);
 }
 
 /* Waits until the moved application is healthy. Without --health, it must keep running for a while; if it does not, `run`
@@ -118,16 +103,23 @@ static bool await_healthy(struct fsd_drill *d)
 	return false;
 }
 
+/* Is the moved application healthy and reached, and has it all its data? Only a running instance shows which databases it uses. */
+static bool works(struct fsd_drill *d)
+{
+	return await_healthy(d) && fsd_drill_await_reach(d) && fsd_drill_survey(d) &&
+	       has_all_data(d);
+}
+
 static enum fsd_drill_result perform(struct fsd_drill *d)
 {
 	char why_unchecked[sizeof(d->move.reason)];
 
 	if (d->query.uses_control) /* before the choice, and not as part of the downtime */
 		fsd_drill_renew_proofs(d, NULL);
-	if (!fsd_drill_await_start(d, true) || !fsd_drill_prepare(d) || !fsd_drill_try_claim(d))
+	if (!fsd_drill_await_start(d, true) || !fsd_drill_prepare(d) || !has_all_data(d) ||
+	    !fsd_drill_try_claim(d))
 		return FSD_DRILL_REFUSED;
 	warn_of_risk(d);
-	warn_of_undecided_state(d);
 	fsd_drill_find_targets(d);
 	strcpy(why_unchecked, d->move.reason);
 	d->move.reason[0] = '\0';
@@ -139,8 +131,8 @@ static enum fsd_drill_result perform(struct fsd_drill *d)
 	if (!fsd_drill_transfer(d)) {
 		json_decref(d->status);
 		d->status = fsd_query_ask(&d->query, fsd_client_brief_status());
-	} else if (await_healthy(d)) {
-		check_new_instance(d);
+	} else if (works(d)) {
+		record_pass(d);
 		if (!d->targets)
 			strcpy(d->move.reason, why_unchecked);
 		return FSD_DRILL_PASSED;

@@ -145,18 +145,10 @@ static void say_checks(const struct fsd_drill *d, bool is_reached)
 
 static void say_pass(const struct fsd_drill *d)
 {
-	const struct fsd_drill_move *m = &d->move;
-
-	say_arrival(d, m->left_behind		   ? "moved, but WITHOUT some of its data"
-		       : json_is_false(m->reached) ? "moved, but NOT REACHED"
-						   : "passed");
+	say_arrival(d, "passed");
 	for (size_t i = 0; i < d->address_count; i++)
 		fsd_drill_say(d, "the floating address %s has moved too", d->addresses[i].text);
-	if (m->left_behind || json_is_false(m->reached))
-		printf("to move back, run: dqlitefs transfer %s --to %s\n",
-		       FSD_DIRECTORY_WORD(d->query.mount.mountpoint),
-		       FSD_SHELL_WORD(fsd_text_at(m->from, "address")));
-	say_checks(d, !m->reason[0]);
+	say_checks(d, !d->move.reason[0]);
 }
 
 void fsd_drill_print_single(const struct fsd_drill *d, enum fsd_drill_result result)
@@ -169,12 +161,8 @@ void fsd_drill_print_single(const struct fsd_drill *d, enum fsd_drill_result res
 			     result == FSD_DRILL_REFUSED ? "no drill, and nothing was changed"
 							 : "the drill has failed",
 			     d->move.reason);
-	else if (json_is_false(d->move.reached))
-		fsd_complain("warning: %s", d->move.reason);
 	else if (fsd_drill_new_failures(d))
-		fsd_complain(fsd_drill_is_in_state(d, d->move.to, "running")
-				     ? "warning: the application ran only after a restart: %s"
-				     : "warning: the application has failed since it started: %s",
+		fsd_complain("warning: the application ran only after a restart: %s",
 			     fsd_client_text(fsd_drill_report(d, d->move.to), "last_failure",
 					     text));
 	warn_of_stop(d);

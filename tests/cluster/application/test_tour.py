@@ -170,14 +170,14 @@ def test_failed_return_leaves_the_application_where_it_has_last_worked(trio):
     assert (answer["result"], answer["ended_on"]) == ("failed", trio.second.address)
 
 
-def test_listener_on_loopback_fails_a_tour_and_is_a_warning_of_a_single_drill(trio):
+def test_listener_on_loopback_fails_a_tour_and_a_single_drill(trio):
     (trio.second.dir / "host").write_text("127.0.0.1")
     answer = tour(trio.home)
     assert (answer["visits"][1]["reached"], answer["ended_on"]) == (False, trio.home.address)
     missed = f"port 8080 was not reached on {trio.second.address}: the application listens only on loopback"
     assert answer["result"] == "failed" and missed in answer["reason"]
     result = run([PROGRAM, "drill", trio.home.mnt, "--to", trio.second.address], 150)
-    assert result.code == 0 and missed in result.err and "moved, but NOT REACHED" in result.out, result
+    assert result.code == 1 and missed in result.err and "to move back" in result.err, result
     answer = json.loads(run([PROGRAM, "drill", trio.home.mnt, "--json"], 150).out)
     assert (answer["result"], answer["reached"]) == ("passed", None), "nothing could be reached before"
 

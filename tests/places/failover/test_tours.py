@@ -225,7 +225,7 @@ def test_each_visit_must_answer_the_url_of_setup(site):
         assert site.tour(site.standby)["result"] == "passed"
         serve_https(site.standby, -1)
         result = site.home.run(f"{DRILL} --to m2")
-        assert "NOT REACHED" in result.out and "did not answer the URL" in result.err and "expired" in result.err
+        assert result.code == 1 and "did not answer the URL" in result.err and "expired" in result.err
         site.home.sh(f"{DRILL} --to m1")
         status = site.home.sh(f"dqlitefs status {DIRECTORY} --json")
         assert json.loads(status)["tour"]["last"]["reach"] == "url" and SECRET not in status + result.err
