@@ -303,7 +303,7 @@ const char *fsd_report_ways_out(const struct fsd_job *job)
 	const char *name = fsd_setup_application_name(&job->plan);
 
 	if (job->request->is_dry_run || !job->has_changed || job->is_rolled_back ||
-	    job->is_done_here)
+	    job->is_done_here || job->has_ended_early)
 		return NULL;
 	switch (job->stage) {
 	case FSD_STAGE_PLANNED:

@@ -115,6 +115,7 @@ static int build(struct fsd_job *job)
 {
 	const int code = may_build(job) ? fsd_choices_merge(job) : FSD_EXIT_FAILED;
 	const bool is_first = fsd_job_is_first(job);
+	bool has_passed;
 
 	if (code && job->request->invitation && job->record.of[FSD_PLAN_ID] &&
 	    !fsd_plan_says(&job->record, FSD_PLAN_ID, job->invitation.plan.of[FSD_PLAN_ID]))
@@ -151,10 +152,10 @@ static int build(struct fsd_job *job)
 	}
 	if (is_first && job->has_told_all)
 		fsd_sync_offer(job);
-	fsd_setup_tour_make(job);
+	has_passed = fsd_setup_tour_make(job);
 	if (!job->request->is_dry_run)
 		fsd_report_result(job);
-	return 0;
+	return has_passed ? 0 : FSD_EXIT_FAILED;
 }
 
 static int undo(struct fsd_job *job, struct fsd_setup_request *request)
@@ -197,7 +198,9 @@ static int undo(struct fsd_job *job, struct fsd_setup_request *request)
 	if (!fsd_undo_scope_ask(job, request))
 		return FSD_EXIT_FAILED;
 	prepare_process(job);
-	return fsd_remote_machines_undo(job) && fsd_undo(job) ? 0 : FSD_EXIT_FAILED;
+	return fsd_remote_machines_undo(job) && fsd_undo(job) && !job->has_ended_early
+		       ? 0
+		       : FSD_EXIT_FAILED;
 }
 
 /* Takes the lock that allows one setup per machine. Returns the descriptor that holds it, or -1 after an error message. */

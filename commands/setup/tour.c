@@ -7,7 +7,6 @@
 #include "setup/base/interrupt.h"
 #include "setup/base/machine.h"
 #include "setup/base/result.h"
-#include "setup/binds/state.h"
 #include "setup/units/application.h"
 #include "setup/units/await.h"
 
@@ -46,38 +45,32 @@ static enum fsd_setup_tour outcome_of_tour(struct fsd_job *job)
 	if (!reason)
 		return FSD_TOUR_PASSED;
 	if (fsd_interrupt_is_pending()) {
-		fsd_job_warn(
-			job,
-			fsd_setup_text(
-				"the tour was interrupted, and the setup stays. Repeat the tour:\n  %s --all",
-				drill));
+		fsd_result_blame(FSD_REASON_INTERRUPTED);
+		fsd_setup_fail(
+			"the tour was interrupted, and the setup stays. Repeat the tour:\n  %s --all",
+			drill);
 		return FSD_TOUR_INTERRUPTED;
 	}
-	fsd_job_warn(
-		job,
-		fsd_setup_text(
-			"the tour has failed: %s\nThe setup stays. Remove the cause, and repeat the tour:\n  %s --all",
-			reason, drill));
+	fsd_setup_fail(
+		"the tour has failed: %s\nThe setup stays. Remove the cause, and repeat the tour:\n  %s --all",
+		reason, drill);
 	return FSD_TOUR_FAILED;
 }
 
-void fsd_setup_tour_make(struct fsd_job *job)
+bool fsd_setup_tour_make(struct fsd_job *job)
 {
 	static const char *const names[] = {[FSD_TOUR_PLANNED] = "planned",
 					    [FSD_TOUR_PASSED] = "passed",
 					    [FSD_TOUR_FAILED] = "failed",
 					    [FSD_TOUR_INTERRUPTED] = "interrupted"};
-	json_auto_t *status = job->tour ? fsd_job_status(job) : NULL;
 
-	/* Without some of its data, the application could write nonsense into the rest. */
-	if (status && fsd_setup_state_is_undecided(job, status))
-		job->tour = FSD_TOUR_NONE;
 	if (!job->tour)
-		return;
+		return true;
 	if (fsd_job_announce(job, "start %s on each standby, and move it back",
 			     fsd_setup_application_name(&job->plan)))
 		job->tour = outcome_of_tour(job);
 	if (job->tour == FSD_TOUR_PASSED) /* the last standby may not have reported its stop yet */
 		fsd_await_failover(job);
 	fsd_result_set("tour", json_string(names[job->tour]));
+	return job->tour == FSD_TOUR_PASSED || job->request->is_dry_run;
 }

@@ -187,12 +187,22 @@ static void mention_archive(const struct fsd_job *job)
 			archive);
 }
 
-static void warn_of_early_end(const struct fsd_job *job, const char *cause)
+/* An application that ends fails the undo only where it has the cluster's data. Elsewhere the undo may be a step of another
+ * machine's command, which must continue. */
+static void report_early_end(struct fsd_job *job, const char *cause, bool has_data)
 {
-	if (cause)
-		fsd_setup_say("Warning: %s did not keep running there (%s). See its log, and start "
-			      "it again.",
-			      name_of(job), cause);
+	const char *line;
+
+	if (!cause)
+		return;
+	line = fsd_setup_text(
+		"%s did not keep running there (%s). See its log, and start it again.",
+		name_of(job), cause);
+	job->has_ended_early = has_data && !job->is_rolling_back;
+	if (job->has_ended_early)
+		fsd_setup_fail("the undo is complete, but %s", line);
+	else
+		fsd_setup_say("Warning: %s", line);
 }
 
 static bool has_run_whole(const struct fsd_job *job)
@@ -276,7 +286,8 @@ static bool go_back(struct fsd_job *job)
 	conclude(job, fsd_setup_text("%s and %s are as before setup.", fsd_places_name(job),
 				     name_of(job)));
 	if (has_run_whole(job) && job->stage == FSD_STAGE_RETURNING)
-		warn_of_early_end(job, fsd_setup_application_early_end(job));
+		report_early_end(job, fsd_setup_application_early_end(job),
+				 !job->plan.of[FSD_PLAN_JOIN]);
 	if (job->plan.of[FSD_PLAN_JOIN] && job->stage != FSD_STAGE_PLANNED)
 		fsd_setup_say("This machine does not have the cluster's data. If '%s' on another "
 			      "machine shows %s, remove it there.",
@@ -372,12 +383,12 @@ static bool resume_own_application(struct fsd_job *job)
 		"This machine has left the cluster, and has its own files from before setup again.");
 	mention_archive(job);
 	if (!start_what_ran(job))
-		warn_of_early_end(job, "it has not started");
+		report_early_end(job, "it has not started", false);
 	else if (has_run_whole(job)) {
 		fsd_setup_say(
 			"%s ran here before setup, so it is started again. It does not have the cluster's data.",
 			name_of(job));
-		warn_of_early_end(job, fsd_setup_application_early_end(job));
+		report_early_end(job, fsd_setup_application_early_end(job), false);
 	}
 	return true;
 }
@@ -614,7 +625,7 @@ static bool dissolve(struct fsd_job *job)
 				starts_application(job) && !early_end
 					? fsd_setup_text(", and %s is started on it", name_of(job))
 					: ""));
-	warn_of_early_end(job, early_end);
+	report_early_end(job, early_end, true);
 	if (job->application.kind && job->plan.of[FSD_PLAN_JOIN])
 		fsd_setup_say("Check that it also starts at boot on this machine.");
 	if (job->plan.of[FSD_PLAN_ADDRESS] && !job->is_rolling_back)

@@ -71,6 +71,7 @@ struct fsd_job {
 	bool has_published;		  /* this run has made its options the current ones */
 	bool is_outdated;		  /* this run has ended with outdated options */
 	bool is_done_here;		  /* only other machines are left to set up */
+	bool has_ended_early;		  /* the application, after a complete undo */
 	bool has_warned_of_archive;	  /* that it may have the files of another cluster */
 	bool has_told_all;		  /* all members have got the invitation from this run */
 	/* rollback.h */

@@ -20,8 +20,8 @@
 
 enum fate { UNDECIDED, REPLICATED, LEFT };
 
-static const char *listing = "";
-static bool has_asked, has_undecided;
+static const char *listing = "", *open_choices = "";
+static bool has_asked;
 
 static const char *shown(const char *text)
 {
@@ -174,6 +174,15 @@ void fsd_setup_state_show(void)
 	fputs(listing, stdout);
 }
 
+static bool refuse_undecided(const char *places, const char *options)
+{
+	fputs(places, stderr);
+	return fsd_setup_fail(
+		"a failover would leave data behind, so nothing was changed. Choose what to replicate, and what to\n"
+		"leave on each machine. Repeat this command with one option of each line:%s",
+		options);
+}
+
 /* ---- deciding ----------------------------------------------------------------------------------- */
 
 static void decide(struct fsd_job *job, const json_t *place, enum fate fate)
@@ -217,7 +226,7 @@ static bool ask(struct fsd_job *job, const json_t *places)
 	has_asked = true;
 	fprintf(stderr,
 		"The application keeps data in these places:\n%s\n"
-		"Only replicated data follows a failover. To decide later, press Enter.\n",
+		"Only replicated data follows a failover.\n",
 		list(job, places));
 	FSD_EACH(place, places) {
 		if (fate_of(job, place) == UNDECIDED &&
@@ -264,10 +273,7 @@ bool fsd_setup_state_choose(struct fsd_job *job, json_t *state)
 		return fsd_setup_fail(
 			"all data of %s would stay on each machine: replicate some of it, or give DIR",
 			name);
-	fputs(list(job, places), stderr);
-	return fsd_setup_fail(
-		"choose what to replicate, and what to leave on each machine. Repeat this command with one option of each line:%s",
-		options_for(job, places));
+	return refuse_undecided(list(job, places), options_for(job, places));
 }
 
 /* Refuses a volume's name in --leave that matches no place, because a mistyped name would decide nothing. */
@@ -292,13 +298,10 @@ bool fsd_setup_state_check(struct fsd_job *job)
 	if (!job->application.kind || job->request->invitation)
 		return true;
 	state = fsd_setup_state_find(job);
-	if (!state) {
-		fsd_job_warn(job,
-			     fsd_setup_text(
-				     "setup could not look for further data of the application: %s",
-				     shown(job->application.error)));
-		return true;
-	}
+	if (!state) /* once there is a cluster, `run` keeps looking */
+		return job->stage != FSD_STAGE_PLANNED ||
+		       fsd_setup_fail("cannot look for the application's data: %s",
+				      shown(job->application.error));
 	places = in_order(state);
 	FSD_EACH_STRING(name, fsd_plan_list(&job->plan, FSD_PLAN_LEAVE))
 		if (!check_left_name(job, places, name))
@@ -306,15 +309,15 @@ bool fsd_setup_state_check(struct fsd_job *job)
 	if (ask(job, places) && !fsd_bound_check(job)) /* it has not seen the answers */
 		return false;
 	listing = list(job, places);
-	has_undecided = options_for(job, places)[0];
-	if (has_undecided)
-		fsd_job_warn(
-			job,
-			fsd_setup_text(
-				"a failover leaves some of the application's data behind. To replicate it, or to leave it\n"
-				"on each machine, repeat this command with one option of each line:%s",
-				options_for(job, places)));
+	open_choices = options_for(job, places);
 	return true;
+}
+
+bool fsd_setup_state_check_decided(struct fsd_job *job)
+{
+	/* An unfinished run may have stopped the application, so it continues. */
+	return !open_choices[0] || job->stage == FSD_STAGE_MOVING ||
+	       job->plan.of[FSD_PLAN_PAUSED] || refuse_undecided(listing, open_choices);
 }
 
 /* Does a member report a path that the plan leaves undecided? A database may exist on one machine only. Volumes are the same on
@@ -341,15 +344,15 @@ bool fsd_setup_state_is_undecided(const struct fsd_job *job, const json_t *statu
 		job->record.of[FSD_PLAN_ID] &&
 		(fsd_job_sets(job, FSD_PLAN_LEAVE) || fsd_job_sets(job, FSD_PLAN_DIRECTORIES));
 
-	return has_undecided || (fsd_conditions_find(status, "state-undecided", NULL) &&
-				 (!has_decided || omits_reported_path(job, status)));
+	return open_choices[0] || (fsd_conditions_find(status, "state-undecided", NULL) &&
+				   (!has_decided || omits_reported_path(job, status)));
 }
 
 bool fsd_setup_state_renew(struct fsd_job *job)
 {
 	AUTO_STRV const char **names = job->request->is_dry_run ? NULL : reported(job);
 
-	if (!job->request->is_dry_run && (has_undecided || names))
+	if (!job->request->is_dry_run && (open_choices[0] || names))
 		json_decref(
 			fsd_client_ask(fsd_job_data(job), json_pack("{s:s}", "command", "prove")));
 	return true;

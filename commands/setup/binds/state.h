@@ -11,8 +11,11 @@ json_t *fsd_setup_state_find(struct fsd_job *job);
  * a line if that gives no directory. */
 bool fsd_setup_state_choose(struct fsd_job *job, json_t *state);
 
-/* Asks at a terminal about each undecided place, and adds the answers to the plan. Warns of those that remain. */
+/* Asks at a terminal about each undecided place, and adds the answers to the plan. */
 fsd_step_fn fsd_setup_state_check;
+
+/* Refuses if a place remains undecided. It is the last check, because another one may name the cause, such as a mistyped directory. */
+fsd_step_fn fsd_setup_state_check_decided;
 
 /* Prints the places that the check of the application's state has found, as lines of the plan. */
 void fsd_setup_state_show(void);

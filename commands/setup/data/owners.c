@@ -9,6 +9,7 @@
 #include "backup/tree/walk.h"
 #include "base/json.h"
 #include "scope.h"
+#include "setup/base/files.h"
 #include "setup/data/places.h"
 #include "supervise/base/step.h"
 #include "supervise/systemd/accounts.h"
@@ -19,6 +20,8 @@
 /* systemd's dynamic users, and nobody. */
 #define TRANSIENT_MIN 61184
 #define TRANSIENT_MAX 65535
+#define SPARE_MIN 60706 /* up to TRANSIENT_MIN, systemd assigns no IDs */
+#define ENGINES "/var/lib/docker /var/lib/containerd /var/lib/containers /var/lib/kubelet"
 
 struct census {
 	struct fsd_job *job;
@@ -59,7 +62,7 @@ static void add(struct census *c, const struct fsd_account *a)
 		     FSD_STRV(fsd_setup_text("%s:%s:%u", kind, a->name, a->cluster)));
 	if (a->local != FSD_NO_ID)
 		map(c, a);
-	else if (c->job->request->invitation)
+	else if (c->job->request->invitation && c->job->application.kind)
 		fsd_job_warn(
 			c->job,
 			fsd_setup_text(
@@ -71,6 +74,28 @@ static void add_lines(struct census *c, const char *lines)
 {
 	for (struct fsd_account a; fsd_account_next(&lines, &a);)
 		add(c, &a);
+}
+
+static bool has_name(bool is_group, uint32_t id)
+{
+	return is_group ? getgrgid(id) != NULL : getpwuid(id) != NULL;
+}
+
+/* Gives a spare ID to each account that this machine lacks, if its files would otherwise belong to another one. */
+static void set_missing_apart(struct census *c)
+{
+	const char *lines = c->found.of[FSD_PLAN_OWNERS];
+
+	for (struct fsd_account a; fsd_account_next(&lines, &a);) {
+		const struct fsd_ids *ids = fsd_account_ids(&a, &c->table);
+
+		if (a.local != FSD_NO_ID || !has_name(a.is_group, fsd_id_to_local(ids, a.cluster)))
+			continue;
+		a.local = SPARE_MIN;
+		while (has_name(a.is_group, a.local) || fsd_id_to_cluster(ids, a.local) != a.local)
+			a.local++;
+		map(c, &a);
+	}
 }
 
 /* ---- new names ---------------------------------------------------------------------------------- */
@@ -181,6 +206,25 @@ static bool add_application(struct census *c)
 	return true;
 }
 
+/* `file` has the format of /etc/passwd or /etc/group. getpwent() could list a whole company. */
+static void add_accounts(struct census *c, bool is_group, const char *file)
+{
+	FSD_EACH_PART(line, fsd_setup_file_read(file), "\n")
+		add_name(c, is_group, fsd_setup_text("%.*s", (int)strcspn(line, ":"), line));
+}
+
+/* Adds the owners of the files. Without an application, any local account may be the next one, unless the machine runs containers:
+ * their IDs come from their images. */
+static void add_machine(struct census *c)
+{
+	add_directory(c, c->job->mountpoint);
+	FSD_EACH_PART(path, ENGINES, " ")
+		if (fsd_setup_exists(path))
+			return;
+	add_accounts(c, false, "/etc/passwd");
+	add_accounts(c, true, "/etc/group");
+}
+
 /* ---- the plan ----------------------------------------------------------------------------------- */
 
 /* Warns if usermod(8) has changed a replicated directory's owner for the whole cluster, as it does for a user's home directory. */
@@ -218,12 +262,19 @@ static bool is_mapped_by_hand(const struct fsd_job *job)
 	return options && strstr(fsd_setup_text("\n%s", options), "\nmap-");
 }
 
-static bool looks_for_names(const struct fsd_job *job)
+/* Looks for names if the command line has named the application or a directory, or without an application the mode. */
+static bool add_new_names(struct census *c)
 {
-	return !job->request->invitation && job->application.kind &&
-	       !job->application.kind->is_container &&
-	       (job->request->given.of[FSD_PLAN_SERVICE] ||
-		fsd_job_sets(job, FSD_PLAN_DIRECTORIES));
+	const struct fsd_job *job = c->job;
+	const char *const *given = job->request->given.of;
+
+	if (job->request->invitation)
+		return true;
+	if (!job->application.kind && given[FSD_PLAN_MODE])
+		add_machine(c);
+	return !job->application.kind || job->application.kind->is_container ||
+	       !(given[FSD_PLAN_SERVICE] || fsd_job_sets(job, FSD_PLAN_DIRECTORIES)) ||
+	       add_application(c);
 }
 
 bool fsd_setup_owners_fill(struct fsd_job *job)
@@ -236,7 +287,10 @@ bool fsd_setup_owners_fill(struct fsd_job *job)
 	if (!is_mapped_by_hand(job)) {
 		add_lines(&c, job->plan.of[FSD_PLAN_OWNERS]);
 		add_lines(&c, job->record.of[FSD_PLAN_OWNERS]); /* an invitation may be older */
-		if (c.has_failed || (looks_for_names(job) && !add_application(&c)))
+		if (c.has_failed || !add_new_names(&c))
+			return false;
+		set_missing_apart(&c);
+		if (c.has_failed)
 			return false;
 	}
 	job->plan.of[FSD_PLAN_OWNERS] = c.found.of[FSD_PLAN_OWNERS];

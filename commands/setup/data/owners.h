@@ -1,6 +1,6 @@
 /* Fills the node's table of IDs (base/owners.h) by name.
  *
- * A machine on which the operator names a service or a directory notes its users and groups in the plan (supervise/systemd/accounts.h).
+ * A machine on which the operator names a service, a directory or only the mount notes its users and groups in the plan (supervise/systemd/accounts.h).
  * A name keeps its ID in the cluster for good, so every machine's invitation serves alike. Each run of setup looks the names up again.
  */
 #ifndef COMMANDS_SETUP_DATA_OWNERS_H

@@ -391,6 +391,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_certificates_check,
 		fsd_related_units_check,
 		fsd_directory_users_check,
+		fsd_setup_state_check_decided,
 		NULL,
 	};
 

@@ -60,8 +60,8 @@ class Project:
     def compose(self, arguments, machine=None):
         (machine or self.first).sh(f"cd {self.home}; docker-compose {arguments}")
 
-    def set_up(self, file="docker-compose.yml"):
-        return self.first.sh(f"cd {self.home}; dqlitefs setup data --compose '{file}'")
+    def set_up(self, file="docker-compose.yml", options=""):
+        return self.first.sh(f"cd {self.home}; dqlitefs setup data --compose '{file}' {options}")
 
     def try_join(self):
         invitation = self.first.sh(f"cat /etc/dqlitefs/setup/{self.instance}.invitation")
@@ -197,7 +197,7 @@ def test_project_starts_with_its_volumes_after_a_prune_of_its_network(project):
     project.write("docker-compose.yml", app=app, migrate=JOB, worker=SERVER)
     project.compose("up -d --scale worker=2")
     m, before = project.first, running(project.first)
-    project.set_up()
+    project.set_up(options="--leave app:/cache")
     assert f"{project.name}_default" in m.sh(f"dqlitefs app stop {project.data}; docker network prune -f")
     project.restart()
     assert running(m) == before and project.report(m)["failures"] == 0

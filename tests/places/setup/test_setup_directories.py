@@ -169,6 +169,16 @@ def test_binds_follow_the_daemon(app):
     m.sh(f"dqlitefs umount {app.quoted}")
 
 
+def test_directory_is_not_added_while_a_member_is_down(machines, app):
+    app.set_up(f"--leave {app.second}/index.db")
+    other = Spread(machines[1], app).joins(app)
+    other.machine.sh(f"systemctl stop {app.unit()}")
+    wait("it is missed", lambda: "does not answer, so it could" in app.setup(f"--directory {app.second} --dry-run").err)
+    before = app.machine.sh(f"cat /etc/dqlitefs/setup/*{app.name}.json")
+    refused(app.setup(f"--directory {app.second}"), "could start the application without the new directory")
+    assert app.machine.sh(f"cat /etc/dqlitefs/setup/*{app.name}.json") == before
+
+
 def test_directory_and_left_folder_are_added_later(machines, app):
     m = app.machine
     app.set_up(f"--leave {app.second}/index.db")  # until its directory is added

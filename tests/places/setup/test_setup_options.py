@@ -4,7 +4,7 @@ import json
 
 import pytest
 from conditions import provokes
-from small_app import App, joined, machines_for_setup, refused, stop_all, wait
+from small_app import SCRIPT, App, joined, machines_for_setup, refused, stop_all, wait
 
 soak = pytest.mark.soak
 ROWS = ("options-differ", "tiebreaker-options-differ", "setup-unfinished")
@@ -166,6 +166,50 @@ def test_mode_all_alone_gives_only_the_mount(machines):
     assert second.sql("SELECT * FROM t") == ["7"]
     for app in first, second:
         app.assert_nothing_is_left()
+
+
+def test_mount_alone_maps_users_by_name(machines):
+    """`early` owns a file before setup, `late` only afterwards, and the second machine lacks `gone`."""
+    first = App(machines[0], "/srv/owned")
+    accounts = {"early": 901, "late": 902, "gone": 903}, {"late": 901, "early": 902, "guest": 903}
+    for machine, ids in zip(machines, accounts):
+        for name, number in ids.items():
+            machine.sh(f"groupadd -g {number} {name}; useradd -M -u {number} -g {number} {name}")
+    first.machine.sh("mkdir /srv/owned; cd /srv/owned; touch early gone; chown early: early; chown gone: gone")
+    first.must("--mode=all")
+    second, said = joined(machines[1], first)
+    assert "Warning" not in said
+    first.machine.sh("install -o late -g late /dev/null /srv/owned/late")
+    look = "cd /srv/owned; stat -c %U:%G early late gone"
+    expected = ["early:early", "late:late", "UNKNOWN:UNKNOWN"]
+    assert wait("the file has arrived", lambda: second.machine.sh(look)).split() == expected
+    first.must()  # the invitation gets the new member
+    for said in first.must("--mode=all --verbose"), second.must("--verbose"):
+        assert "nothing needed a change" in said, said
+    second.machine.sh("groupadd -g 904 gone; useradd -M -u 904 -g 904 gone")
+    second.must()
+    assert wait("the node serves", lambda: second.machine.sh(look)).split() == [*expected[:2], "gone:gone"]
+    stop_all(machines)
+
+
+def test_database_that_would_stay_behind_is_refused_until_it_is_left(app):
+    m, other = app.machine, f"/srv/{app.name}-orders"
+    m.write(f"/srv/{app.name}.sh", f"exec 3<>{other}/orders.db\n{SCRIPT}")
+    m.sh(f"mkdir {other}; sqlite3 {other}/orders.db 'CREATE TABLE t(x)'; chown -R app {other}")
+    m.sh(f"systemctl restart {app.name}")
+    wait("it has started again", lambda: len(app.starts()) > 1)
+    before = app.machine_state()
+    for option in "", "--dry-run":
+        refused(app.setup(f"--service {app.name} {option}"), f"--directory {other}  or  --leave {other}/orders.db")
+    assert app.machine_state() == before
+    assert "Warning" not in app.set_up(f"--leave {other}/orders.db")
+    app.assert_serves(True)
+
+
+def test_address_with_a_prefix_may_lose_its_claim(app):
+    app.set_up("--address 10.0.0.100/24 --claim true")
+    app.must("--claim '' --dry-run")
+    refused(app.setup("--claim '' --address 192.0.2.7/24"), "so it needs --claim")
 
 
 def test_what_works_only_in_the_operators_shell_is_refused(app):

@@ -76,7 +76,7 @@ def test_one_command_sets_up_changes_and_undoes_all(apps):
 
 
 def test_wrong_directory_of_a_service_whose_database_is_closed(apps):
-    first, second, third = apps
+    first = apps[0]
     m, wrong, database = first.machine, f"/srv/www/{first.name}", f"/opt/{first.name}/site"
     m.sh(f"""mkdir -p {wrong} /opt/{first.name}; sqlite3 {database} 'CREATE TABLE t(x)'; chown other {database}
         cd /etc/systemd/system; printf '[Timer]\\nOnActiveSec=1d\\n' >{first.name}-gc.timer
@@ -86,22 +86,10 @@ def test_wrong_directory_of_a_service_whose_database_is_closed(apps):
     m.sh(f"systemctl daemon-reload; systemctl restart {first.name}")
     wait("it has given up root", lambda: m.run("pgrep -u other sleep").code == 0)
     setup = f"dqlitefs setup --service {first.name} --machine m2,m3"
-    printed = m.sh(f"{setup} {wrong}")
-    assert f"--directory /opt/{first.name}  or  --leave {database}" in printed and f"{first.name}-gc.timer" in printed
-    assert "Any one machine may fail" not in printed
-    assert "WITHOUT some of its data" in m.sh(f"dqlitefs drill {wrong}")
-    strict = third.machine.run(f"dqlitefs status {wrong} --check=strict")
-    assert strict.code == 1 and database in strict.out, strict
-    third.machine.sh(f"test ! -e {database}")
-    assert "leave some of the application's data behind" in third.machine.sh(f"dqlitefs setup {wrong}")
-    decide = f"dqlitefs setup {wrong} --machine 10.0.0.1,10.0.0.2 --leave"
-    assert "leave some of the application's data behind" in third.machine.sh(f"{decide} /opt/unrelated")
-    assert UNTRIED in third.machine.sh(f"{decide} {database}")
-
-    m.sh(f"dqlitefs setup {wrong} --undo --machine m2,m3")
-    remedy = re.search("run on it: (.*)", m.run(f"{setup} /opt/{first.name}").err)[1]
-    for app in (second, third):
-        app.machine.sh(remedy)
+    before = [app.machine_state() for app in apps]
+    refused(m.run(f"{setup} {wrong}"), f"--directory /opt/{first.name}  or  --leave {database}")
+    assert [app.machine_state() for app in apps] == before
+    assert f"{first.name}-gc.timer" in m.sh(f"{setup} {wrong} --leave {database} --dry-run")
     assert TOURED in m.sh(f"{setup} /opt/{first.name}")
 
 
@@ -111,8 +99,9 @@ def test_search_for_closed_databases_that_gives_up_says_so(apps):
     m.sh(f"mkdir -p {wrong} {slow}; sqlite3 {slow}/site 'CREATE TABLE t(x)'")
     buffered_hit = f"(echo 8192{slow}/site; sleep 100) | cut -c 1-"
     m.write(f"{slow}/find", f'#!/bin/sh\necho "$*" >{slow}/words; {buffered_hit}\n')
-    printed = m.sh(f"chmod +x {slow}/find; PATH={slow}:$PATH dqlitefs setup --service {first.name} {wrong} --dry-run")
-    assert "took too long" in printed and f"--leave {slow}/site" in printed
+    setup = f"chmod +x {slow}/find; PATH={slow}:$PATH dqlitefs setup --service {first.name} {wrong} --dry-run"
+    refused(m.run(setup), f"--leave {slow}/site")
+    assert "took too long" in m.sh(f"{setup} --leave {slow}/site --leave {first.quoted}")
     assert "-fstype fuse.sshfs" in m.sh(f"cat {slow}/words")
 
 
@@ -121,17 +110,22 @@ def test_search_for_closed_databases_that_finds_too_many_says_so(apps):
     m, wrong, many = first.machine, f"/srv/www/{first.name}", f"/opt/{first.name}"
     m.sh(f"mkdir -p {wrong} {many}; for n in $(seq 9); do sqlite3 {many}/site$n 'CREATE TABLE t(x)'; done")
     m.write(f"{many}/find", f"#!/bin/sh\nstat -c %s%n {many}/site*\n")
-    printed = m.sh(f"chmod +x {many}/find; PATH={many}:$PATH dqlitefs setup --service {first.name} {wrong} --dry-run")
-    assert "found too many" in printed
+    setup = f"chmod +x {many}/find; PATH={many}:$PATH dqlitefs setup --service {first.name} {wrong} --dry-run"
+    assert "found too many" in m.sh(f"{setup} --leave {many} --leave {first.quoted}")
 
 
 def test_drill_notices_a_standby_that_is_configured_for_another_database(apps):
-    first, second, _ = apps
+    first, second, third = apps
     local = f"/srv/{first.name}-local"
     first.set_up("--machine m2,m3 --health 'ls -l /proc/$(pgrep -n sqlite3)/fd | grep -q app.db-wal'")
     second.machine.sh(f"mkdir {local}; cd {local}\n{DATA}echo {local} >/srv/{first.name}.sh.directory")
     drill = first.machine.run(f"dqlitefs drill {first.quoted} --to {second.status()['address']}")
-    assert "WITHOUT some of its data" in drill.out and f"{local}/app.db" in drill.err, drill
+    refused(drill, f"{local}/app.db")
+    assert "the drill has failed" in drill.err, drill
+    refused(first.machine.run(f"dqlitefs drill {first.quoted}"), "no drill, and nothing was changed")
+    strict = third.machine.run(f"dqlitefs status {first.quoted} --check=strict")
+    assert strict.code == 1 and local in strict.out, strict
+    assert "leave some of the application's data behind" in third.must()
 
 
 def test_named_machines_get_the_data_directory(apps):

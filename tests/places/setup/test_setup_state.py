@@ -160,11 +160,11 @@ def test_volume_that_is_added_later_is_a_condition_until_it_is_replicated(machin
         dqlitefs app start {directory}; docker-compose exec -T web busybox touch /media/scan""")
     assert media in wait("the standby hears of it", lambda: undecided(second, directory))["message"]
     drill = first.run(f"dqlitefs drill {directory}")
-    assert drill.code == 0 and "passed" not in drill.out and media in drill.err, drill
-    assert media in json.loads(first.sh(f"dqlitefs drill {directory} --json"))["left_behind"]
+    assert drill.code == 1 and "nothing was changed" in drill.err and media in drill.err, drill
+    assert media in json.loads(first.run(f"dqlitefs drill {directory} --json").out)["left_behind"]
 
     remedy = undecided(first, directory)["command"]
-    assert f"--volume {media}  or  --leave {media}" in first.sh(remedy)
+    assert f"--volume {media}  or  --leave {media}" in first.run(remedy).err
     said = typed(first, remedy.removeprefix("dqlitefs setup "), ("[r/l]", "r\n"))
     assert said.endswith("exit 0"), said
     second.sh(f"cd /srv/{name}; docker-compose down")
@@ -203,7 +203,7 @@ def test_unit_needs_no_directory_and_its_other_databases_are_noticed(machines, n
     assert "cache.db" in wait("the next proof has seen it", lambda: undecided(m, directory))["message"]
     tell("DETACH cache")
     wait("it has closed the database", lambda: not holds("cache.db"))
-    assert f"--directory {home}  or  --leave {home}/cache.db" in m.sh(f"dqlitefs setup --service {name}")
+    assert f"--directory {home}  or  --leave {home}/cache.db" in m.run(f"dqlitefs setup --service {name}").err
     instance = m.sh(f"systemctl show -P InvocationID {name}")
     assert typed(m, directory, ("[r/l]", "l\n")).endswith("exit 0")
     wait("the condition has ended", lambda: not undecided(m, directory))

@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import signal
 import time
 
 import pytest
@@ -103,14 +104,15 @@ def test_two_servers_tour_without_the_promise(apps):
     assert "has not checked that clients reach" in str(result["messages"])
 
 
-def test_failed_tour_warns_and_undoes_nothing(apps):
+def test_failed_tour_fails_setup_and_undoes_nothing(apps):
     first, _, third = apps
     break_start(apps, third)
     result = first.setup(f"--service {first.name} --machine m2,m3 --json")
     print(result.out, result.err)
     answer = json.loads(result.out)
-    assert (result.code, answer["tour"], answer["state"], answer["failover_ready"]) == (0, "failed", "member", False)
-    assert "m3" in answer["warnings"][-1] and "no such library" in result.err and PROMISE not in result.out
+    assert (result.code, answer["tour"], answer["state"], answer["failover_ready"]) == (1, "failed", "member", False)
+    assert not answer["ok"] and not answer["rolled_back"] and "The setup stays" in result.err
+    assert "m3" in result.err and "no such library" in result.err and PROMISE not in result.out
     assert "tour-failed" in names_in(first.status())
     first.assert_serves(True)
     assert PROMISE not in first.must()
@@ -126,7 +128,7 @@ def test_ctrl_c_during_the_tour_undoes_nothing(apps):
     wait("setup has ended", lambda: m.sh("systemctl show -P MainPID touring") == "0")
     print(said := m.sh("cat /root/said"))
     assert "the tour was interrupted" in said and PROMISE not in said
-    assert m.sh("systemctl show -P Result touring") == "success"
+    assert m.sh("systemctl show -P ExecMainStatus touring") == str(signal.SIGINT.value)
     assert all(app.is_mounted() for app in apps)
     first.assert_serves(True)
 

@@ -97,3 +97,13 @@ def test_change_reaches_a_machine_with_a_new_address(apps, name):
         assert "10.0.0.2:7000=" not in first.file("setup/{}.json").read_text()
     finally:
         second.machine.sh("ip address del 10.0.0.12/24 dev host0")
+
+
+def test_undo_fails_if_the_application_ends_on_the_plain_directory(app):
+    app.set_up()
+    app.sql("INSERT INTO t VALUES('new')")
+    app.machine.sh(f"echo 'exit 3' >/srv/next.sh; mv /srv/next.sh /srv/{app.name}.sh")
+    result = app.setup("--undo")
+    refused(result, "the undo is complete, but")
+    assert "--undo" not in result.err and not app.is_mounted() and app.sql("SELECT x FROM t") == ["old", "new"]
+    app.assert_nothing_is_left()
