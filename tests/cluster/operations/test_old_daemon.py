@@ -2,11 +2,14 @@
 
 import contextlib
 import json
+import os
 import socket
+import subprocess
 import threading
 
 import pytest
 from copies import dqlitefs, fails
+from harness import PATIENCE, PROGRAM
 
 REFUSAL = "so this program can only unmount it"
 
@@ -61,3 +64,20 @@ def test_commands_refuse_it_and_name_the_migration(workspace, node, age):
         result = dqlitefs("status", node.mnt, "--check=strict")
         assert result.code == 2 and REFUSAL in result.out, result
     assert not (workspace.base / "backup.tar").exists()
+
+
+def test_umount_at_a_terminal_needs_force(node):
+    status = node.status()
+    status["format"]["reads"] = 9
+    outer, inner = os.openpty()
+    with open(outer, "rb"), open(inner, "rb") as terminal, answering(node, status):
+
+        def umount(*options):
+            words = [PROGRAM, "umount", node.mnt, *options]
+            return subprocess.run(words, stdin=terminal, capture_output=True, text=True, timeout=PATIENCE, check=False)
+
+        refused = umount()
+        assert refused.returncode == 1 and REFUSAL in refused.stderr, refused
+        assert "unknown command" not in refused.stderr
+        assert "unknown command" in umount("--force").stderr, "it has come as far as the stand-in can follow"
+    assert os.path.ismount(node.mnt)

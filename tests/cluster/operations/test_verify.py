@@ -45,6 +45,17 @@ def test_verify_reads_all_nodes_and_tells_what_is_damaged(workspace, db):
     assert result.out.count(f"not read: the node at {victim.address} is down, unreachable or still joining") == 3, result
 
 
+def test_verify_fails_for_a_connected_member_that_does_not_answer(workspace):
+    cluster = Cluster(workspace).start()
+    leader, silent = cluster.wait_leader(), cluster.followers()[0]
+    assert verify(leader).code == 0
+    silent.pause()
+    result = verify(leader, "--json")
+    silent.resume()
+    assert result.code == 1, result
+    assert [(one["address"], one["result"]) for one in json.loads(result.out)] == [(silent.address, "not read")]
+
+
 def test_verify_names_a_snapshot_transfer_and_succeeds_after_it(workspace, db):
     cluster = Cluster(workspace, options=OPTIONS).start()
     leader, node = cluster.wait_leader(), cluster.followers()[0]
