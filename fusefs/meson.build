@@ -117,7 +117,6 @@ fusefs_sources = files(
   'daemon/joining.c',
   'daemon/last_mount.c',
   'daemon/leaving.c',
-  'daemon/load.c',
   'daemon/lock_mode.c',
   'daemon/machine_names.c',
   'daemon/missed_bar.c',

@@ -102,9 +102,7 @@ struct archive {
 	uint64_t interval_ms, base_every_ms;
 	struct fsd_upkeep upkeep;
 	struct fsd_uploader uploader;
-	struct fsd_archive_report report;	   /* without `data`, the node gets none */
-	void (*has_read)(void *ctx, size_t bytes); /* of a base; or NULL */
-	void *ctx;
+	struct fsd_archive_report report;
 
 	uint64_t cluster_id;
 	uint32_t cluster;
@@ -226,8 +224,7 @@ static void report(struct archive *a, bool is_last)
 		a->report.problem =
 			"the cluster is in an earlier state than the archive: archive to "
 			"another directory";
-	if (a->report.data)
-		fsd_archive_report_send(&a->report, &a->uploader, is_last);
+	fsd_archive_report_send(&a->report, &a->uploader, is_last);
 }
 
 /* ---- stamps -------------------------------------------------------------------------------------- */
@@ -599,10 +596,8 @@ static int go_on(struct archive *a, uint64_t *looked_ms)
 /* Pauses while the daemon repairs the file that the base needs next. Returns as go_on(). */
 static int await_repair(struct archive *a, uint64_t *looked_ms)
 {
-	if (!a->has_awaited_repair && a->report.data)
+	if (!a->has_awaited_repair)
 		fsd_log('I', "the base backup is waiting for the repair of a file");
-	else if (!a->has_awaited_repair)
-		fsd_complain("waiting for the repair of a file");
 	a->has_awaited_repair = true;
 	usleep(DAMAGE_LOOK_MS * 1000);
 	return go_on(a, looked_ms);
@@ -624,8 +619,6 @@ static int write_content(struct archive *a, struct wrep_feed *feed, struct fsd_t
 		}
 		if (!rv && len)
 			rv = room_for_base(a) < len ? NO_ROOM : fsd_tar_put(tar, bytes, len);
-		if (!rv && a->has_read)
-			a->has_read(a->ctx, len);
 		if (!rv)
 			rv = go_on(a, looked_ms);
 	} while (!rv && len);
@@ -675,7 +668,7 @@ static void adopt_omissions(struct archive *a, const struct wrep_feed_base *base
 	a->omissions = *omissions;
 	*omissions = (struct fsd_omissions){0};
 	a->are_omissions_outdated = false;
-	for (size_t i = 0; a->report.data && i < MIN(base->omitted_count, OMISSIONS_LOGGED); i++)
+	for (size_t i = 0; i < MIN(base->omitted_count, OMISSIONS_LOGGED); i++)
 		fsd_log('W',
 			"the new base backup lacks a file that the node cannot repair now: see "
 			"'dqlitefs status' name=%s files=%zu",
@@ -1081,6 +1074,7 @@ static bool end(struct archive *a)
 	const uint64_t until_ms = rlog_clock_ms() + LAST_MS;
 	const bool is_current = !fsd_staleness_ask(a->data).is_stale;
 	const int rv = write_last_commits(a, until_ms);
+	const bool lacks_files = a->omissions.ids && !a->omissions.spared_ms;
 	uint64_t oldest;
 	size_t unsent;
 
@@ -1106,8 +1100,10 @@ static bool end(struct archive *a)
 		fsd_log('W', "files may not be uploaded yet: cannot list the archive's directory");
 	if (a->upkeep.is_damaged)
 		fsd_log('W', FSD_DAMAGED_TEXT "; the next start checks the archive again");
+	if (lacks_files)
+		fsd_log('W', "the archive lacks files that are damaged: see 'dqlitefs status'");
 	report(a, true);
-	return !rv && is_current && !a->upkeep.is_damaged && oldest == UINT64_MAX;
+	return !rv && is_current && !lacks_files && !a->upkeep.is_damaged && oldest == UINT64_MAX;
 }
 
 static int run(struct archive *a)
@@ -1193,30 +1189,4 @@ int fsd_archiver_run(const struct fsd_archiver_options *o, const struct fsd_moun
 	fsd_omissions_clear(&a.omissions);
 	fsd_log_part_clear(&a.part);
 	return code;
-}
-
-int fsd_archiver_once(const char *data, int dir_fd, void (*has_read)(void *ctx, size_t bytes),
-		      void *ctx)
-{
-	struct archive a = {.data = data,
-			    .dir_fd = dir_fd,
-			    .interval_ms = UINT64_MAX,
-			    .has_read = has_read,
-			    .ctx = ctx};
-	int rv = connect_feed(&a);
-	const bool has_nothing = !rv && is_empty(&a);
-	const int fd = rv ? rv : fsd_client_feed(data);
-	struct wrep_feed *feed = fd < 0 ? NULL : wrep_feed_new(fd);
-
-	sigemptyset(&a.signals);
-	rv = fd < 0 ? fd : has_nothing ? 1 : feed ? write_base(&a, feed) : -ENOMEM;
-	if (rv < 0)
-		fsd_complain("cannot copy the files from the daemon: %s",
-			     feed && *wrep_feed_refusal(feed) ? wrep_feed_refusal(feed)
-							      : error_text(rv));
-	wrep_feed_free(feed);
-	hang_up(&a);
-	fsd_omissions_clear(&a.omissions);
-	fsd_log_part_clear(&a.part);
-	return rv;
 }

@@ -14,22 +14,19 @@ struct fsd_backup_request {
 	const char *file;	   /* as in fsd_output_open() */
 	char **wanted; /* names of databases, then NULL; none: all, and the other files */
 	uint64_t rate; /* in bytes a second; 0: no limit */
-	bool is_via_copy, wants_progress;
+	bool wants_progress;
 };
 
 struct fsd_backed_up {
 	uint64_t index; /* of the Raft log */
 	uint64_t bytes; /* before compression */
 	size_t databases, files;
-	bool is_stdout;	    /* then no message may go to standard output */
-	char why[PATH_MAX]; /* it started over via a temporary copy; or "" */
+	bool is_stdout; /* then no message may go to standard output */
 };
 
-/* Backs up all databases and files as of one moment, or the named databases. During an unfinished restore it replaces
- * nothing, and fails even after it has written a new file. If a file of that moment changes and the backup cannot start
- * over, it also writes the backup and fails. A stale node marks its backup, and fails rather than replace a newer one.
- * Raises this process's limit of descriptors, and may warn on stderr. Returns 0 and fills `out`, or -errno after an error
- * message. */
+/* Backs up all databases and files as of one moment, or the named databases. If the node is stale, a restore is unfinished or a
+ * file is damaged, it writes a marked rescue copy and fails; that copy replaces no backup that may be better. Returns 0 and fills
+ * `out`, or -errno after an error message. */
 int fsd_backup(const struct fsd_backup_request *request, struct fsd_backed_up *out);
 
 struct fsd_archiver_options {
@@ -43,11 +40,6 @@ struct fsd_archiver_options {
 /* Archives into `dir`, the absolute path of o->dir, until SIGTERM or SIGINT. Logs to stderr, and returns the exit code. */
 int fsd_archiver_run(const struct fsd_archiver_options *o, const struct fsd_mountinfo *mount,
 		     const char *dir);
-/* Writes one base, with the log that completes it, into the empty directory `dir_fd`. The node's status does not show this
- * archive. `has_read` is called with the size of each piece of the base. Returns 0; 1 without a base if nothing was ever
- * written to the mount; or -errno after an error message. */
-int fsd_archiver_once(const char *data, int dir_fd, void (*has_read)(void *ctx, size_t bytes),
-		      void *ctx);
 
 /* Without a line, the moment is in the line that continues all others. A time may also be in that line's ancestors. */
 struct fsd_moment {

@@ -38,16 +38,17 @@ struct fsd_batch {
 	struct list *open, *sent, lists[2];
 };
 
-bool fsd_batch_suits(const struct fsd_mountinfo *mount, int root_fd)
+/* Does the mount, whose top is `root_fd`, show the daemon's own paths and owners? */
+static bool suits(const struct fsd_mountinfo *mount, int root_fd)
 {
 	struct stat st;
 
 	return !fstat(root_fd, &st) && st.st_ino == TOP_INODE && !mount->is_idmapped;
 }
 
-json_t *fsd_batch_request(const struct fsd_mountinfo *mount, const char *command, size_t size)
+static json_t *store_request(const struct fsd_mountinfo *mount, size_t size)
 {
-	return json_pack("{s:s, s:i, s:i, s:I}", "command", command, "device", (int)mount->device,
+	return json_pack("{s:s, s:i, s:i, s:I}", "command", "store", "device", (int)mount->device,
 			 "bytes", (int)size, "user_namespace", fsd_store_user_namespace());
 }
 
@@ -58,7 +59,7 @@ struct fsd_batch *fsd_batch_new(const struct fsd_mountinfo *mount, int root_fd,
 	struct statvfs fs;
 
 	fsd_raise_descriptor_limit(); /* each entry keeps its directory open */
-	if (sysconf(_SC_OPEN_MAX) < 4L * FSD_STORE_ITEMS_MAX || !fsd_batch_suits(mount, root_fd) ||
+	if (sysconf(_SC_OPEN_MAX) < 4L * FSD_STORE_ITEMS_MAX || !suits(mount, root_fd) ||
 	    fstatvfs(root_fd, &fs) || (fs.f_flag & ST_RDONLY))
 		return NULL;
 	b = calloc(1, sizeof(*b));
@@ -173,9 +174,8 @@ static int send_open(struct fsd_batch *b)
 	b->open = b->sent;
 	b->sent = l;
 	if (l->count > 1) /* a single file shares nothing */
-		b->fd = fsd_client_upload(b->mount->source,
-					  fsd_batch_request(b->mount, "store", l->size), l->bytes,
-					  l->size);
+		b->fd = fsd_client_upload(b->mount->source, store_request(b->mount, l->size),
+					  l->bytes, l->size);
 	return 0;
 }
 

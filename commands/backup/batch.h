@@ -12,11 +12,6 @@ struct fsd_batch;
  * a directory has the mode 0. What is not stored is left to this function. Returns 0, or FSD_WALK_STOP, which drops the rest. */
 typedef int fsd_batch_fn(void *ctx, struct fsd_entry *e, bool is_stored);
 
-/* Does the mount, whose top is `root_fd`, show the daemon's own paths and owners? */
-bool fsd_batch_suits(const struct fsd_mountinfo *mount, int root_fd);
-/* Makes the request `command`, which `size` bytes follow. NULL: out of memory. */
-json_t *fsd_batch_request(const struct fsd_mountinfo *mount, const char *command, size_t size);
-
 /* Creates an empty batch. `root_fd` is the top of `mount`, which must outlive the batch. Release it with fsd_batch_free().
  * NULL: out of memory, or the mount takes no batches. All functions but those that add accept NULL. */
 struct fsd_batch *fsd_batch_new(const struct fsd_mountinfo *mount, int root_fd,

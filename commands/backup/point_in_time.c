@@ -33,7 +33,6 @@
 #include "client/client.h"
 #include "feed.h"
 #include "scope.h"
-#include "whole.h"
 
 bool fsd_moment_parse(const char *text, struct fsd_moment *out)
 {
@@ -257,7 +256,7 @@ static int check_log(struct plan *p)
 
 struct target {
 	int fd;
-	char log[PATH_MAX];
+	struct plan *plan;
 	uint64_t index, term; /* of the base */
 	struct fsd_saved_top top;
 	bool omits_files;
@@ -410,18 +409,6 @@ static int write_base(struct plan *p, struct target *t)
 	return rv;
 }
 
-static struct rlog_buf *read_manifest(const struct target *t)
-{
-	struct stat st;
-	AUTO_CLOSE const int fd = fsd_name_open_file(t->fd, WREP_FEED_MANIFEST, &st);
-	struct rlog_buf *buf = fd < 0 ? NULL : rlog_buf_new((size_t)st.st_size);
-
-	if (!buf || !rlog_read_exact(fd, buf->data, buf->len, 0))
-		return buf;
-	rlog_buf_unref(buf);
-	return NULL;
-}
-
 /* Adds the entries of a part that follow `*last`. */
 static int add_entries(const struct plan *p, const struct fsd_log_part *part,
 		       struct rlog_composing *log, uint64_t *last)
@@ -443,8 +430,10 @@ static int add_entries(const struct plan *p, const struct fsd_log_part *part,
 	return rv;
 }
 
-static int write_entries(struct plan *p, struct rlog_composing *log, int dir_fd)
+static int write_entries(void *target, struct rlog_composing *log)
 {
+	const struct target *t = target;
+	struct plan *p = t->plan;
 	uint64_t last = p->choice.base->first;
 	const struct fsd_log_part *part;
 	int rv = 0;
@@ -453,40 +442,12 @@ static int write_entries(struct plan *p, struct rlog_composing *log, int dir_fd)
 	for (const struct fsd_archived *a = p->choice.base; !rv && (a = next_part(p, a));) {
 		rv = fsd_source_read_part(&p->source, a, &part);
 		if (!rv)
-			rv = fsd_room_admit(dir_fd, part->bytes);
+			rv = fsd_room_admit(t->fd, part->bytes);
 		if (!rv)
 			rv = add_entries(p, part, log, &last);
 		if (!rv)
 			fsd_progress_show(p->progress, last - p->choice.base->first);
 	}
-	return rv;
-}
-
-static int write_log(struct plan *p, const struct target *t)
-{
-	struct rlog_compose_options options = {.id = FSD_REPLAY_NODE,
-					       .cluster_id = 1,
-					       .address = FSD_REPLAY_ADDRESS,
-					       .index = t->index,
-					       .term = t->term,
-					       .payload = read_manifest(t)};
-	char errmsg[RLOG_ERRMSG_SIZE] = "its manifest cannot be read";
-	struct rlog_composing *log = NULL;
-	int rv = options.payload && options.index == p->choice.base->first
-			 ? rlog_compose(&log, t->log, &options, errmsg)
-			 : -EBADMSG;
-
-	if (!rv) {
-		int end;
-
-		rv = write_entries(p, log, t->fd);
-		end = rlog_compose_end(log);
-		rv = rv ? rv : end;
-		snprintf(errmsg, sizeof(errmsg), "%s", strerror(-rv));
-	}
-	if (rv)
-		fsd_complain("cannot build a Raft log from the archive: %s", errmsg);
-	rlog_buf_unref(options.payload);
 	return rv;
 }
 
@@ -543,28 +504,28 @@ static int keep_only(struct plan *p, int root_fd, struct fsd_replay *counts)
 
 static int fill(struct plan *p, const struct fsd_staging *staging, struct fsd_restored *out)
 {
-	struct target t = {.fd = staging->fd};
-	struct fsd_replay replay = {.dir = staging->path,
-				    .log = t.log,
-				    .cluster_id = 1,
+	struct target t = {.fd = staging->fd, .plan = p};
+	struct fsd_replay replay = {.staging = staging,
+				    .add_entries = write_entries,
+				    .ctx = &t,
 				    .last = p->choice.index,
 				    .progress = p->progress};
 	int rv = mkdirat(t.fd, FSD_STATE_DIR, 0700) ? -errno : 0;
 
-	snprintf(t.log, sizeof(t.log), "%s/%s/%s", staging->path, FSD_STATE_DIR, FSD_LOG_DIR);
 	if (!rv)
 		rv = write_base(p, &t);
 	if (!rv)
 		rv = fsd_divergence_check_base(&p->source, p->choice.base, t.term);
-	if (!rv)
-		rv = write_log(p, &t);
+	if (!rv && t.index != p->choice.base->first) {
+		fsd_complain("cannot build a Raft log from the archive: a base has another's name");
+		rv = -EBADMSG;
+	}
+	replay.term = t.term;
 	replay.first = p->choice.base->first;
 	replay.top = t.top;
 	replay.omitted = t.omits_files ? json_object() : NULL;
 	if (!rv)
 		rv = fsd_replay(&replay);
-	if (!rv)
-		rv = fsd_tree_remove(t.fd, FSD_STATE_DIR);
 	if (!rv && p->only)
 		rv = keep_only(p, t.fd, &replay);
 	if (rv)

@@ -4,6 +4,7 @@
 #include "backup/replay.h"
 
 #include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/xattr.h>
@@ -13,15 +14,21 @@
 #include "client/cli.h"
 #include "daemon/app/maintenance.h"
 #include "daemon/mountless.h"
+#include "feed.h"
 #include "requests.h"
 #include "scope.h"
+#include "whole.h"
 
 #define LOOK_NS 100000000L /* at the progress */
+#define NODE_ID 1U
+#define CLUSTER_ID 1U
+#define ADDRESS "127.0.0.1:1" /* nobody is told */
 
 struct node {
 	struct wrep_request request; /* first */
 	struct wrep_op op;
 	struct fsd_replay *r;
+	char log[PATH_MAX]; /* its directory */
 	int data_fd, state_fd, shm_fd, listen_fd;
 	struct wrep *wrep;
 	size_t hidden, hidden_databases; /* see is_hidden(); the first includes the second */
@@ -59,7 +66,7 @@ static void log_line(void *ctx, char level, const char *line)
 	const struct node *n = ctx;
 
 	/* The node reports an omitted file as an error of its own disk. The caller names such files instead. */
-	if (level != 'I' && (level != 'E' || !n->r->omitted))
+	if (level != 'I' && !n->r->is_quiet && (level != 'E' || !n->r->omitted))
 		fsd_complain("%s", line);
 }
 
@@ -89,10 +96,51 @@ static int listen_to_nobody(void)
 
 static int open_directories(struct node *n)
 {
-	n->data_fd = open(n->r->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	n->data_fd = open(n->r->staging->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	n->state_fd = openat(n->data_fd, FSD_STATE_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	n->shm_fd = n->state_fd < 0 ? -errno : fsd_mountless_shm_open(n->state_fd);
 	return n->shm_fd < 0 ? n->shm_fd : 0;
+}
+
+static struct rlog_buf *read_manifest(int data_fd)
+{
+	struct stat st;
+	AUTO_CLOSE const int fd = fsd_name_open_file(data_fd, WREP_FEED_MANIFEST, &st);
+	struct rlog_buf *buf = fd < 0 ? NULL : rlog_buf_new((size_t)st.st_size);
+
+	if (!buf || !rlog_read_exact(fd, buf->data, buf->len, 0))
+		return buf;
+	rlog_buf_unref(buf);
+	return NULL;
+}
+
+/* Makes a Raft log of the base's manifest and the entries. 0, or -errno after an error message. */
+static int compose(struct node *n)
+{
+	const struct rlog_compose_options options = {.id = NODE_ID,
+						     .cluster_id = CLUSTER_ID,
+						     .address = ADDRESS,
+						     .index = n->r->first,
+						     .term = n->r->term,
+						     .payload = read_manifest(n->data_fd)};
+	char errmsg[RLOG_ERRMSG_SIZE] = "its manifest cannot be read";
+	struct rlog_composing *log = NULL;
+	int rv;
+
+	snprintf(n->log, sizeof(n->log), "%s/" FSD_STATE_DIR "/" FSD_LOG_DIR, n->r->staging->path);
+	rv = options.payload ? rlog_compose(&log, n->log, &options, errmsg) : -EBADMSG;
+	if (!rv) {
+		int end;
+
+		rv = n->r->add_entries(n->r->ctx, log);
+		end = rlog_compose_end(log);
+		rv = rv ? rv : end;
+		snprintf(errmsg, sizeof(errmsg), "%s", strerror(-rv));
+	}
+	if (rv)
+		fsd_complain("cannot build a Raft log for the base: %s", errmsg);
+	rlog_buf_unref(options.payload);
+	return rv;
 }
 
 static bool has_no_signal(struct wrep_request *request)
@@ -148,10 +196,10 @@ static int start(struct node *n)
 		.shm_fd = n->shm_fd,
 		.replicates_files = true,
 		.scrub_rate = WREP_NEVER,
-		.log = {.dir = n->r->log,
-			.id = FSD_REPLAY_NODE,
-			.cluster_id = n->r->cluster_id,
-			.address = FSD_REPLAY_ADDRESS,
+		.log = {.dir = n->log,
+			.id = NODE_ID,
+			.cluster_id = CLUSTER_ID,
+			.address = ADDRESS,
 			.listen_fd = n->listen_fd},
 		.host = host,
 		.host_ctx = n,
@@ -349,8 +397,8 @@ static int apply_fixups(struct node *n, int rv)
 		for (const struct fixup *c = n->fixups; c && !rv; c = c->next) {
 			rv = c->action == action ? apply_fixup(n->data_fd, c) : 0;
 			if (rv)
-				fsd_complain("cannot restore %s in %s: %s", c->path, n->r->dir,
-					     strerror(-rv));
+				fsd_complain("cannot restore %s in %s: %s", c->path,
+					     n->r->staging->path, strerror(-rv));
 		}
 	while (n->fixups) {
 		struct fixup *fixup = n->fixups;
@@ -386,8 +434,10 @@ int fsd_replay(struct fsd_replay *r)
 	int rv = n.listen_fd < 0 ? -errno : open_directories(&n);
 
 	if (rv)
-		fsd_complain("cannot apply the log in %s: %s", r->dir, strerror(-rv));
+		fsd_complain("cannot apply the log in %s: %s", r->staging->path, strerror(-rv));
 	else
+		rv = compose(&n);
+	if (!rv)
 		rv = start(&n);
 	if (!rv)
 		rv = check(&n);
@@ -396,11 +446,14 @@ int fsd_replay(struct fsd_replay *r)
 		r->restore_began_s = fsd_maintenance_restore_began(n.wrep);
 	}
 	if (!rv)
-		rv = fsd_walk(&(struct fsd_walk){complete, .ctx = &n, .root = r->dir}, n.data_fd);
+		rv = fsd_walk(&(struct fsd_walk){complete, .ctx = &n, .root = r->staging->path},
+			      n.data_fd);
 	if (n.wrep)
 		wrep_close(n.wrep);
 	rv = apply_fixups(&n, rv);
 	close_all(&n);
+	if (!rv && (rv = fsd_tree_remove(r->staging->fd, FSD_STATE_DIR)))
+		fsd_complain("cannot remove the applied log: %s", strerror(-rv));
 	r->databases -= n.hidden_databases;
 	r->files -= n.hidden - n.hidden_databases;
 	return rv;

@@ -1,4 +1,4 @@
-/* Applies the Raft log of a data directory to its files, without a mount and without peers. */
+/* Applies Raft log entries to the files of a base, without a mount and without peers. */
 #ifndef COMMANDS_REPLAY_H
 #define COMMANDS_REPLAY_H
 
@@ -6,13 +6,18 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include "backup/tree/staging.h"
 #include "backup/tree/top.h"
 #include "client/progress.h"
+#include "raftlog.h"
 
 struct fsd_replay {
-	const char *dir;	       /* the data directory */
-	const char *log;	       /* its log, by rlog_compose() */
-	uint64_t cluster_id;	       /* as there */
+	const struct fsd_staging *staging; /* has a base (feed.h) */
+	uint64_t term;			   /* of the entry `first` */
+	/* Adds the entries with rlog_compose_add(). Returns 0 or -errno. */
+	int (*add_entries)(void *ctx, struct rlog_composing *log);
+	void *ctx;
+	bool is_quiet; /* files were omitted on purpose, so the node's warnings about them mean nothing */
 	uint64_t first, last;	       /* the log has the entries after `first`, up to `last` */
 	struct fsd_progress *progress; /* or NULL */
 	struct fsd_saved_top top;      /* in: that of the base; out: as of `last` */
@@ -23,10 +28,7 @@ struct fsd_replay {
 	bool has_torn_database;	  /* out: its size does not fit its header */
 };
 
-#define FSD_REPLAY_NODE 1u
-#define FSD_REPLAY_ADDRESS "127.0.0.1:1" /* nobody is told */
-
-/* Applies the Raft log of the data directory `r->dir` to its files, and makes its links real ones. Each file then has the
+/* Applies the entries to the base, makes its links real ones, and removes all that is no file of the mount. Each file then has the
  * checksum that its last entry names, or is absent and in `r->omitted`. 0, or -errno after an error message. */
 int fsd_replay(struct fsd_replay *r);
 

@@ -53,15 +53,16 @@ struct fsd_staleness fsd_staleness_ask(const char *data)
 	}
 }
 
-void fsd_staleness_warn(const struct fsd_staleness *s)
+void fsd_staleness_report(const struct fsd_staleness *s, const char *shown)
 {
 	char text[TIME_SIZE];
 
 	if (s->is_stale)
 		fsd_complain(
-			"this node does not reach a majority of the voters, or lags: its data is "
-			"as of %s, and other nodes may have committed more",
-			s->current_at ? time_text(s->current_at, text) : "an unknown time");
+			"this node does not reach a majority of the voters, or lags: %s is only a "
+			"rescue copy as of %s, and other nodes may have committed more; repeat the "
+			"command on a node that is up to date",
+			shown, s->current_at ? time_text(s->current_at, text) : "an unknown time");
 }
 
 void fsd_staleness_date(const struct fsd_staleness *s, time_t read_at, json_t *list)

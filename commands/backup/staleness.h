@@ -19,8 +19,8 @@ struct fsd_staleness fsd_staleness_ask(const char *data);
 /* Does the node now have all that the cluster had committed before the call? Asks once. */
 bool fsd_is_current(const char *data);
 
-/* Prints a line on stderr if the node is stale. */
-void fsd_staleness_warn(const struct fsd_staleness *s);
+/* If the node is stale, prints that the new copy `shown` is only a rescue copy. */
+void fsd_staleness_report(const struct fsd_staleness *s, const char *shown);
 
 /* Sets "taken", and the mark of a stale node, in the list of a backup that was read at `read_at`. */
 void fsd_staleness_date(const struct fsd_staleness *s, time_t read_at, json_t *list);

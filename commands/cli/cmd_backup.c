@@ -15,12 +15,6 @@ static void print_summary(const struct fsd_backed_up *b)
 		", and %zu other file%s, %" PRIu64 " MiB\n",
 		b->databases, b->databases == 1 ? "" : "s", b->index, b->files,
 		b->files == 1 ? "" : "s", b->bytes >> 20);
-	if (b->why[0]) {
-		char shown[FSD_SHOWN_SIZE];
-
-		fprintf(out, "it was made via a temporary copy, because %s\n",
-			fsd_shown(b->why, shown));
-	}
 }
 
 int fsd_cmd_backup(int argc, char **argv)
@@ -37,7 +31,6 @@ int fsd_cmd_backup(int argc, char **argv)
 		if (c == '?')
 			return FSD_EXIT_USAGE;
 		b.wants_progress |= c == FSD_OPT_PROGRESS;
-		b.is_via_copy |= c == FSD_OPT_VIA_COPY;
 		if (c == FSD_OPT_RATE && !fsd_option_size("rate", optarg, &rates, &b.rate))
 			return FSD_EXIT_USAGE;
 	}

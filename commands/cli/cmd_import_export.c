@@ -8,7 +8,6 @@
 #include "cli/old_copy.h"
 #include "client/cli.h"
 #include "client/client.h"
-#include "client/health.h"
 #include "client/layout.h"
 #include "scope.h"
 
@@ -29,7 +28,6 @@ int fsd_cmd_export(int argc, char **argv)
 	if (fsd_client_hint_at_order(fsd_client_find(arguments[0], path, &mount), arguments[1]) ||
 	    fsd_client_wants_databases(&mount))
 		return FSD_EXIT_FAILED;
-	fsd_warn_of_hidden_xattrs(mount.source);
 	return fsd_export(&mount, arguments[1], (struct fsd_part){.below = ""});
 }
 

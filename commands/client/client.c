@@ -61,12 +61,29 @@ bool fsd_client_refuses_data_directory(const char *path)
 	return true;
 }
 
+/* Finds the dqlitefs mount in which the resolved `path` is a folder or a file. */
+static bool find_above(const char *path, struct fsd_mountinfo *out)
+{
+	char above[PATH_MAX], *slash;
+
+	snprintf(above, sizeof(above), "%s", path);
+	for (; (slash = strrchr(above, '/')); *slash = '\0')
+		if (!fsd_mountinfo_at(above, out))
+			return !strcmp(out->fstype, FSD_FSTYPE) && strcmp(above, path) != 0;
+	return false;
+}
+
 static void complain_of_none(const char *path, const char *advice)
 {
 	const pid_t pid = fsd_programs_mounting(path);
 	AUTO_FREE char *start = fsd_units_start_command(path), *lost = fsd_units_lost_address(path);
+	struct fsd_mountinfo above;
 
-	if (lost)
+	if (find_above(path, &above))
+		fsd_complain(
+			"%s is not a dqlitefs mount, but lies inside one: give its mount point, %s",
+			path, above.mountpoint);
+	else if (lost)
 		fsd_complain("%s is not a dqlitefs mount: %s", path, lost);
 	else if (pid)
 		fsd_complain(

@@ -121,15 +121,6 @@ bool fsd_is_in_touch(const char *data)
 	return fsd_flag_at(role, "serves") && fsd_flag_at(role, "has_leader");
 }
 
-void fsd_warn_of_hidden_xattrs(const char *data)
-{
-	json_auto_t *status = fsd_client_call(data, fsd_client_brief_status());
-
-	if (fsd_flag_at(status, "hidden_xattrs"))
-		fsd_complain("extended attributes are left out: this node is mounted without "
-			     "--xattrs; run the command on a node that has that option");
-}
-
 /* ---- before a node leaves ----------------------------------------------------------------------- */
 
 bool fsd_leave_stops_others(json_t *status, const char *remedy)

@@ -24,9 +24,6 @@ bool fsd_is_half_restored(const char *data);
 #define FSD_HALF_RESTORED \
 	"a restore or an import is running or did not finish, so the files may be half old and half new"
 
-/* Prints a line on stderr if copies lack extended attributes, because the node was mounted without --xattrs. */
-void fsd_warn_of_hidden_xattrs(const char *data);
-
 /* Does that node serve, and know a leader? False when its daemon does not answer. Costs no look at the databases. */
 bool fsd_is_in_touch(const char *data);
 

@@ -89,7 +89,6 @@
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/leaving.h"
-#include "daemon/load.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
@@ -1023,8 +1022,6 @@ static json_t *answer_batch_or_query(struct fsd *fs, json_t *request,
 		return fsd_url_answer(fs, request);
 	if (is_command(request, "store"))
 		return fsd_store_answer(fs, request, caller->fd);
-	if (is_command(request, "load"))
-		return fsd_load_answer(fs, request, caller->fd);
 	return answer_query(fs, request, caller);
 }
 

@@ -1013,7 +1013,7 @@ static void manifest_names_the_groups_behind_its_snapshot(void **state)
 	}
 	/* a peer that holds the former snapshot still needs them */
 	assert_int_equal(wrep_snapshotter_take(w, 5000), 0);
-	wrep_snapshotter_unhold(w);
+	wrep_snapshotter_unhold(w, true);
 	pthread_mutex_lock(&w->delivery.lock);
 	assert_int_equal(w->state->multi.count, 3);
 	pthread_mutex_unlock(&w->delivery.lock);

@@ -290,11 +290,6 @@ uint64_t wrep_view_size(const struct wrep_view *v)
 	return v->size;
 }
 
-bool wrep_view_keeps_writers_out(const struct wrep_view *v)
-{
-	return v->keeps_out;
-}
-
 static int read_trailer(struct wrep_view *v, size_t *len, char problem[WREP_PROBLEM_SIZE])
 {
 	const uint64_t left = v->size - v->position;

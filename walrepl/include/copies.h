@@ -86,8 +86,6 @@ int wrep_view_hold(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE]);
 /* Some time after that, and before it is read. 0, or -errno with a line. */
 int wrep_view_begin(struct wrep_view *v, char problem[WREP_PROBLEM_SIZE]);
 uint64_t wrep_view_size(const struct wrep_view *v); /* in bytes */
-/* With a rollback journal a reader does, until it closes. */
-bool wrep_view_keeps_writers_out(const struct wrep_view *v);
 /* The next page; `*len` 0: there is none. It is good until the next call. 0, or -errno with a line. */
 int wrep_view_next(struct wrep_view *v, const void **page, size_t *len,
 		   char problem[WREP_PROBLEM_SIZE]);

@@ -59,6 +59,11 @@ struct wrep_feed_base {
 	size_t omitted_count;
 };
 
+/* Call it before wrep_feed_begin() if the base is applied at once, on this machine. The daemon then also serves it while a
+ * database lags behind a reader, and the caller adds DATA/.dqlitefs/backlog-* to it right after the beginning. The base lacks each
+ * file for which `skips` holds, as if it were omitted; `skips` may be NULL. */
+void wrep_feed_for_copy(struct wrep_feed *f, bool (*skips)(void *ctx, const char *path), void *ctx);
+
 /* Until the feed is freed the log lets go of nothing behind out->index. -EAGAIN: not now. */
 int wrep_feed_begin(struct wrep_feed *f, uint64_t cluster_id, struct wrep_feed_base *out);
 

@@ -33,6 +33,9 @@ struct wrep_feed {
 	size_t at; /* in the manifest's directories, then databases: the next */
 	struct wrep_feed_omission *omitted;
 	size_t omitted_room;
+	bool is_for_copy;
+	bool (*skips)(void *ctx, const char *path); /* or NULL */
+	void *ctx;
 
 	/* The file that is read. */
 	struct wrep_manifest_db *d;
@@ -173,6 +176,13 @@ int wrep_feed_entry(const uint8_t *entries, size_t bytes, size_t *at, struct rlo
 
 /* ---- a base -------------------------------------------------------------------------------------- */
 
+void wrep_feed_for_copy(struct wrep_feed *f, bool (*skips)(void *ctx, const char *path), void *ctx)
+{
+	f->is_for_copy = true;
+	f->skips = skips;
+	f->ctx = ctx;
+}
+
 int wrep_feed_begin(struct wrep_feed *f, uint64_t cluster_id, struct wrep_feed_base *out)
 {
 	struct rlog_buf *image = NULL, *payload = NULL;
@@ -180,7 +190,7 @@ int wrep_feed_begin(struct wrep_feed *f, uint64_t cluster_id, struct wrep_feed_b
 
 	*out = (struct wrep_feed_base){0};
 	f->base = out;
-	rlog_put64(f->question, 0);
+	rlog_put64(f->question, f->is_for_copy ? WREP_STREAM_WITH_BACKLOGS : 0);
 	rc = ask(f, WREP_STREAM_OPEN, 8, WREP_STREAM_IMAGE);
 	if (!rc) {
 		image = rlog_buf_new(f->stream.len);
@@ -324,7 +334,9 @@ static int fetch_pages(struct wrep_feed *f, uint32_t count)
 		uint32_t pgno = rlog_get32(f->question + WREP_STREAM_PAGES_HEAD + (size_t)i * 4);
 
 		memcpy(f->pages + (size_t)(pgno - f->next) * size, page, size);
-		f->hash[pgno - 1] = wrep_page_hash(pgno, page, size);
+		/* The backlog may replace the page, and has no hashes. */
+		f->hash[pgno - 1] = f->d->backlog ? f->theirs[pgno - f->first]
+						  : wrep_page_hash(pgno, page, size);
 	}
 	return rc;
 }
@@ -414,14 +426,16 @@ static int next_file(struct wrep_feed *f, struct wrep_feed_item *out)
 		f->d = &f->m.dbs[f->at];
 		f->d->wal_frames = 0;
 		f->d->without_sumfile = false;
-		if (!f->d->gone)
+		if (!f->d->gone && !(f->skips && f->skips(f->ctx, f->d->name)))
 			rc = begin_file(f, out);
 		if (rc == -EINPROGRESS)
 			break;
 		f->at++;
 		f->d->gone = rc == -ENOENT; /* an entry that comes removes it */
-		if (rc == -EUCLEAN)
+		if (f->d->gone || rc == -EUCLEAN) {
+			f->d->backlog = 0;
 			rc = -ENOENT;
+		}
 	}
 	return rc;
 }
@@ -448,6 +462,11 @@ int wrep_feed_next(struct wrep_feed *f, struct wrep_feed_item *out)
 		return rc == -ENOENT ? finish(f, out) : rc;
 	case STAGE_HASHES:
 		f->stage = STAGE_FILES;
+		/* Most files are small, and creating a second one for each would double the time. */
+		f->d->without_sumfile =
+			f->is_for_copy && f->d->page_count == 1 && f->hash[0] == f->d->checksum;
+		if (f->d->without_sumfile || (f->is_for_copy && !f->d->page_count))
+			return wrep_feed_next(f, out);
 		snprintf(f->path, sizeof f->path, ".dqlitefs/sums-%" PRIu64, f->d->id);
 		return tell_content(f, f->hash, (size_t)f->d->page_count * sizeof *f->hash, out);
 	default:

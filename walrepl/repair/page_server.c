@@ -156,10 +156,11 @@ struct wrep_page_server {
 	struct wrep_page_server *next; /* in w->repair->page_servers */
 	uint64_t from;
 	struct wrep_wire stream;
-	uint64_t delivered; /* when last looked at: have there been commits? */
-	bool holds;	    /* the snapshot: it was asked for */
-	bool is_complete;   /* the peer has got the answer to END */
-	bool image_only;    /* it got an image before this node had caught up, and gets no pages */
+	uint64_t delivered;  /* when last looked at: have there been commits? */
+	bool holds;	     /* the snapshot: it was asked for */
+	bool takes_backlogs; /* it reads them in the data directory */
+	bool is_complete;    /* the peer has got the answer to END */
+	bool image_only;     /* it got an image before this node had caught up, and gets no pages */
 	size_t unpaused_bytes; /* of pages, since the last pause */
 	uint8_t *answer;
 };
@@ -235,6 +236,11 @@ static int send_image_only(struct wrep_page_server *o, uint64_t oldest)
 	return rc;
 }
 
+static bool is_kept_by_backlog(const struct wrep_page_server *o)
+{
+	return !o->takes_backlogs && wrep_current_manifest_has_backlog(o->w);
+}
+
 /* Holds a snapshot of `oldest` or a later index for the peer, and copies it. -EAGAIN: a database is being renamed or repaired,
  * or lags behind a reader; -errno. */
 static int hold_image(struct wrep_page_server *o, uint64_t oldest, struct rlog_buf **out)
@@ -244,17 +250,17 @@ static int hold_image(struct wrep_page_server *o, uint64_t oldest, struct rlog_b
 	const uint64_t until_ms = wrep_now_ms() + MOVES_MS;
 
 	o->holds = true;
-	if (!rc)
+	/* The last snapshot will do for a copy, which only has more entries to apply then. */
+	if (!rc || (rc == -ENOSPC && o->takes_backlogs))
 		rc = copy_image(w, oldest, out);
 	/* A snapshot that was taken for other peers may be too old; and a rename takes only a moment. */
-	while ((rc == -ENOENT || rc == -EAGAIN) && wrep_is_ready(w) &&
-	       !wrep_current_manifest_has_backlog(w) && wrep_now_ms() < until_ms) {
+	while ((rc == -ENOENT || rc == -EAGAIN) && wrep_is_ready(w) && !is_kept_by_backlog(o) &&
+	       wrep_now_ms() < until_ms) {
 		if (rc == -EAGAIN)
 			usleep(RETRY_MS * 1000);
 		rc = wrep_snapshotter_take(w, POINT_MS);
 		if (!rc)
-			rc = wrep_current_manifest_has_backlog(w) ? -EAGAIN
-								  : copy_image(w, oldest, out);
+			rc = is_kept_by_backlog(o) ? -EAGAIN : copy_image(w, oldest, out);
 		if (rc == -ENOENT) /* this node has not come so far */
 			break;
 	}
@@ -272,6 +278,7 @@ static int send_image(struct wrep_page_server *o)
 	if (o->stream.len != 8)
 		return -EBADMSG;
 	oldest = rlog_get64(o->stream.body);
+	o->takes_backlogs = is_archive(o) && oldest == WREP_STREAM_WITH_BACKLOGS;
 	if (!wrep_is_ready(w))
 		return send_image_only(o, oldest);
 	rc = hold_image(o, oldest, &image);
@@ -416,6 +423,7 @@ struct wanted {
 	uint32_t page_size, count;
 	const uint8_t *pgnos; /* 4 bytes each */
 	bool takes_damaged;
+	bool takes_backlogs; /* then no later checksum covers the pages of a file that lags */
 };
 
 /* Reads a page, and checks it. 0; -EBADMSG: it is not the newest content; -EIO. */
@@ -467,6 +475,9 @@ static int read_pages(struct wrep_db *db, const struct wanted *wanted, uint8_t *
 			wrep_page_uncache(fd, off, page_size);
 			rc = read_page(db, pgno[i], fd, off, out);
 		}
+		if (!rc && wanted->takes_backlogs && pgno[i] && !offset[i] && wrep_db_lags(db) &&
+		    pgno[i] <= db->state.sum.page_count && wrep_page_is_damaged(db, pgno[i]))
+			rc = -EBADMSG;
 		if (rc == -EBADMSG)
 			*bad = pgno[i];
 		if (rc == -EBADMSG && wanted->takes_damaged)
@@ -519,6 +530,7 @@ static int send_pages(struct wrep_page_server *o)
 			.count = count - done < PAGES_LOCKED ? count - done : PAGES_LOCKED,
 			.pgnos = b + WREP_STREAM_PAGES_HEAD + (size_t)done * 4,
 			.takes_damaged = rlog_get32(b + 12) & WREP_STREAM_UNCHECKED,
+			.takes_backlogs = o->takes_backlogs,
 		};
 
 		rc = read_pages(db, &wanted, o->answer + (size_t)done * page_size, &bad);
@@ -608,7 +620,7 @@ static void *offer_main(void *arg)
 	if (rc != -ECONNRESET && rc != -ECANCELED && rc != -EAGAIN && !is_archive(o))
 		log_end(o, rc);
 	if (o->holds)
-		wrep_snapshotter_unhold(w);
+		wrep_snapshotter_unhold(w, !o->takes_backlogs);
 	wrep_wire_clear(&o->stream);
 	pthread_mutex_lock(&w->repair->lock);
 	for (p = &w->repair->page_servers; *p != o; p = &(*p)->next)

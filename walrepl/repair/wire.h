@@ -67,6 +67,8 @@ enum wrep_wire_type {
 #define WREP_STREAM_PAGES_BYTES (1u << 20) /* pages in one answer, at least one */
 #define WREP_STREAM_BODY_MAX (256u << 20)  /* an image, which holds the names of all databases */
 #define WREP_STREAM_ASKED_MAX (16u << 10)  /* a question */
+/* The index in an OPEN from this machine, which every snapshot has: the manifest may rely on backlogs. */
+#define WREP_STREAM_WITH_BACKLOGS 1u
 #define WREP_STREAM_WITH_VERDICTS 1u /* the body of the question END */
 #define WREP_STREAM_UNCHECKED 1u /* a flag of PAGES: send damaged pages too, because the receiver checks them */
 #define WREP_STREAM_NO_MODE UINT32_MAX /* in DAMAGED: the file's attributes are lost */

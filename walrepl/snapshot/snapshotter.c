@@ -524,14 +524,15 @@ void wrep_snapshotter_void(struct wrep *w)
 	pthread_mutex_unlock(&k->lock);
 }
 
-void wrep_snapshotter_unhold(struct wrep *w)
+void wrep_snapshotter_unhold(struct wrep *w, bool needs_log)
 {
 	struct wrep_snapshotter *k = w->snapshotter;
 
 	pthread_mutex_lock(&k->lock);
 	assert(k->holds > 0);
 	k->holds--;
-	k->hold_until_ms = wrep_now_ms() + HOLD_MS;
+	if (needs_log)
+		k->hold_until_ms = wrep_now_ms() + HOLD_MS;
 	pthread_mutex_unlock(&k->lock);
 }
 

@@ -27,7 +27,8 @@ int wrep_snapshotter_take(struct wrep *w, unsigned timeout_ms);
  * But while another peer fetches, or just has, both get the same, because that peer needs the log
  * from there on. Waits, and returns, as wrep_snapshotter_take(). */
 int wrep_snapshotter_hold(struct wrep *w, unsigned timeout_ms);
-void wrep_snapshotter_unhold(struct wrep *w);
+/* `needs_log`: the holder goes on to read the log after that snapshot. */
+void wrep_snapshotter_unhold(struct wrep *w, bool needs_log);
 /* Drops a snapshot that is under way, because the databases are about to be replaced. */
 void wrep_snapshotter_void(struct wrep *w);
 

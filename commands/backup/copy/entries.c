@@ -54,10 +54,11 @@ const char *fsd_copy_in_mount(const struct fsd_copy *c, const char *path)
 int fsd_copy_open_part(const struct fsd_copy *c, int root_fd)
 {
 	const char *path = fsd_copy_in_mount(c, ".") + strlen(c->folder);
-	const int fd = root_fd < 0 ? -1 : openat(root_fd, path, FSD_OPEN_DIRECTORY);
+	const int fd =
+		root_fd < 0 ? -1 : fsd_sink_find(&(struct fsd_sink){0}, root_fd, path, false);
 
 	if (fd < 0 && root_fd >= 0)
-		fsd_complain("cannot open %s in the mount: %s", c->part.below, strerror(errno));
+		fsd_complain("cannot open %s in the mount: %s", c->part.below, strerror(-fd));
 	return fd;
 }
 
@@ -70,19 +71,47 @@ bool fsd_copy_is_skipped(const struct fsd_copy *c, const struct fsd_entry *e)
 	       (c->part.is_for_setup && !strcmp(fsd_copy_in_mount(c, e->path), FSD_LAYOUT_HIDDEN));
 }
 
-int fsd_copy_drop_acl(struct fsd_copy *c, const struct fsd_entry *e, struct stat *st)
+/* A file with several names may have one at the top. */
+static mode_t excess_of(const struct fsd_copy *c, const struct fsd_entry *e, const struct stat *st)
+{
+	if (!c->top.is_known || S_ISLNK(st->st_mode) ||
+	    (strchr(e->path, '/') && (S_ISDIR(st->st_mode) || st->st_nlink < 2)))
+		return 0;
+	return st->st_mode & fsd_saved_top_excess(&c->top, c->to_fds[0], st->st_gid);
+}
+
+bool fsd_copy_keep_private(struct fsd_copy *c, const struct fsd_entry *e, struct stat *st)
+{
+	const mode_t excess = excess_of(c, e, st);
+
+	st->st_mode &= ~excess;
+	c->closed += excess != 0;
+	if (excess && c->own_data && c->top.uid && st->st_uid != c->top.uid) {
+		fsd_complain(
+			"%s stays private, so user %u, who owns %s, may lose access to it: see "
+			"to that with chown or chmod",
+			e->path, c->top.uid, c->from);
+		fsd_sink_note_loss();
+	}
+	return excess;
+}
+
+int fsd_copy_narrow(struct fsd_copy *c, const struct fsd_entry *e, struct stat *st)
 {
 	const int rv = c->own_data ? fsd_acl_narrow(e, st) : 0;
 
 	/* Setup has warned already. */
 	if (rv < 0 || !c->own_data || c->part.is_for_setup)
 		return rv < 0 ? rv : 0;
+	fsd_copy_keep_private(c, e, st);
+	if (rv && fsd_acl_is_needed(e, NULL))
+		fsd_sink_note_loss();
 	if ((rv || fsd_acl_is_inherited(e)) && c->lists++ < SHOWN)
-		fsd_complain("%s loses its access control list, and gets the mode %03o: give its "
-			     "users access with chown or chmod%s",
-			     e->path, st->st_mode & ACCESSPERMS,
-			     fsd_acl_is_inherited(e) ? "; the umask decides about its new files"
-						     : "");
+		fsd_complain(
+			"%s loses its access control list, and gets the mode %03o: give its "
+			"users access with chown or chmod, and remove the list with setfacl -b%s",
+			e->path, st->st_mode & ACCESSPERMS,
+			fsd_acl_is_inherited(e) ? "; the umask decides about its new files" : "");
 	return 0;
 }
 
@@ -128,6 +157,24 @@ bool fsd_copy_is_own_data(const struct fsd_copy *c, const struct stat *st)
 	       data.st_ino == st->st_ino;
 }
 
+/* Makes a directory that was there before, and that `to` describes, as private as its source. Returns 0; -EEXIST if that could lock
+ * out an application; or -errno. */
+static int close_as_source(const struct fsd_copy *c, int fd, const struct stat *to,
+			   const struct stat *source)
+{
+	const struct fsd_saved_top top = {true, source->st_uid, source->st_gid, source->st_mode, 0};
+
+	if (to->st_mode == source->st_mode || c->part.is_for_setup)
+		return 0;
+	if (!c->own_data)
+		return fsd_sink_metadata(fd, source);
+	const mode_t excess = fsd_saved_top_excess(&top, fd, to->st_gid);
+
+	if (excess && to->st_uid != source->st_uid)
+		return -EEXIST;
+	return excess && fchmod(fd, to->st_mode & ALLPERMS & ~excess) ? -errno : 0;
+}
+
 /* Opens the directory's copy. A mount or a data directory may lie beneath either of the two roots. Returns NULL, or why the
  * directory is left out. */
 static const char *enter(struct fsd_copy *c, const struct fsd_entry *e)
@@ -136,11 +183,11 @@ static const char *enter(struct fsd_copy *c, const struct fsd_entry *e)
 	struct stat st = e->st, to;
 	int rv;
 
-	if (e->st.st_dev != c->device)
+	if (!c->copy && e->st.st_dev != c->device)
 		return "another file system is mounted there";
 	if (fsd_copy_is_own_data(c, &e->st))
 		return "it is the data directory of this mount";
-	rv = fsd_copy_drop_acl(c, e, &st);
+	rv = fsd_copy_narrow(c, e, &st);
 	fd = rv ? rv : fsd_sink_directory(&c->place, &st);
 	if (fd < 0 || fstat(fd, &to))
 		return strerror(fd < 0 ? -fd : errno);
@@ -150,6 +197,12 @@ static const char *enter(struct fsd_copy *c, const struct fsd_entry *e)
 		return "another file system is mounted in its place in the mount";
 	if (!c->own_data && fsd_is_data_directory(fd))
 		return "its copy would be written into a node's data directory";
+	rv = close_as_source(c, fd, &to, &st);
+	if (rv)
+		return rv == -EEXIST
+			       ? "it is private, and the mount has a directory of that name that "
+				 "others may enter: give that the same owner, or close it"
+			       : strerror(-rv);
 	fsd_sink_xattrs(&(struct fsd_sink){.dir_fd = fd, .name = ".", .overwrites = !c->own_data},
 			e);
 	assert(e->depth + 1 < sizeof(c->to_fds) / sizeof(c->to_fds[0]));
@@ -263,6 +316,9 @@ static int copy_file(struct fsd_copy *c, struct fsd_entry *e)
 			return rv;
 		if (c->left_out == left_out)
 			fsd_sink_xattrs(&c->place, e);
+		/* That makes room. A database stays, because it tells what its side files are. */
+		if (c->copy && e->st.st_nlink == 1 && !fsd_file_is_database(e->fd))
+			unlinkat(e->dir_fd, e->name, 0);
 	}
 	c->progress.passed += (uint64_t)e->st.st_size;
 	fsd_progress_show(&c->progress, 0);
@@ -340,7 +396,7 @@ static bool add_to_batch(struct fsd_copy *c, struct fsd_entry *e)
 	struct stat narrowed = e->st;
 
 	if (!c->batch || fsd_entry_open(e) || !fsd_batch_takes(c->batch, e) ||
-	    fsd_acl_narrow(e, &narrowed))
+	    fsd_acl_narrow(e, &narrowed) || excess_of(c, e, &e->st))
 		return false;
 	if (S_ISDIR(e->st.st_mode))
 		return (to_fd < 0 || !fsd_copy_may_exist(to_fd, e->name)) &&
@@ -491,13 +547,18 @@ int fsd_copy_all(struct fsd_copy *c, int from_fd, int to_fd)
 	fsd_progress_clear(&c->progress);
 	if (c->local_files > SHOWN)
 		fsd_complain("%u more files were imported as local files", c->local_files - SHOWN);
+	if (c->closed)
+		fsd_complain(
+			"%s is private, and %s is not, so %u of the copies got a narrower mode",
+			c->from, c->to, c->closed);
 	if (c->lists > SHOWN)
 		fsd_complain("%u more files have lost an access control list", c->lists - SHOWN);
 	printf("%s %u database%s and %u other file%s, %" PRIu64
 	       " MiB; %u were there already, %u left out\n",
 	       c->own_data ? "imported" : "exported", c->databases, c->databases == 1 ? "" : "s",
 	       c->files, c->files == 1 ? "" : "s", c->bytes >> 20, c->present, c->left_out);
-	return fflush(stdout) || c->left_out || (c->unsound && !c->part.is_for_setup)
+	return fflush(stdout) || c->left_out ||
+			       ((c->unsound || fsd_sink_has_lost()) && !c->part.is_for_setup)
 		       ? FSD_EXIT_FAILED
 		       : 0;
 }

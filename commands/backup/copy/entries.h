@@ -22,8 +22,12 @@ int fsd_copy_open_part(const struct fsd_copy *c, int root_fd);
  * only. */
 bool fsd_copy_is_skipped(const struct fsd_copy *c, const struct fsd_entry *e);
 
-/* Narrows `st`, which describes the entry, for an imported copy: see acl.h. 0 or -errno. */
-int fsd_copy_drop_acl(struct fsd_copy *c, const struct fsd_entry *e, struct stat *st);
+/* Takes the permissions from `st`, which describes the entry, that only the source's directory made void. Returns whether it had
+ * any. */
+bool fsd_copy_keep_private(struct fsd_copy *c, const struct fsd_entry *e, struct stat *st);
+
+/* Narrows `st`, which describes the entry, for an imported copy: as above, and as in acl.h. 0 or -errno. */
+int fsd_copy_narrow(struct fsd_copy *c, const struct fsd_entry *e, struct stat *st);
 
 /* Prints a line if an imported file has become local. A directory does not tell whether its app.pid is meant for all nodes. */
 void fsd_copy_tell_if_local(struct fsd_copy *c, const char *path);

@@ -143,85 +143,24 @@ static bool has_side_file(const struct fsd_entry *e)
 	return false;
 }
 
-/* Must SQLite copy the file `e`, whose content is in `fd`? It would refuse or shorten a regular file that only begins like a
- * database. 1, 0 or -errno. */
-static int needs_sqlite(const struct fsd_copy *c, const struct fsd_entry *e, int fd)
+/* Must SQLite copy the open file `e`? It would refuse or shorten a regular file that only begins like a database. 1, 0 or -errno. */
+static int needs_sqlite(const struct fsd_copy *c, const struct fsd_entry *e)
 {
 	int is_regular;
 
-	if (!fsd_file_is_database(fd))
+	if (!fsd_file_is_database(e->fd))
 		return 0;
-	is_regular = has_side_file(e) ? 0
-				      : fsd_client_is_regular(c->data, c->node,
-							      fsd_copy_in_mount(c, e->path));
+	if (has_side_file(e))
+		return 1;
+	is_regular =
+		c->copy ? fsd_node_copy_is_regular(c->copy, e)
+			: fsd_client_is_regular(c->data, c->node, fsd_copy_in_mount(c, e->path));
 	return is_regular < 0 ? is_regular : !is_regular;
-}
-
-/* The source of a regular file, which may grow faster than it is copied. */
-struct growing {
-	off_t done, end;
-	bool has_moved_end;
-};
-
-/* Reads the next bytes of a file, but does not follow its growth for ever. The end moves once, because the content may have
- * been replaced since the file was opened. */
-static ssize_t read_growing(struct fsd_entry *e, const void **bytes)
-{
-	struct growing *file = e->source;
-	struct stat st;
-	ssize_t len;
-
-	if (file->done >= file->end) {
-		if (file->has_moved_end)
-			return 0;
-		if (fstat(e->fd, &st))
-			return -errno;
-		file->end = st.st_size;
-		file->has_moved_end = true;
-	}
-	len = fsd_entry_read_fd(e, bytes);
-	file->done += len > 0 ? len : 0;
-	return len;
-}
-
-static int copy_bytes(struct fsd_copy *c, const struct fsd_entry *e, int fd)
-{
-	struct growing file = {.end = e->st.st_size};
-	struct fsd_entry bounded = *e;
-
-	bounded.read = read_growing;
-	bounded.source = &file;
-	return fsd_sink_content(fd, &bounded, &c->progress);
-}
-
-/* Writes the database into the draft `fd`. One that the export's temporary copy spares is read there, and sets `*mtime` to its
- * time there. SQLite reads it in both cases, so that a damaged one replaces no earlier export. Returns as copy_database(). */
-static int write_database(struct fsd_copy *c, const struct fsd_entry *e, int fd,
-			  struct timespec *mtime, char problem[WREP_PROBLEM_SIZE])
-{
-	const char *name = fsd_copy_in_mount(c, e->path);
-	struct fsd_entry copied = *e;
-	struct fsd_sink place;
-	AUTO_CLOSE const int dir_fd = json_object_get(c->spared, name)
-					      ? fsd_sink_find(&place, c->copy.fd, name, false)
-					      : -1;
-	AUTO_CLOSE const int from_fd =
-		dir_fd < 0 ? -1 : fsd_name_open_file(dir_fd, e->name, &copied.st);
-	int rv;
-
-	if (from_fd >= 0) {
-		copied.dir_fd = dir_fd;
-		copied.fd = from_fd;
-		*mtime = copied.st.st_mtim;
-		e = &copied;
-	}
-	rv = copy_database(c, e, problem);
-	return rv ? rv : copy_trailer(e, fd);
 }
 
 enum content { REGULAR, DATABASE, DAMAGED_DATABASE };
 
-/* Writes the exported copy of a file. 0; -ESTALE: the source has changed its kind, or its handle was revoked; -errno. */
+/* Writes the exported copy of a file. 0; -ESTALE: its name has changed, or its handle was revoked; -errno. */
 static int write_copy(struct fsd_copy *c, struct fsd_entry *e, enum content content,
 		      char problem[WREP_PROBLEM_SIZE])
 {
@@ -239,11 +178,10 @@ static int write_copy(struct fsd_copy *c, struct fsd_entry *e, enum content cont
 		return -errno;
 	rv = is_database ? fsd_room_admit(fd, size_with_wal(e)) : 0;
 	if (!rv)
-		rv = is_database ? write_database(c, e, fd, &source.st_mtim, problem)
-				 : copy_bytes(c, e, fd);
-	if (!rv && content == REGULAR &&
-	    needs_sqlite(c, e, fd)) /* it was read without SQLite's locks */
-		rv = -ESTALE;
+		rv = is_database ? copy_database(c, e, problem)
+				 : fsd_sink_content(fd, e, &c->progress);
+	if (!rv && is_database)
+		rv = copy_trailer(e, fd);
 	if (!rv)
 		rv = fsd_sink_metadata(fd, &source);
 	if (!rv && fstat(fd, &copied))
@@ -266,7 +204,7 @@ int fsd_copy_export_file(struct fsd_copy *c, struct fsd_entry *e)
 {
 	char problem[WREP_PROBLEM_SIZE] = "";
 	int rv = fsd_entry_open(e);
-	const int need = rv ? 0 : needs_sqlite(c, e, e->fd);
+	const int need = rv ? 0 : needs_sqlite(c, e);
 	const bool is_database = need > 0;
 
 	if (need < 0)
@@ -275,7 +213,7 @@ int fsd_copy_export_file(struct fsd_copy *c, struct fsd_entry *e)
 		fsd_remove_on_signal(c->place.dir_fd, FSD_EXPORT_DRAFT);
 		rv = write_copy(c, e, is_database ? DATABASE : REGULAR, problem);
 		/* SQLite reports a damaged page as any other I/O error, and its repair may be over already. */
-		if (rv == -EIO && is_database) {
+		if (rv == -EIO && is_database && !c->copy) {
 			problem[0] = '\0';
 			rv = await_repair(c, e) ? -EBADMSG : write_copy(c, e, DATABASE, problem);
 		}

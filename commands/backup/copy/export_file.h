@@ -1,4 +1,4 @@
-/* Exports one file. The copy of a database shows it between two transactions, while applications continue. Each copy
+/* Exports one file. SQLite copies a database, so that a damaged one replaces no earlier export. Each copy
  * replaces an earlier one atomically. */
 #ifndef COMMANDS_BACKUP_COPY_EXPORT_FILE_H
 #define COMMANDS_BACKUP_COPY_EXPORT_FILE_H

@@ -15,6 +15,7 @@
 #include "backup/tree/destination.h"
 #include "backup/tree/hard_links.h"
 #include "backup/tree/holes.h"
+#include "backup/tree/name_digest.h"
 #include "backup/tree/sink.h"
 #include "backup/tree/staging.h"
 #include "backup/tree/top.h"
@@ -78,11 +79,35 @@ static int import_top(struct fsd_copy *c, const struct fsd_mountinfo *mount, int
 	if (c->part.below[0]) /* the top of a mount has none */
 		fsd_sink_xattrs(&(struct fsd_sink){.dir_fd = to_fd, .name = "."}, &top);
 	if (c->part.below[0] || !is_applications_directory(from_fd, &top.st) ||
-	    fsd_copy_drop_acl(c, &top, &top.st))
+	    fsd_copy_narrow(c, &top, &top.st))
 		return 0;
-	return fsd_saved_top_apply(&(struct fsd_saved_top){true, top.st.st_uid, top.st.st_gid,
-							   top.st.st_mode & ALLPERMS},
-				   mount, to_fd, false);
+	const struct fsd_saved_top saved = fsd_saved_top_of_directory(from_fd, &top.st);
+
+	return fsd_saved_top_apply(&saved, mount, to_fd, false);
+}
+
+/* Copies all entries, as private as they are. A program that renames files meanwhile could hide some from the walk. */
+static int import_entries(struct fsd_copy *c, int from_fd, int to_fd)
+{
+	struct stat st;
+
+	if (c->part.is_for_setup) /* which has stopped the application, and keeps the directory's place */
+		return fsd_copy_all(c, from_fd, to_fd);
+	if (!fstat(from_fd, &st)) {
+		fsd_saved_top_of_data(from_fd, &st);
+		if (is_applications_directory(from_fd, &st) && !(st.st_mode & S_IWOTH))
+			c->top = fsd_saved_top_of_directory(from_fd, &st);
+	}
+	const uint64_t names = fsd_name_digest(from_fd);
+	const int code = fsd_copy_all(c, from_fd, to_fd);
+
+	if (code || fsd_name_digest(from_fd) == names)
+		return code;
+	fsd_complain(
+		"files in %s were created, removed or replaced during the import, so the mount "
+		"may lack some: stop the program that writes there, and import again",
+		c->from);
+	return FSD_EXIT_FAILED;
 }
 
 /* Adds an entry that the mount lacks to the demand for room. Its backing file shows that faster than the mount. */
@@ -143,7 +168,7 @@ static int import_all(struct fsd_copy *c, const struct fsd_mountinfo *mount, int
 	c->batch = fsd_batch_new(mount, c->root_fd, fsd_copy_finish_batched, c);
 	fsd_batch_store_below(c->batch, c->part.below);
 	code = import_top(c, mount, from_fd, to_fd) ? FSD_EXIT_FAILED
-						    : fsd_copy_all(c, from_fd, to_fd);
+						    : import_entries(c, from_fd, to_fd);
 	fsd_batch_free(c->batch);
 	if (c->has_draft)
 		fsd_draft_end(&c->draft);

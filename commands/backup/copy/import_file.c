@@ -8,6 +8,7 @@
 #include <unistd.h>
 #include "backup/copy/entries.h"
 #include "backup/importable.h"
+#include "backup/tree/acl.h"
 #include "backup/tree/hard_links.h"
 #include "backup/tree/sink.h"
 #include "backup/tree/walk.h"
@@ -125,7 +126,7 @@ static int finish_in_place(struct fsd_copy *c, const struct fsd_entry *e, struct
 	int rv = wrep_image_stat(image, &st);
 
 	if (!rv)
-		rv = fsd_copy_drop_acl(c, e, &st);
+		rv = fsd_copy_narrow(c, e, &st);
 	if (rv || !memcmp(&st.st_mtim, &there->st_mtim, sizeof(st.st_mtim))) /* the last step */
 		return rv;
 	AUTO_CLOSE const int fd =
@@ -171,9 +172,14 @@ static void import_image(struct fsd_copy *c, const struct fsd_entry *e, struct w
 		return;
 	}
 	if (exists && !is_unfinished(c, e->path, image, &there)) {
+		struct stat source = e->st;
+
 		rv = is_equal(&c->place, image, SAME_CONTENT);
 		const int failure =
 			rv > 0 && c->part.is_for_setup ? finish_in_place(c, e, image, &there) : 0;
+
+		if (rv > 0 && !c->part.is_for_setup && fsd_acl_is_needed(e, NULL))
+			fsd_copy_narrow(c, e, &source); /* for its report */
 
 		if (failure)
 			fsd_copy_leave_out(c, e->path, FSD_NO_METADATA, strerror(-failure));
@@ -195,7 +201,7 @@ static void import_image(struct fsd_copy *c, const struct fsd_entry *e, struct w
 	if (exists || rv == -ENOENT)
 		rv = is_refused ? -EIO : wrep_image_stat(image, &opened.st);
 	if (!rv)
-		rv = fsd_copy_drop_acl(c, e, &opened.st);
+		rv = fsd_copy_narrow(c, e, &opened.st);
 	if (!rv)
 		rv = fsd_copy_store_whole(c, &opened, exists, wrep_image_is_database(image));
 	if (is_refused)

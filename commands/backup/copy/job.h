@@ -8,9 +8,10 @@
 #include "backup/batch.h"
 #include "backup/demand.h"
 #include "backup/draft.h"
+#include "backup/node_copy.h"
 #include "backup/repairs.h"
 #include "backup/tree/sink.h"
-#include "backup/tree/staging.h"
+#include "backup/tree/top.h"
 #include "backup/tree/walk.h"
 #include "client/cli.h"
 #include "client/progress.h"
@@ -32,10 +33,9 @@ struct fsd_copy {
 	int (*file)(struct fsd_copy *c, struct fsd_entry *e);
 	/* Links `place` to the copy `first`. Returns as fsd_hard_link_store(); -ECANCELED if it has left the entry out. */
 	int (*hard_link)(struct fsd_copy *c, struct fsd_entry *e, const struct fsd_sink *first);
-	fsd_visit_fn *damaged;	    /* of an export; as in struct fsd_walk */
-	struct fsd_repairs repairs; /* for that */
-	json_t *spared; /* of an export: the databases that it reads in `copy` (writers.h); or NULL */
-	struct fsd_staging copy;
+	fsd_visit_fn *damaged;		  /* of an export; as in struct fsd_walk */
+	struct fsd_repairs repairs;	  /* for that */
+	const struct fsd_node_copy *copy; /* that an export reads; NULL if it reads the mount */
 	struct fsd_sink place;
 	json_t *firsts; /* hard_links.h */
 	struct fsd_batch
@@ -51,13 +51,15 @@ struct fsd_copy {
 	int data_fd;	    /* the data directory, while that demand is added up */
 	const char *folder; /* of struct fsd_mountinfo; `part` lies below it */
 	struct fsd_part part;
+	struct fsd_saved_top
+		top; /* of the source, if its entries must stay as private; else unknown */
 
 	dev_t device, to_device;
 	int to_fds[PATH_MAX / 2 +
 		   1]; /* the destination's directories, by depth; -1: left to the batch */
 	struct fsd_progress progress;
 
-	unsigned databases, files, present, left_out, local_files, lists;
+	unsigned databases, files, present, left_out, local_files, lists, closed;
 	unsigned unsound; /* of the databases */
 	uint64_t bytes;	  /* copied */
 };

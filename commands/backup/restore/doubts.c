@@ -5,6 +5,7 @@
 #include "backup/archive/archive.h"
 #include "backup/restore/members.h"
 #include "backup/restore/target.h"
+#include "backup/tree/sink.h"
 #include "backup/tree/tar.h"
 #include "backup/tree/top.h"
 #include "base/escape.h"
@@ -129,12 +130,14 @@ bool fsd_restore_warn_of_flaws(const struct fsd_restore *r)
 			     r->source);
 	else if (is_incomplete)
 		fsd_complain("%s has all databases, but other files may have changed during that "
-			     "backup: prefer a backup taken with --via-copy",
+			     "backup: prefer another backup",
 			     r->source);
 	if (is_stale)
 		fsd_complain("%s is from a node that was cut off or lagged, so it may lack the "
 			     "commits after %s: prefer a backup from another node",
 			     r->source, r->taken);
+	if (is_stale || (!r->only && (is_half || is_incomplete)))
+		fsd_sink_note_loss();
 	return is_half || is_incomplete || is_stale || omits;
 }
 

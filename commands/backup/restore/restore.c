@@ -19,6 +19,7 @@
 #include "backup/restore/into_mount.h"
 #include "backup/restore/job.h"
 #include "backup/restore/reading.h"
+#include "backup/tree/sink.h"
 #include "base/escape.h"
 #include "client/cli.h"
 #include "client/client.h"
@@ -37,7 +38,7 @@ static bool is_mount(const char *dir)
 		fsd_client_names_tiebreaker(path, &mount));
 }
 
-int fsd_restore(struct fsd_restore_options a)
+static int restore(struct fsd_restore_options a)
 {
 	const char *file = a.request.from.dir;
 	const bool is_archive = !file || fsd_restore_is_directory(file);
@@ -76,4 +77,15 @@ int fsd_restore(struct fsd_restore_options a)
 	if (!is_mount(a.target))
 		return fsd_restore_into_directory(&r, &a, is_archive);
 	return fsd_restore_into_mount(&r, &a, is_archive);
+}
+
+/* A loss fails the command, but leaves no restore unfinished: the application starts on what there is. */
+int fsd_restore(struct fsd_restore_options a)
+{
+	const int code = restore(a);
+
+	if (code || !a.target || !fsd_sink_has_lost())
+		return code;
+	fsd_complain("the restore is finished, but with the flaws above");
+	return FSD_EXIT_FAILED;
 }

@@ -64,6 +64,7 @@ bool fsd_hard_link_needs_copy(int result, const char *path)
 	if (result != -EPERM && result != -EXDEV && result != -EMLINK && result != -EOPNOTSUPP &&
 	    result != -ENOSYS)
 		return false;
+	fsd_sink_note_loss();
 	if (told++ < SHOWN)
 		fsd_complain(
 			"%s becomes a separate copy, because the destination refuses this hard "

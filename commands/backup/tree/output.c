@@ -1,25 +1,19 @@
 #include "backup/tree/output.h"
 
-#include <assert.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <linux/magic.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/vfs.h>
 #include "backup/tree/destination.h"
-#include "backup/tree/room.h"
 #include "backup/tree/walk.h"
 #include "base/identity.h"
 #include "client/cli.h"
 #include "scope.h"
-#include "whole.h"
 
 #define LINKS_MAX 40 /* as in the kernel */
-#define HELD_BYTES (32 << 20)
-#define BLOCK_BYTES 10240 /* a tape wants tar's */
 
 /* ---- signals ------------------------------------------------------------------------------------- */
 
@@ -137,8 +131,8 @@ static int use_stream(struct fsd_output *out, int fd, const struct fsd_mountinfo
 {
 	struct stat st;
 
-	out->fd = fd;
-	if (fd < 0 || fstat(fd, &st))
+	out->fd = fd == STDOUT_FILENO ? fcntl(fd, F_DUPFD_CLOEXEC, 0) : fd;
+	if (out->fd < 0 || fstat(fd, &st))
 		return cannot_write(out, errno);
 	if (out->dir_fd >= 0)
 		close(out->dir_fd);
@@ -150,11 +144,17 @@ static int use_stream(struct fsd_output *out, int fd, const struct fsd_mountinfo
 	}
 	if (S_ISREG(st.st_mode) && check_open_file(out, source))
 		return -EINVAL;
+	/* A shell has created it with its umask. A user who has opened it since keeps that descriptor. */
+	if (S_ISREG(st.st_mode) && st.st_mode & (S_IRWXG | S_IRWXO) &&
+	    fchmod(fd, st.st_mode & S_IRWXU)) {
+		fsd_complain(
+			"other users cannot be kept out of %s: %s: run 'umask 077' before the redirection",
+			out->shown, strerror(errno));
+		return -EPERM;
+	}
 	if (S_ISREG(st.st_mode) && !out->is_stdout && ftruncate(fd, 0))
 		return cannot_write(out, errno);
-	out->stream_fd = fd;
-	out->fd = memfd_create("backup", MFD_CLOEXEC);
-	return out->fd < 0 ? cannot_write(out, errno) : 0;
+	return 0;
 }
 
 static void choose_draft_name(struct fsd_output *out)
@@ -188,7 +188,7 @@ int fsd_output_open(struct fsd_output *out, const char *path, const struct fsd_m
 	int rv, flags = O_WRONLY | O_NOCTTY | O_CLOEXEC;
 	struct stat st = {0};
 
-	*out = (struct fsd_output){.fd = -1, .dir_fd = -1, .stream_fd = -1, .shown = path};
+	*out = (struct fsd_output){.fd = -1, .dir_fd = -1, .shown = path};
 	if (!strcmp(path, "-")) {
 		out->shown = "standard output";
 		out->is_stdout = true;
@@ -210,49 +210,9 @@ int fsd_output_open(struct fsd_output *out, const char *path, const struct fsd_m
 	return use_stream(out, openat(out->dir_fd, out->name, flags | O_NOFOLLOW), source);
 }
 
-/* ---- starting over ------------------------------------------------------------------------------- */
-
-/* Sends the held-back bytes to the stream, and makes out->fd that stream. 0 or -errno. */
-static int release(struct fsd_output *out)
-{
-	char block[BLOCK_BYTES];
-	ssize_t got = 0;
-	int rv = 0;
-
-	assert(out->stream_fd >= 0 && out->dir_fd < 0);
-	for (off_t at = 0; !rv && (got = pread(out->fd, block, sizeof(block), at)) > 0; at += got) {
-		rv = fsd_room_admit(out->stream_fd, (uint64_t)got);
-		if (!rv)
-			rv = rlog_stream_write(out->stream_fd, block, (size_t)got);
-	}
-	if (!rv && (got < 0 || dup3(out->stream_fd, out->fd, O_CLOEXEC) < 0))
-		rv = -errno;
-	close(out->stream_fd);
-	out->stream_fd = -1;
-	return rv;
-}
-
-int fsd_output_flow(struct fsd_output *out)
-{
-	const bool is_due = out->stream_fd >= 0 && lseek(out->fd, 0, SEEK_CUR) >= HELD_BYTES;
-	const int rv = is_due ? release(out) : 0;
-
-	return rv ? cannot_write(out, -rv) : 0;
-}
-
 bool fsd_output_is_file(const struct fsd_output *out)
 {
 	return out->dir_fd >= 0;
-}
-
-bool fsd_output_can_rewind(const struct fsd_output *out)
-{
-	return out->dir_fd >= 0 || out->stream_fd >= 0;
-}
-
-bool fsd_output_rewind(struct fsd_output *out)
-{
-	return fsd_output_can_rewind(out) && !ftruncate(out->fd, 0) && !lseek(out->fd, 0, SEEK_SET);
 }
 
 /* ---- the end ------------------------------------------------------------------------------------- */
@@ -277,10 +237,10 @@ static int give_name(struct fsd_output *out)
 int fsd_output_commit(struct fsd_output *out)
 {
 	const bool is_stream = out->dir_fd < 0;
-	int rv = out->stream_fd >= 0 ? release(out) : 0;
+	int rv = 0;
 
 	/* Pipes, sockets and character devices cannot be synced. */
-	if (!rv && fsync(out->fd) && !(is_stream && (errno == EINVAL || errno == EROFS)))
+	if (fsync(out->fd) && !(is_stream && (errno == EINVAL || errno == EROFS)))
 		rv = -errno;
 	if (!rv && !is_stream)
 		rv = give_name(out);
@@ -294,8 +254,6 @@ void fsd_output_close(struct fsd_output *out)
 {
 	if (out->fd >= 0)
 		close(out->fd);
-	if (out->stream_fd >= 0)
-		close(out->stream_fd);
 	if (out->draft[0])
 		unlinkat(out->dir_fd, out->draft, 0);
 	fsd_remove_on_signal(-1, NULL);

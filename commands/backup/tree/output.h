@@ -3,8 +3,6 @@
  * A regular file is replaced at once, when its successor is complete and on the disk. Until then the successor has no name,
  * so a backup that fails or is killed leaves nothing, and two backups to one path do not mix. Standard output, a pipe and a
  * device are written to, and stay what they are. A symbolic link is followed, and stays too.
- *
- * A backup may have to start over. The beginning of a stream is therefore held back in memory.
  */
 #ifndef COMMANDS_OUTPUT_H
 #define COMMANDS_OUTPUT_H
@@ -17,11 +15,10 @@ struct fsd_output {
 	int fd;		   /* write here */
 	bool is_stdout;	   /* then no message may go to standard output */
 	const char *shown; /* its name in messages */
+	int dir_fd;	   /* where a regular file gets its name; -1 for a stream */
 
 	/* private */
-	int dir_fd;		 /* where a regular file gets its name; -1 for a stream */
-	int stream_fd;		 /* the stream, while `fd` is the memory; else -1 */
-	char name[NAME_MAX + 1]; /* that name */
+	char name[NAME_MAX + 1]; /* in `dir_fd` */
 	char draft[40];		 /* the temporary name that it has, or "" */
 };
 
@@ -29,15 +26,8 @@ struct fsd_output {
  * read. Waits for the reader of a named pipe. 0, or -errno after an error message. Call fsd_output_close() in both cases. */
 int fsd_output_open(struct fsd_output *out, const char *path, const struct fsd_mountinfo *source);
 
-/* Call it after writing: it sends what a stream holds back, once that is too much. 0, or -errno after an error message. */
-int fsd_output_flow(struct fsd_output *out);
-
 /* Will the commit create or replace a regular file? */
 bool fsd_output_is_file(const struct fsd_output *out);
-
-/* Discards what was written. False: a stream has received a part of it. */
-bool fsd_output_rewind(struct fsd_output *out);
-bool fsd_output_can_rewind(const struct fsd_output *out);
 
 /* Syncs the finished output, and gives it its name. 0, or -errno after an error message. */
 int fsd_output_commit(struct fsd_output *out);

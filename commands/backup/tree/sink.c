@@ -21,6 +21,18 @@
 #define ROLLBACK_LOOKS 50
 #define ROLLBACK_US 20000 /* between two looks */
 
+static bool has_lost;
+
+void fsd_sink_note_loss(void)
+{
+	has_lost = true;
+}
+
+bool fsd_sink_has_lost(void)
+{
+	return has_lost;
+}
+
 const char *fsd_sink_why_not(int result, bool is_database)
 {
 	switch (-result) {
@@ -96,6 +108,7 @@ static mode_t mode_for_reused(int fd, const struct fsd_entry *e)
 	if (plain == e->st.st_mode || (!fstat(fd, &st) && st.st_mode == e->st.st_mode &&
 				       st.st_uid == e->st.st_uid && st.st_gid == e->st.st_gid))
 		return e->st.st_mode;
+	fsd_sink_note_loss();
 	fsd_complain("%s has lost its set-ID bits, because it existed with another owner or mode: "
 		     "remove it, and repeat the command",
 		     e->path);
@@ -433,12 +446,13 @@ void fsd_sink_lost_xattrs(const char *path, int result)
 {
 	static bool is_told;
 
+	fsd_sink_note_loss();
 	if (result != -EOPNOTSUPP)
 		fsd_complain("%s has lost its extended attributes: %s", path, strerror(-result));
 	else if (!is_told)
 		fsd_complain(
-			"extended attributes are lost, such as those of %s: mount with --xattrs to "
-			"keep them",
+			"extended attributes are lost, such as those of %s: mount with --xattrs, or use a "
+			"file system that has them, and repeat the command",
 			path);
 	is_told |= result == -EOPNOTSUPP;
 }

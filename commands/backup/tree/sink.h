@@ -49,10 +49,15 @@ int fsd_sink_directory(const struct fsd_sink *to, const struct stat *st);
  * and its side files. `progress` may be NULL. 0 or -errno. */
 int fsd_sink_content(int fd, struct fsd_entry *e, struct fsd_progress *progress);
 
-/* Gives the stored entry its extended attributes; with `overwrites`, it loses its others. A failure only gets a line. */
+/* Gives the stored entry its extended attributes; with `overwrites`, it loses its others. A failure is a loss. */
 void fsd_sink_xattrs(const struct fsd_sink *to, const struct fsd_entry *e);
-/* Prints that `path` has lost its extended attributes; only once for a file system that has none. `result` is -errno. */
+/* Notes and prints that `path` has lost its extended attributes; only once for a file system that has none. `result` is -errno. */
 void fsd_sink_lost_xattrs(const char *path, int result);
+
+/* Notes that a copy lacks something of its source, although the command continues. The caller has printed what. */
+void fsd_sink_note_loss(void);
+/* Has this process noted such a loss? Then its command must not exit with 0. */
+bool fsd_sink_has_lost(void);
 
 /* Runs SQLite's check on a stored database. False after an error message, which says that `path` was `done` ("copied")
  * unchanged; `done` may be NULL. A part that only the application can check gets a line too, and is no failure. */

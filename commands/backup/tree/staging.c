@@ -201,21 +201,26 @@ int fsd_staging_begin(struct fsd_staging *s, const char *dir)
 	return begin(s, dir, s->parent_fd < 0 ? s->parent_fd : claim(s, dir));
 }
 
+int fsd_staging_begin_in(struct fsd_staging *s, int dir_fd, const char *shown)
+{
+	*s = (struct fsd_staging){.fd = -1, .parent_fd = dir_fd};
+	snprintf(s->name, sizeof(s->name), "dqlitefs-restore-%016" PRIx64, fsd_identity_random64());
+	return begin(s, shown, 0);
+}
+
 int fsd_staging_begin_temporary(struct fsd_staging *s)
 {
 	const char *dir = fsd_temporary_directory();
-	int rv;
+	AUTO_CLOSE int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int rv = fd < 0 ? -errno : 0;
 
-	*s = (struct fsd_staging){.fd = -1};
-	snprintf(s->name, sizeof(s->name), "dqlitefs-restore-%016" PRIx64, fsd_identity_random64());
-	s->parent_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (s->parent_fd < 0) {
-		rv = -errno;
+	if (rv)
 		fsd_complain("cannot make a directory in %s: %s: set TMPDIR", dir, strerror(-rv));
-		return rv;
-	}
-	rv = refuse_mount(s->parent_fd, dir, "set TMPDIR to a directory outside");
-	return begin(s, dir, rv ? rv : fsd_destination_check(s->parent_fd, dir, NULL));
+	else
+		rv = refuse_mount(fd, dir, "set TMPDIR to a directory outside");
+	if (!rv)
+		rv = fsd_destination_check(fd, dir, NULL);
+	return rv ? rv : fsd_staging_begin_in(s, TAKE_FD(fd), dir);
 }
 
 /* ---- the end ------------------------------------------------------------------------------------- */
@@ -242,13 +247,19 @@ int fsd_staging_end(struct fsd_staging *s, bool keep)
 
 	assert(s->fd >= 0 && s->remover > 0); /* it has begun */
 	assert(!keep || s->is_for_parent);
+	const bool gets_top = s->is_new || is_untouched(s->parent_fd);
+
+	if (keep && fsd_saved_top_protect(&s->top, s->parent_fd)) {
+		finish(s, false);
+		return -EPERM;
+	}
 	if (keep)
 		send(s->remover_fd, "m", 1, MSG_NOSIGNAL);
 	rv = keep ? fsd_each_name(s->fd, move_out, s) : 0;
 	/* The mark goes when all else is on the disk. */
 	if (keep && !rv)
 		rv = syncfs(s->parent_fd) ? -errno : fsd_tree_remove(s->parent_fd, s->name);
-	if (keep && !rv && (s->is_new || is_untouched(s->parent_fd)))
+	if (keep && !rv && gets_top)
 		fsd_saved_top_give(&s->top, s->parent_fd);
 	if (keep && !rv && fsync(s->parent_fd))
 		rv = -errno;

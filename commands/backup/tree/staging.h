@@ -15,7 +15,8 @@
 struct fsd_staging {
 	int fd;	       /* the empty directory to be filled */
 	char path[32]; /* leads to it through that descriptor */
-	/* The caller may set it. A destination that was missing, or is root's with the mode 0755, gets it when the tree is in place. */
+	/* The caller may set it. A destination that was missing, or is root's with the mode 0755, gets it when the tree is in place.
+	 * Any other becomes as private. */
 	struct fsd_saved_top top;
 
 	/* private */
@@ -34,6 +35,9 @@ int fsd_staging_begin(struct fsd_staging *s, const char *dir);
 /* Makes a private directory in that for temporary files, for a tree that is not to stay. 0, or -errno after a line on
  * stderr. */
 int fsd_staging_begin_temporary(struct fsd_staging *s);
+
+/* The same in the directory `dir_fd`, which it takes over, and whose name in messages is `shown`. */
+int fsd_staging_begin_in(struct fsd_staging *s, int dir_fd, const char *shown);
 
 /* Ends a staging whose begin has returned 0. With `keep`, only after fsd_staging_begin(), the tree is moved into `dir` and
  * made durable. Without it, or when that fails, everything is removed. 0, or -errno after an error message. */

@@ -11,7 +11,8 @@
 #include <sys/stat.h>
 #include "mount/mountinfo.h"
 
-#define FSD_TOP_KEY "mount_point" /* {"uid": 33, "gid": 33, "mode": "0750"} */
+#define FSD_TOP_KEY \
+	"mount_point" /* {"uid": 33, "gid": 33, "mode": "0750"}, and perhaps "denied_above": "0077" */
 
 struct wrep;
 
@@ -19,11 +20,22 @@ struct fsd_saved_top {
 	bool is_known;
 	uid_t uid;
 	gid_t gid;
-	mode_t mode; /* the permissions */
+	mode_t mode;	     /* the permissions */
+	mode_t denied_above; /* those of the group and of others that a directory above makes void */
 };
 
 /* The value for FSD_TOP_KEY from the node of the data directory `data`, as a new reference. NULL if that cannot be read. */
 json_t *fsd_saved_top_json(const char *data);
+
+/* Describes the directory `dir_fd`, whose attributes are `st`, as the top of a copy. */
+struct fsd_saved_top fsd_saved_top_of_directory(int dir_fd, const struct stat *st);
+
+/* The permissions that an entry with the group `gid` must lose in the directory `dir_fd`, so that it is as private as it was in
+ * `top`. 0 if that directory, or one above it, keeps out as many users. */
+mode_t fsd_saved_top_excess(const struct fsd_saved_top *top, int dir_fd, gid_t gid);
+
+/* Closes the directory `dir_fd` to the users whom `top` keeps out, before it gets its files. 0, or -errno after an error message. */
+int fsd_saved_top_protect(const struct fsd_saved_top *top, int dir_fd);
 
 /* If `dir_fd` is a node's data directory, sets `st` to the attributes of its mount point. Otherwise `st` stays as it is. */
 void fsd_saved_top_of_data(int dir_fd, struct stat *st);
@@ -41,8 +53,8 @@ void fsd_saved_top_update(struct fsd_saved_top *top, struct wrep *replayed);
 int fsd_saved_top_apply(const struct fsd_saved_top *top, const struct fsd_mountinfo *mount,
 			int mount_fd, bool replaces);
 
-/* Gives `top`, if it is known, to a plain directory that the command has created for the files. If it cannot get the owner, it keeps
- * its mode too, and root is warned on stderr. */
+/* Gives `top`, if it is known, to a plain directory that the command has created for the files. The mode is narrower if only
+ * a directory above made `top` private. If the directory cannot get the owner, it keeps its mode too, and for root that is a loss (sink.h). */
 void fsd_saved_top_give(const struct fsd_saved_top *top, int dir_fd);
 
 #endif

@@ -372,8 +372,6 @@ static int walk_listing(struct walker *w, const struct listing *l, unsigned dept
 		    (int)room) {
 			w->path[length] = '\0';
 			rv = -ENAMETOOLONG;
-		} else if (w->walk->skips && w->walk->skips(w->walk->ctx, w->path)) {
-			rv = FSD_WALK_SKIP;
 		} else if (w->walk->is_brief && d->d_type != DT_DIR && d->d_type != DT_UNKNOWN) {
 			rv = visit_once(w, &s);
 		} else {

@@ -114,7 +114,6 @@ struct fsd_walk {
 	void *ctx;
 	const char *root; /* in that line */
 	bool is_brief; /* saves a lookup for each file: only the type and st_ino are set, except for directories */
-	bool (*skips)(void *ctx, const char *path); /* before any call on it; or NULL */
 	/* Gets a name whose lookup or visit has failed with EBADMSG; e->st is not valid. Returns 0 to have both repeated, up to
 	 * FSD_REPAIRS_MAX times, or another result for the visit. May be NULL. */
 	fsd_visit_fn *damaged;

@@ -4,7 +4,6 @@ import os
 import signal
 import subprocess
 import tarfile
-from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -49,8 +48,7 @@ def test_names_that_change_their_kind(cluster, workspace, rounds):
         file = workspace.base / f"{i}.tar"
         result = dqlitefs("backup", node.mnt, file)
         assert result.code == 0, result
-        result = dqlitefs("export", node.mnt, workspace.base / f"export{i}")
-        assert result.code == 0 and all("may not match" in line for line in result.err.splitlines()), result
+        succeeds("export", node.mnt, workspace.base / f"export{i}")
         succeeds("verify", node.mnt)
     assert all(program.poll() is None for program in programs)
     for program in programs:
@@ -73,7 +71,7 @@ def test_base_beside_a_database_that_is_renamed_all_the_time(node, workspace, re
     workspace.children.append(program)
     assert program.stdout.readline()
     file = workspace.base / "backup.tar"
-    succeeds("backup", node.mnt, file, "--via-copy")
+    succeeds("backup", node.mnt, file)
     assert program.poll() is None
     program.kill()
     (database,) = unpack(file).glob("there*/a.db*")
@@ -104,10 +102,10 @@ def test_database_that_is_renamed_while_it_is_streamed(workspace):
     cluster.wait_shown("a.db")
     file = workspace.base / "backup.tar"
     with file.open("wb") as out:
-        backup = slow_backup(workspace, node, "backing up", "-", stdout=out)
+        backup = slow_backup(workspace, node, "copying", "-", stdout=out)
         other.path("a.db").rename(other.path("b.db"))
         until("the node has renamed it", node.path("b.db").exists)
-        assert "via a temporary copy, because a.db" in finish(backup)
+        finish(backup)
     folder = workspace.base / "unpacked"
     folder.mkdir()
     assert run(["tar", "xf", file, "-C", folder]).code == 0
@@ -116,37 +114,15 @@ def test_database_that_is_renamed_while_it_is_streamed(workspace):
     succeeds("restore", file, node.mnt, "--force")
 
 
-def test_file_that_moves_behind_the_walk(node, workspace):
-    for directory in ("done", "todo"):
-        node.path(directory).mkdir()
-    node.path("done/large").write_bytes(os.urandom(3_000_000))
-    job = "job" * 100_000  # small files come first
-    node.path("todo/job").write_text(job)
-    file = workspace.base / "backup.tar"
-    backup = slow_backup(workspace, node, "backing up", file)
-    backup.send_signal(signal.SIGCONT)
-    until("it reads the large file", lambda: node.path("done/large") in open_files(backup.pid))
-    backup.send_signal(signal.SIGSTOP)
-    node.path("todo/job").rename(node.path("done/job"))
-    assert "done/job was moved" in finish(backup)
-    assert (unpack(file) / "done/job").read_text() == job
-
-
-def open_files(pid):
-    for link in Path(f"/proc/{pid}/fd").iterdir():
-        with suppress(FileNotFoundError):  # it has just been closed
-            yield link.readlink()
-
-
 @pytest.mark.parametrize("change", ["removal", "page size"])
 def test_file_that_is_superseded_while_a_base_reads_it(node, workspace, change):
-    """`--via-copy` takes its base with the archiver's code, and `--rate` holds it inside the file."""
+    """`--rate` holds the backup inside the file."""
     sql(node, "a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(randomblob(6000000))")
     node.path("text").write_text("text")
     file = workspace.base / "backup.tar"
     # `--rate` counts the wait for a snapshot, whose sync on a slow disk would leave no time inside the file.
     assert run(["sync", node.data / "a.db"]).code == 0
-    backup = slow_backup(workspace, node, "copying", file, "--via-copy")
+    backup = slow_backup(workspace, node, "copying", file)
     backup.send_signal(signal.SIGCONT)
     until("it has stored a part", lambda: backup.poll() is not None or bytes_written(backup.pid) > 1 << 20)
     assert backup.poll() is None, backup.stderr.read()
@@ -168,15 +144,13 @@ def bytes_written(pid):
     return int(Path(f"/proc/{pid}/io").read_text(encoding="ascii").split()[3])
 
 
-def test_both_ways_give_the_same_backup(node, workspace, soak):
-    """With --soak, the large file exceeds what a stream holds back, as in test_backup_rows_and_files.py."""
+def test_via_copy_changes_nothing(node, workspace):
     succeeds("backup", node.mnt, workspace.base / "empty.tar", "--via-copy")
     node.path("a/b").mkdir(parents=True, mode=0o750)
     sql(node, "a/wal.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x); INSERT INTO t VALUES(1)")
     sql(node, "plain", "CREATE TABLE t(x)")
-    node.path("a/large").write_bytes(os.urandom((33 if soak else 2) << 20))
+    node.path("a/large").write_bytes(os.urandom(2 << 20))
     node.path("link").symlink_to("a/large")
-    node.path("etilqs_1").write_text("local")
     found = []
     for options in ("", "--via-copy"):
         file = workspace.base / f"backup{options}.tar"

@@ -46,7 +46,7 @@ def test_database_that_needs_its_application_is_copied_with_a_note(workspace, no
     for i, (schema, _) in enumerate(OWN):
         make(node.path(f"own{i}.db"), schema)
     make(node.path("a.db"), "CREATE TABLE t(x COLLATE backwards); CREATE VIEW v AS SELECT twice(x) FROM t")
-    assert "temporary copy" not in succeeds("backup", node.mnt, file).out
+    succeeds("backup", node.mnt, file)
     succeeds("export", node.mnt, out)
     archive = archive_of(workspace, node)
     for words in (

@@ -73,6 +73,17 @@ def test_commands_fail_before_commits_do(workspace, small):
         ("restore", archiver.folder, disk / "then"),
         ("restore", backup, "--check"),
     ):
-        fails("no room for commits", *command, env={**os.environ, "TMPDIR": str(disk)})
+        fails("for commits", *command, env={**os.environ, "TMPDIR": str(disk)})
     assert not (disk / "backup.tar").exists()
     commit(small)
+
+
+def test_node_with_a_full_disk_gives_a_backup(workspace, small):
+    small.stop()
+    small.start()
+    until("the node leads", lambda: small.status()["leads"])
+    commit(small)
+    leave_free(small.data.parent, 0)
+    succeeds("backup", small.mnt, workspace.base / "backup.tar")
+    succeeds("restore", workspace.base / "backup.tar", workspace.base / "out")
+    assert sql_file(workspace.base / "out/a.db", "SELECT count(*) FROM t") == "2"

@@ -43,9 +43,13 @@ def test_stale_node_dates_its_copies_and_spares_newer_ones(workspace, reads):
     assert sql_file(export / "a.db", "SELECT max(x) FROM t") == "2"
 
     result = dqlitefs("backup", stale.mnt, older)
-    assert result.code == 0 and f"as of {listed(older)['taken']}" in result.err, result
+    assert result.code == 1 and f"as of {listed(older)['taken']}" in result.err, result
     assert began - 10 < datetime.strptime(listed(older)["taken"], "%Y-%m-%dT%H:%M:%S%z").timestamp() < cut + 1
     fails("cut off", "restore", older, "--check")
+    fails("cut off", "restore", older, workspace.base / "restored")
+    fails("only a rescue copy", "export", stale.mnt, workspace.base / "rescue")
+    for folder in "restored", "rescue":
+        assert sql_file(workspace.base / folder / "a.db", "SELECT x FROM t") == "1"
 
     until("the archiver names the cause", lambda: "no leader, or is catching up" in stale.text_status())
     assert not files(archive, "base")

@@ -28,18 +28,18 @@ def members(file):
 
 
 def slow_backup(workspace, node, file):
-    """Returns once it writes; it would take ten seconds more for each 100 KB."""
+    """Returns once it has opened its output; it would take ten seconds more for each 100 KB."""
     process = subprocess.Popen([PROGRAM, "backup", node.mnt, file, "--rate", "10KB/s"], stdout=subprocess.DEVNULL)
     workspace.children.append(process)
 
-    def writes():
+    def has_opened():
         opened = [f"/proc/{process.pid}/fd/{fd}" for fd in os.listdir(f"/proc/{process.pid}/fd")]
         try:
-            return any(os.readlink(fd).startswith(f"{file.parent}/") and os.stat(fd).st_size for fd in opened)
+            return any(os.readlink(fd).startswith(f"{file.parent}/") for fd in opened)
         except FileNotFoundError:
             return False
 
-    until("the backup writes", writes, 60)
+    until("the backup has begun", has_opened, 60)
     return process
 
 
@@ -152,8 +152,7 @@ def test_directories_that_come_and_go_fail_no_copy(node, out, soak):
     with repeating(tenant):
         for i in rounds:
             succeeds("backup", node.mnt, out / f"{i}.tar")
-            result = dqlitefs("export", node.mnt, out / str(i))
-            assert result.code == 0 and all("may not match" in line for line in result.err.splitlines()), result
+            succeeds("export", node.mnt, out / str(i))
     for i in rounds:
         succeeds("restore", out / f"{i}.tar", node.mnt, "--force")
 
@@ -169,7 +168,7 @@ def test_backup_without_a_majority_has_what_the_node_has_and_says_so(workspace, 
     until("it has stepped down", lambda: leader.status()["leader"] is None, 60)
     for command, target in (("backup", "alone.tar"), ("export", "export")):
         result = dqlitefs(command, leader.mnt, out / target)
-        assert result.code == 0 and "does not reach a majority" in result.err, result
+        assert result.code == 1 and "does not reach a majority" in result.err, result
     assert run(["tar", "xf", out / "alone.tar", "-C", out]).code == 0
     for folder in (out, out / "export"):
         assert [sql_file(folder / db, "SELECT x FROM t") for db in ("wal.db", "delete.db")] == ["7", "7"]

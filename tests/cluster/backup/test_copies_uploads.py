@@ -44,7 +44,7 @@ def members(path):
 def test_backup_keeps_regular_files_with_a_database_header(node, image, tmp_path):
     files = upload(node, part=image[:5000], signed=image + b"signature", magic=image[:16])
     node.path("link").hardlink_to(node.path("part"))
-    assert "temporary copy" not in succeeds("backup", node.mnt, tmp_path / "a.tar").out
+    succeeds("backup", node.mnt, tmp_path / "a.tar")
     assert members(tmp_path / "a.tar") == files | {"link": files["part"]}
 
 
@@ -59,7 +59,7 @@ def test_base_keeps_the_bytes_behind_a_database(node, image, tmp_path):
     node.stop()  # its snapshot puts the files into the base
     node.start()
     until("it leads", lambda: node.status()["role"] == "leader")
-    succeeds("backup", node.mnt, tmp_path / "a.tar", "--via-copy")
+    succeeds("backup", node.mnt, tmp_path / "a.tar")
     assert members(tmp_path / "a.tar") == files
 
 
@@ -73,13 +73,11 @@ def test_import_replaces_only_the_start_of_the_same_database(node, image, tmp_pa
     sql(node, "image", "INSERT INTO t VALUES(1)", busy_ms=10000)
 
 
-@pytest.mark.soak(unless=["wal-mount", "delete-copy"])
-@pytest.mark.parametrize("options", [[], ["--via-copy"]], ids=["mount", "copy"])
 @pytest.mark.parametrize("image", [1, 2], ids=["wal", "delete"], indirect=True)
-def test_restore_tells_a_partial_upload_from_damage(node, image, tmp_path, options):
+def test_restore_tells_a_partial_upload_from_damage(node, image, tmp_path):
     files = upload(node, part=image[:5000], signed=image + b"signature", magic=image[:16], **{"empty.db": b""})
     counts = "1 database and 3 other files"
-    assert re.search("1 database .* 3 other files", succeeds("backup", node.mnt, tmp_path / "a.tar", *options).out)
+    assert re.search("1 database .* 3 other files", succeeds("backup", node.mnt, tmp_path / "a.tar").out)
     assert counts in succeeds("restore", tmp_path / "a.tar", "--check").out
     empty(node.mnt)
     assert counts in succeeds("restore", tmp_path / "a.tar", node.mnt).out
@@ -102,16 +100,6 @@ def test_killed_restore_leaves_each_name_as_it_was(node, tmp_path, is_linked):
     succeeds(*words)
     left = {path.name: path.read_bytes() for path in node.mnt.iterdir()}
     assert left == {"a": new} | ({"b": b"old"} if is_linked else {})
-
-
-def test_backup_fails_if_the_daemon_does_not_say_what_a_file_is(node, image, tmp_path):
-    """That is the backup's last question but one. The last is whether a restore has begun."""
-    upload(node, part=image[:5000])
-    words = "backup", node.mnt, tmp_path / "a.tar"
-    assert traced(tmp_path, "connect", None, *words).code == 0
-    last = (tmp_path / "trace").read_text().count("connect(")
-    result = traced(tmp_path, "connect", f"error=ECONNREFUSED:when={last - 1}+", *words)
-    assert result.code == 1 and "did not answer whether part is a database" in result.err, result
 
 
 def test_backup_and_export_keep_the_bytes_behind_a_database(node, image, tmp_path):

@@ -86,10 +86,11 @@ def test_import_gives_nobody_access_that_a_list_has_denied(node, source):
         os.chown(source / name, ALICE, ALICE)
         set_list(source / name, text)
     result = dqlitefs("import", source, node.mnt)
-    assert result.code == 0 and result.err.count("loses its access control list") == len(lists), result
+    assert result.code == 1 and result.err.count("loses its access control list") == len(lists), result
     assert {name: stat.S_IMODE(node.path(name).stat().st_mode) for name in lists} == {
         name: mode for name, (_, mode) in lists.items()
     }
+    fails("shared loses its access control list", "import", source, node.mnt)
 
 
 @pytest.mark.parametrize("link_owner", [ALICE, 0], ids=["made", "renamed"])
@@ -122,18 +123,22 @@ def test_pipe_in_the_place_of_a_wal_does_not_stall_the_import(node, source):
     fails("left out app.db-wal: it is a named pipe", "import", source, node.mnt)
 
 
-def test_export_says_that_it_is_no_moment_if_a_name_changes(node, workspace, tmp_path):
-    """strace stops the export at its first rename, which is in the destination."""
-    node.path("file").write_text("text")
+def test_import_fails_if_a_name_of_its_source_changes(node, workspace, source, tmp_path):
+    """strace stops the import at its first rename, which is in the mount."""
+    sql_file(source / "b.db", "CREATE TABLE t(x)")
+    (source / "c").write_text("text")
     inject = ["--trace=renameat,renameat2", "--inject=renameat,renameat2:signal=STOP:when=1"]
-    export = subprocess.Popen(
-        ["strace", "-Do", tmp_path / "trace", *inject, PROGRAM, "export", node.mnt, workspace.base / "out"],
+    command = subprocess.Popen(
+        ["strace", "-Do", tmp_path / "trace", *inject, PROGRAM, "import", source, node.mnt],
         stderr=subprocess.PIPE,
         text=True,
     )
-    workspace.children.append(export)
+    workspace.children.append(command)
     until("it has stopped", lambda: "stopped by" in run(["cat", tmp_path / "trace"]).out)
-    node.path("later").write_text("text")
-    export.send_signal(signal.SIGCONT)
-    assert "may not match each other" in export.communicate(timeout=60)[1] and export.returncode == 0
+    (source / "c").rename(source / "a")
+    command.send_signal(signal.SIGCONT)
+    assert "may lack some" in command.communicate(timeout=60)[1] and command.returncode == 1
+
+
+def test_export_refuses_standard_output(node, tmp_path):
     assert dqlitefs("export", node.mnt, "-", cwd=tmp_path).code == 2 and not (tmp_path / "-").exists()

@@ -41,28 +41,27 @@ def members(backup):
         return {member.name for member in tar if not member.isdir()} - {".dqlitefs-backup.json"}
 
 
-def test_backup_via_copy_leaves_out_only_what_is_lost(alone, workspace):
+def test_backup_leaves_out_only_what_is_lost(alone, workspace):
     backup = workspace.base / "backup.tar"
     alone.path("twin").hardlink_to(alone.path("folder/upload"))
     restart(alone)
     (alone.data / "folder/upload").unlink()
     (alone.data / "other.db").unlink()
-    result = run([PROGRAM, "backup", alone.mnt, backup, "--via-copy"], 60)
+    result = run([PROGRAM, "backup", alone.mnt, backup], 60)
     assert result.code == 1 and f"folder/upload is damaged, and {NO_COPY}" in result.err, result
     assert members(backup) == {"app.db", "large"}
     result = run([PROGRAM, "restore", backup, "--check"])
     assert result.code == 1 and all(f"lacks {name}\n" in result.err for name in ["twin", "other.db"]), result
     for name, code in ("app.db", 0), ("other.db", 1):
-        assert run([PROGRAM, "backup", alone.mnt, workspace.base / f"{name}.tar", name, "--via-copy"]).code == code
+        assert run([PROGRAM, "backup", alone.mnt, workspace.base / f"{name}.tar", name]).code == code
         assert (workspace.base / f"{name}.tar").exists() == (code == 0)
 
 
-@pytest.mark.parametrize("options", [[], ["--via-copy"]])
 @pytest.mark.parametrize("name, page", [("large", 700), ("other.db", 10)])
-def test_backup_leaves_out_a_file_whose_damage_it_finds(alone, workspace, name, page, options):
+def test_backup_leaves_out_a_file_whose_damage_it_finds(alone, workspace, name, page):
     backup = workspace.base / "backup.tar"
     flip(alone.data / name, page * PAGE + 9)
-    result = run([PROGRAM, "backup", alone.mnt, backup, *options], 60)
+    result = run([PROGRAM, "backup", alone.mnt, backup], 60)
     assert result.code == 1 and f"{name} is damaged, and {NO_COPY}" in result.err, result
     assert members(backup) == {"app.db", "other.db", "large", "folder/upload"} - {name}
 
@@ -178,7 +177,7 @@ def test_restore_takes_a_file_from_the_base_of_another_archiver(alone, workspace
         if name == "first":
             first = archiver
             (alone.data / "folder/upload").unlink()
-    assert first.end() == archiver.end() == 0 and "name=folder/upload" in archiver.log.read_text()
+    assert (first.end(), archiver.end()) == (0, 1) and "name=folder/upload" in archiver.log.read_text()
     result = restore(store, workspace.base / "out")
     assert result.code == 0 and (workspace.base / "out/folder/upload").read_bytes() == CONTENT, result
     assert sql_file(workspace.base / "out/app.db", ROWS) == "22"
@@ -246,7 +245,6 @@ def pair(workspace):
     [
         ("video", ["backup"]),
         ("app.db", ["backup"]),
-        ("video", ["backup", "--via-copy"]),
         ("video", ["export"]),
         ("video", ["archive"]),
     ],
@@ -287,9 +285,9 @@ def test_no_command_advises_removing_a_file_that_a_silent_node_has(workspace):
     cluster.followers()[0].stop()
     for node in cluster.running:
         (node.data / "upload").unlink()
-    for number, command in enumerate([["backup"], ["backup", "--via-copy"], ["export"]]):
+    for number, command in enumerate([["backup"], ["export"]]):
         result = run([PROGRAM, *command, cluster.wait_leader().mnt, workspace.base / f"{number}.tar"], 60)
         assert result.code == 1 and "start the other nodes" in result.err, result
         assert NO_COPY not in result.err and "remove" not in result.err, result
-    assert members(workspace.base / "0.tar") == members(workspace.base / "1.tar") == {"other"}
-    assert [path.name for path in (workspace.base / "2.tar").iterdir()] == ["other"]
+    assert members(workspace.base / "0.tar") == {"other"}
+    assert [path.name for path in (workspace.base / "1.tar").iterdir()] == ["other"]

@@ -51,7 +51,7 @@ def test_objection_fails_no_command_and_is_reported(workspace, node, journal):
     if journal == "delete":  # an open one would be read from a temporary copy
         for db in connections:
             db.close()
-    assert "temporary copy" not in succeeds("backup", node.mnt, file).out
+    succeeds("backup", node.mnt, file)
     succeeds("export", node.mnt, out)
     for db in connections:
         db.close()

@@ -49,8 +49,10 @@ def test_backup_restore_and_verify_name_their_phases_and_totals(workspace, node)
     fill(node, "a.db", 256)
     node.path("text").write_bytes(os.urandom(1 << 20))
     size = node.path("a.db").stat().st_size // 1024
-    assert phases("backup", node.mnt, backup, "a.db") == {"backing up": (size, "KiB")}
-    assert phases("backup", node.mnt, backup) == {"backing up": (size + 1024, "KiB")}
+    assert phases("backup", node.mnt, backup, "a.db")["backing up"] == (size, "KiB")
+    found = phases("backup", node.mnt, backup)
+    assert list(found) == ["copying", "applying", "backing up"]
+    assert found["copying"] == found["backing up"] == (size + 1024, "KiB")
     assert phases("verify", node.mnt, "--json") == {"verifying": (size + 1024, "KiB")}
     whole = (backup.stat().st_size // 1024, "KiB")
     assert phases("restore", backup, node.mnt, "--force") == {"checking": whole, "restoring": whole}
@@ -71,7 +73,7 @@ def test_bar_advances_and_leaves_only_the_messages(workspace, node):
     backup = workspace.base / "backup.tar"
     fill(node, "a.db", 256)
     text, screen = on_terminal(workspace, "backup", node.mnt, backup, "--rate", "1M")
-    shares = [int(share) for share in re.findall(r"backing up: \[#* *\] \d+ of \d+ KiB, (\d+)%", text)]
+    shares = [int(share) for share in re.findall(r"copying: \[#* *\] \d+ of \d+ KiB, (\d+)%", text)]
     assert shares[0] == 0 and shares == sorted(shares), text
     assert len(screen) == 2 and screen[0].startswith("backed up 1 database") and not screen[1], screen
     text, screen = on_terminal(workspace, "restore", backup, node.mnt)

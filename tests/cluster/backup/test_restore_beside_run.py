@@ -2,6 +2,7 @@
 
 import signal
 import subprocess
+from contextlib import contextmanager
 
 import pytest
 
@@ -120,7 +121,8 @@ def test_copies_of_half_a_restore_are_refused_or_named(workspace, node, kill_at)
     for options in [], ["--if-empty"]:
         fails("only 'restore --force' accepts", "restore", rescue, empty.mnt, *options)
         assert not list(empty.mnt.glob("*.db")) and empty.status()["maintenance"] is None
-    assert dqlitefs("restore", rescue, empty.mnt, "--force").code == 0 and (empty.mnt / "z.db").exists()
+    assert dqlitefs("restore", rescue, empty.mnt, "--force").code == 1 and (empty.mnt / "z.db").exists()
+    assert empty.status()["maintenance"] is None
     fails("only as a rescue copy", "restore", archive, workspace.base / "directory")
     fails("only as a rescue copy", "export", node.mnt, exported)
     assert (workspace.base / "directory/z.db").exists() and (exported / "z.db").exists()
@@ -138,10 +140,22 @@ def test_copies_of_half_a_restore_are_refused_or_named(workspace, node, kill_at)
     assert node.status()["maintenance"] is None
 
 
+@contextmanager
+def stopped_backup(workspace, node, backup):
+    """Yields the process of a backup that has begun to copy, and continues when the block ends."""
+    command = [PROGRAM, "backup", node.mnt, backup, "--rate", "8K", "--progress"]
+    process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+    workspace.children.append(process)
+    assert "copying" in process.stderr.readline()
+    process.send_signal(signal.SIGSTOP)
+    yield process
+    process.send_signal(signal.SIGCONT)
+
+
 def test_backup_replaces_nothing_if_a_restore_begins_meanwhile(workspace, node, kill_at):
     backup = backup_of_two_databases(workspace, node)
     good = backup.read_bytes()
-    with halfway(workspace, kill_at, "backup", node.mnt, backup) as process:
+    with stopped_backup(workspace, node, backup) as process:
         with halfway(workspace, kill_at, "restore", backup, node.mnt, "--force") as restore:
             restore.kill()
     assert "is unchanged" in process.communicate()[1] and process.returncode == 1
@@ -190,8 +204,8 @@ def test_careless_restore_gets_the_right_command(workspace, shared_node):
 def test_end_of_the_daemon_is_named_as_the_cause(workspace, node, kill_at, command):
     backup = backup_of_two_databases(workspace, node)
     before = backup.read_bytes()
-    words = [node.mnt, backup] if command == "backup" else [backup, node.mnt, "--force"]
-    with halfway(workspace, kill_at, command, *words) as process:
+    restore = halfway(workspace, kill_at, "restore", backup, node.mnt, "--force")
+    with stopped_backup(workspace, node, backup) if command == "backup" else restore as process:
         node.kill9()
     errors = process.communicate()[1]
     assert process.returncode == 1 and f"the daemon of {node.mnt} has ended" in errors, errors

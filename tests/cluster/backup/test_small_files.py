@@ -84,12 +84,6 @@ def with_times(top):
     return describe(top), {str(path.relative_to(top)): path.lstat().st_mtime_ns for path in top.rglob("*")}
 
 
-def await_next_second():
-    """A backup walks again through each directory that has changed in the second of its start."""
-    begun = time.time()
-    until("the next second", lambda: time.time() > int(begun) + 1.05)
-
-
 def test_small_folders_share_batches_and_are_walked_once(cluster, node, tmp_path):
     albums = 100
     source, backup, trace = make_albums(tmp_path / "source", albums), tmp_path / "a.tar", tmp_path / "trace"
@@ -103,9 +97,7 @@ def test_small_folders_share_batches_and_are_walked_once(cluster, node, tmp_path
         return [line for line in lines if f"<{node.mnt}/shelf" in line and "album" in line]
 
     assert not calls_in_albums("import", source, node.mnt)
-    await_next_second()
-    calls = calls_in_albums("backup", node.mnt, backup)
-    assert sum(call.startswith("getdents64(") and call.endswith("= 0") for call in calls) == albums
+    assert not calls_in_albums("backup", node.mnt, backup)
     empty(node.mnt)
     assert not calls_in_albums("restore", backup, node.mnt)
 
@@ -120,7 +112,6 @@ def test_entries_that_no_batch_takes_keep_their_folders_as_they_were(node, tmp_p
     fill(source / "shelf1/album5/empty", 0)
     succeeds("import", source, node.mnt)
     assert with_times(node.mnt) == with_times(source)
-    await_next_second()
     with node.path("shelf1/album7/f003").open("rb"):
         succeeds("backup", node.mnt, backup)
     with tarfile.open(backup) as tar:
@@ -137,7 +128,7 @@ def test_backup_takes_no_small_file_that_the_disk_has_changed(workspace, tmp_pat
     about = backing.stat()
     with backing.open("r+b") as file:
         file.write(b"rotten")
-    os.utime(backing, ns=(about.st_atime_ns, 0))  # too old to be read as a growing file
+    os.utime(backing, ns=(about.st_atime_ns, 0))
     fails("album9/f001", "backup", node.mnt, tmp_path / "a.tar")
 
 

@@ -458,7 +458,7 @@ def test_node_alone_refuses_the_damaged_database_only(workspace):
         result = run([PROGRAM, "backup", str(node.mnt), str(workspace.base / "all.tar")])
         assert result.code == 1 and "bad.db is damaged, and no other node has a copy: restore it" in result.err, result
         result = run([PROGRAM, "export", str(node.mnt), str(workspace.base / "out")])
-        assert result.code == 1 and "left out bad.db: it is damaged: export again" in result.err, result
+        assert result.code == 1 and "bad.db is damaged, and no other node has a copy" in result.err, result
         for _ in range(3):
             with pytest.raises(SqlError):
                 sql(node, "bad.db", "SELECT 1 FROM t WHERE i = 1;")

@@ -1,7 +1,5 @@
 """What an operation costs for each file or database, counted in requests, entries and manifests."""
 
-import contextlib
-import itertools
 import json
 import os
 import socket
@@ -11,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from database_trees import cut_anywhere, lead, listing, make, ok, values
-from harness import PROGRAM, LossyDisk, Node, Workspace, run, sql, until
+from harness import PROGRAM, LossyDisk, Node, Workspace, sql, until
 from power import points
 from preloads import preloaded
 
@@ -298,32 +296,10 @@ def test_restored_file_gets_its_attributes_with_its_content(node: Node, tmp_path
     assert (found.st_uid, found.st_gid, found.st_mode & 0o777, found.st_mtime) == (3, 4, 0o666, 6)
 
 
-def test_backup_refuses_more_databases_than_descriptors_allow(workspace: Workspace, tmp_path: Path) -> None:
+def test_backup_needs_no_descriptor_for_each_database(workspace: Workspace, tmp_path: Path) -> None:
     node = lead(Node(workspace, "n1", prefix=["prlimit", "--nofile=300:300"]))
     names = [f"{i}.db" for i in range(13)]
     for name in names:
         sql(node, name, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
-    backup = [PROGRAM, "backup", node.mnt, tmp_path / "backup"]
-    result = run(backup)
-    assert result.code == 1 and "the daemon needs 309 file descriptors, and its limit is 300" in result.err, result
-    result = run(["prlimit", "--nofile=63:63", *backup, *names[:12]])
-    assert result.code == 1 and "this command needs 64 file descriptors" in result.err, result
-    ok("prlimit", "--nofile=64:64", *backup, *names[:12])
+    assert "13 databases" in ok(PROGRAM, "backup", node.mnt, tmp_path / "backup")
     assert "out of file descriptors" not in node.log_text()
-
-
-def test_backup_names_the_descriptors_that_applications_have_used_up(workspace: Workspace, tmp_path: Path) -> None:
-    """The estimate admits this backup, because it leaves out the files that applications have open."""
-    node = lead(Node(workspace, "n1", prefix=["prlimit", "--nofile=300:300"]))
-    for i in range(12):
-        sql(node, f"{i}.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
-    backup = [PROGRAM, "backup", node.mnt, tmp_path / "backup"]
-    numbers = itertools.count()
-    with contextlib.ExitStack() as stack:
-        while (result := run(backup)).code == 0:
-            (tmp_path / "backup").unlink()
-            for _ in range(8):
-                stack.enter_context(node.path(f"file-{next(numbers)}").open("wb"))
-    assert result.code == 1 and "the daemon is out of file descriptors" in result.err, result
-    assert not (tmp_path / "backup").exists()
-    ok(*backup)

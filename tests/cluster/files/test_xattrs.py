@@ -139,7 +139,7 @@ def test_copies_take_them_along(node, workspace):
     check(unpacked)
 
 
-def test_copies_of_a_node_without_them_say_so(node, workspace):
+def test_copies_of_a_node_without_them_have_them(node, workspace):
     ok("touch", node.path("marked"))
     assert set_one(node.path("marked"), "user.mark", "1").code == 0
     node.stop()
@@ -147,11 +147,13 @@ def test_copies_of_a_node_without_them_say_so(node, workspace):
     node.start()
     for command in ("backup", "export"):
         result = run([PROGRAM, command, node.mnt, workspace.base / command], 60)
-        assert result.code == 0 and "extended attributes are left out" in result.err, result
+        assert result.code == 0 and not result.err, result
+    ok(PROGRAM, "restore", workspace.base / "backup", workspace.base / "restored")
+    for copy in "export", "restored":
+        assert os.getxattr(workspace.base / copy / "marked", "user.mark") == b"1"
     node.stop()
     node.options.append("--xattrs")
     node.start()
-    assert "extended" not in run([PROGRAM, "backup", node.mnt, workspace.base / "again"], 60).err
 
 
 def test_who_writes_without_being_root_takes_the_set_user_id_bit(node):

@@ -111,13 +111,12 @@ def test_snapshot_transfer_brings_the_time(workspace, db):
     assert agreed(cluster, db)[-1] in span
 
 
-@pytest.mark.parametrize("way", [[], ["--via-copy"]], ids=["mount", "copy"])
 @pytest.mark.parametrize("mode", MODES)
-def test_restore_brings_the_time_back(cluster, db, tmp_path, mode, way):
+def test_restore_brings_the_time_back(cluster, db, tmp_path, mode):
     leader = cluster.leader()
     commit(leader, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(x)")
     shown = agreed(cluster, db)
-    succeeds("backup", leader.mnt, tmp_path / "a.tar", db, *way)
+    succeeds("backup", leader.mnt, tmp_path / "a.tar", db)
     commit(leader, db)
     succeeds("restore", tmp_path / "a.tar", leader.mnt, "--force")
     assert agreed(cluster, db) == shown
