@@ -117,6 +117,7 @@ commands_sources = files(
   'cli/duplicates.c',
   'cli/mount_helper.c',
   'cli/old_copy.c',
+  'cli/old_files.c',
   'cli/overview.c',
   'cli/repeat.c',
   'cli/side.c',

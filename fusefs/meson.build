@@ -112,7 +112,6 @@ fusefs_sources = files(
   'daemon/former_locals.c',
   'daemon/handover.c',
   'daemon/hasty.c',
-  'daemon/hidden.c',
   'daemon/host.c',
   'daemon/joining.c',
   'daemon/last_mount.c',

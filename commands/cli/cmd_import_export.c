@@ -63,9 +63,9 @@ int fsd_cmd_import(int argc, char **argv)
 	    fsd_access_check(&mount, "import"))
 		return FSD_EXIT_FAILED;
 
-	const int code = fsd_import(arguments[0], &mount,
-				    part_for(arguments[0], arguments[1], mount.mountpoint));
+	const char *from = fsd_old_copy_find(arguments[0], mount.mountpoint);
+	const int code = fsd_import(from, &mount, part_for(from, arguments[1], mount.mountpoint));
 
-	fsd_old_copy_retire(arguments[0], mount.mountpoint, code == 0);
+	fsd_old_copy_retire(from, mount.mountpoint, code == 0);
 	return code;
 }

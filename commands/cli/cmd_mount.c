@@ -31,6 +31,7 @@
 #include "cli/cmd_mount.h"
 #include "cli/command.h"
 #include "cli/config.h"
+#include "cli/old_files.h"
 #include "cli/repeat.h"
 #include "cli/token_option.h"
 #include "client/bindings.h"
@@ -820,6 +821,7 @@ static int run(const struct fsd_options *options, int ready_fd)
 	int rv;
 
 	prepare_process();
+	fsd_bare_use(&fsd_old_files_calls);
 	rv = fsd_run_daemon(options, tell_parent, &ready_fd, errmsg);
 	if (rv >= 0)
 		return rv;
@@ -827,6 +829,8 @@ static int run(const struct fsd_options *options, int ready_fd)
 	if (rv == -ENOMEDIUM && fsd_units_is_set_up(options->mountpoint))
 		fsd_complain("'dqlitefs setup' manages this node: to join again, use 'dqlitefs "
 			     "setup --join' with another member's invitation instead");
+	if (rv == -EUCLEAN && options->starter == FSD_BY_UNIT) /* the import would fail again */
+		return FSD_EXIT_USAGE;
 	/* The unit does not retry after FSD_EXIT_USAGE. */
 	return rv == -ENOKEY && options->starter == FSD_BY_UNIT ? FSD_EXIT_USAGE : FSD_EXIT_FAILED;
 }

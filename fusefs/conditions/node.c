@@ -154,23 +154,6 @@ void fsd_find_config_empty(struct fsd_inquiry *q)
 	fsd_found_if(q, fsd_flag_at(q->status, "config.empty"));
 }
 
-void fsd_find_database_hidden(struct fsd_inquiry *q)
-{
-	if (fsd_string_at(q->status, "beneath.database"))
-		fsd_found(
-			q, NULL,
-			"the mount hides the database %s, which an application would use while nothing is mounted",
-			fsd_text_at(q->status, "beneath.database"));
-}
-
-void fsd_find_files_hidden(struct fsd_inquiry *q)
-{
-	if (fsd_string_at(q->status, "beneath.names") &&
-	    !fsd_string_at(q->status, "beneath.database"))
-		fsd_found(q, NULL, "the mount hides files: %s",
-			  fsd_text_at(q->status, "beneath.names"));
-}
-
 void fsd_find_own_file_lost(struct fsd_inquiry *q)
 {
 	if (fsd_text_at(q->status, "lost_own_file")[0])

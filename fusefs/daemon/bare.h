@@ -1,21 +1,35 @@
-/* What becomes of the mount point itself, the bare directory that is there while nothing is mounted
- * (mount/beneath.h). */
+/* What becomes of the bare directory, which is at the mount point while nothing is mounted (mount/beneath.h).
+ *
+ * The node that founds a cluster adopts its files, its owner and its mode. After every start the directory is empty and protected.
+ * A start calls these functions in their order. Those that return int give 0, or -errno with one line in the start's `errmsg`.
+ * [main thread]
+ */
 #ifndef FUSEFS_BARE_H
 #define FUSEFS_BARE_H
 
-#include "daemon/start.h"
+#include "daemon/checks.h"
 
-/* Is this a cluster to try things with, whose directories will be removed soon? `listen`: as given, or NULL. */
-bool fsd_is_trial(const char *mountpoint, const char *listen);
+/* With the data directory locked, and before its identity is read: removes a node whose adoption was interrupted. */
+int fsd_bare_discard_unfinished(struct fsd_start *st);
 
-/* For a new node, after the mount, if the directory `fd` beneath it belongs to another user or group than root: a node that has
- * formed the cluster gives the mount that owner and mode, and a node that has joined tells if the cluster's owner differs.
- * `fd` may be -errno. [main thread] */
-void fsd_bare_pass_on_owner(struct fsd *fs, const struct fsd_options *options, int fd,
-			    bool is_founder);
+/* After the other checks: refuses a new node whose mount point has files that it must not take away. Changes nothing. */
+int fsd_bare_check(struct fsd_start *st);
 
-/* Protect the directory, unless the options say otherwise, and tell of it, and of files that the mount hides. `fd` is
- * fsd_beneath_open()'s from before the mount, or its error; it is closed. [main thread] */
-void fsd_bare_settle(const struct fsd *fs, const struct fsd_options *options, int fd);
+/* Does this start import files? */
+bool fsd_bare_imports(void);
+
+/* Before the node is made: notes that an adoption has begun, and keeps other nodes from joining until its end. */
+int fsd_bare_begin(struct fsd_start *st);
+
+/* Adopts the directory while the mount is at the path `aside`. An import starts the daemon's threads, also that of revoked.h.
+ * `start` is the struct fsd_start. */
+int fsd_bare_adopt(void *start, const char *aside);
+
+/* After a failure to mount. True: an import had begun, and the daemon is now shut down and its node removed. */
+bool fsd_bare_abandon(struct fsd_start *st);
+
+/* After the mount: moves the files aside, and protects the directory unless the options say otherwise. `fd` is fsd_beneath_open()'s
+ * from before the mount, or its error; it is closed. */
+void fsd_bare_settle(const struct fsd_start *st, int fd);
 
 #endif

@@ -16,6 +16,7 @@
 #include "base/split.h"
 #include "base/systemd.h"
 #include "base/text.h"
+#include "daemon/bare.h"
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
 #include "daemon/encryption.h"
@@ -290,6 +291,8 @@ static int check_data(struct fsd_start *st)
 		openat(fs->data_fd, FSD_STATE_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 	if (fs->daemon->state_fd >= 0) {
 		rv = check_lock(st);
+		if (!rv)
+			rv = fsd_bare_discard_unfinished(st);
 		if (rv)
 			return rv;
 		rv = fsd_identity_read(fs->daemon->state_fd, &fs->daemon->identity, st->errmsg);

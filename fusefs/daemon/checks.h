@@ -1,4 +1,4 @@
-/* The checks before a node starts. Nothing on disk changes. [main thread] */
+/* The checks before a node starts. Nothing on disk changes, except that an interrupted import is discarded. [main thread] */
 #ifndef FUSEFS_CHECKS_H
 #define FUSEFS_CHECKS_H
 
@@ -16,7 +16,7 @@ struct fsd_start {
 	struct fsd_data_note note; /* of the mount point, from before this start */
 	bool has_identity, has_raft;
 	bool made_data, made_state, made_cluster; /* by this start */
-	int listen_fd;
+	int listen_fd, control_fd;
 	char rejoin[FSD_ADDRESS_SIZE]; /* from `member rejoin`, in place of --join; or empty */
 	/* --join, without this node itself; NULL-terminated */
 	const char *peers[FSD_PEERS_MAX + 1];

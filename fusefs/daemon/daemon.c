@@ -22,7 +22,6 @@
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/hasty.h"
-#include "daemon/hidden.h"
 #include "daemon/host.h"
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
@@ -63,7 +62,6 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 	r->missing_config = d->missing_config;
 	r->is_config_empty = d->is_config_empty;
 	r->starts = fsd_starts_json(fs, &r->raft);
-	r->hidden = fsd_hidden_json();
 	r->hasty_count = fsd_hasty_processes(r->hasty, rlog_clock_ns());
 	r->paths = fsd_paths_in_use(fs);
 	r->facts = fsd_facts_json(&r->raft);

@@ -13,11 +13,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#include <xxhash.h>
 #include "base/escape.h"
 #include "base/log.h"
 #include "base/paths.h"
@@ -123,11 +125,38 @@ bool fsd_data_disk_has_node(const char *data)
 	return !access(path, F_OK);
 }
 
-void fsd_data_disk_default(const char *place, char out[PATH_MAX])
+static void usual_default(const char *place, char out[PATH_MAX])
 {
 	snprintf(out, PATH_MAX, FSD_DEFAULT_DATA_PARENT "%s", place[1] ? place + 1 : "root");
 	for (char *c = out + strlen(FSD_DEFAULT_DATA_PARENT); *c; c++)
 		*c = *c == '/' ? '-' : *c;
+}
+
+/* Does `usual` hold the node of another mount point with that default, as /srv/my-app is for /srv/my/app? */
+static bool is_taken(const char *usual, const char *place)
+{
+	struct fsd_last_mount last;
+	char path[PATH_MAX];
+	bool is_other;
+
+	if (fsd_path_resolve(usual, path) || !fsd_last_mount_read(path, &last))
+		return false;
+	is_other = last.mountpoint && last.mountpoint[0] && strcmp(last.mountpoint, place) != 0;
+	if (is_other)
+		usual_default(last.mountpoint, path);
+	fsd_last_mount_free(&last);
+	return is_other && !strcmp(path, usual);
+}
+
+void fsd_data_disk_default(const char *place, char out[PATH_MAX])
+{
+	char own[PATH_MAX];
+
+	usual_default(place, out);
+	snprintf(own, sizeof(own), "%.*s.%016" PRIx64, NAME_MAX - 16, out,
+		 XXH3_64bits(place, strlen(place)));
+	if (fsd_data_disk_has_node(own) || is_taken(out, place))
+		memcpy(out, own, sizeof(own));
 }
 
 bool fsd_data_disk_find_tiebreaker(const char *path, char data[PATH_MAX])
@@ -220,6 +249,7 @@ void fsd_data_disk_warn_of_previous(const struct fsd *fs, const struct fsd_optio
 static struct {
 	struct disk disk;
 	char *options, *peers;
+	_Atomic bool is_set; /* after the fields above */
 } noted;
 
 static int write_strings(int fd, const char *data, const char *options, const char *peers)
@@ -295,6 +325,7 @@ void fsd_data_disk_note(const struct fsd *fs, const struct fsd_options *options,
 	json_decref(words);
 	write_note(beneath_fd, fs->data_path);
 	note_role(fs, options, beneath_fd);
+	noted.is_set = true;
 }
 
 void fsd_data_disk_note_members(const struct fsd *fs, const struct rlog_status *status)
@@ -303,7 +334,7 @@ void fsd_data_disk_note_members(const struct fsd *fs, const struct rlog_status *
 	AUTO_CLOSE int fd = -1;
 
 	/* After a lazy unmount, the mount point may be another node's. */
-	if (!status->member_count || !strcmp(peers, noted.peers) ||
+	if (!noted.is_set || !status->member_count || !strcmp(peers, noted.peers) ||
 	    (!fs->daemon->identity.is_tiebreaker && fsd_place_is_detached(fs)))
 		return;
 	free(noted.peers);

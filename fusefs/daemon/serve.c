@@ -48,7 +48,6 @@
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
-#include "daemon/hidden.h"
 #include "daemon/leaving.h"
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
@@ -117,6 +116,8 @@ struct serving {
 	struct fsd_server *control, *status;
 };
 
+static struct serving serving = {.control_fd = -1}; /* until the threads have started */
+
 static void start_servers(struct fsd *fs, struct serving *s)
 {
 	s->control = fsd_server_start(fs, &fsd_control_service, s->control_fd);
@@ -137,6 +138,8 @@ static void start_servers(struct fsd *fs, struct serving *s)
 
 static void start_threads(struct fsd *fs, struct serving *s)
 {
+	if (fs->cluster_locks)
+		fsd_numbers_note_cluster_locks(fs->numbers);
 	fsd_handover_start(fs);
 	fsd_lock_mode_start(fs);
 	if (!fs->daemon->identity.is_tiebreaker)
@@ -190,7 +193,6 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_monitor_stop(&fs->daemon->monitor);
 	fsd_questions_stop(fs->daemon->questions);
 	fsd_lock_mode_stop();
-	fsd_hidden_stop();
 	/* Their threads use walrepl. */
 	fsd_http_stop(&fs->daemon->monitor);
 	fsd_server_stop(s->status);
@@ -210,6 +212,23 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	deadline_met();
 	unlinkat(fs->daemon->state_fd, FSD_CONTROL_SOCKET, 0);
 	fsd_log('I', "ended exit=%d", fsd_stop_exit_code(fs->stop));
+}
+
+void fsd_serve_early(struct fsd *fs, int control_fd)
+{
+	if (serving.control_fd >= 0)
+		return;
+	serving.control_fd = control_fd;
+	start_threads(fs, &serving);
+}
+
+bool fsd_serve_abandon(struct fsd *fs)
+{
+	if (serving.control_fd < 0)
+		return false;
+	fsd_stop_ask(fs->stop, 1);
+	shut_down(fs, &serving);
+	return true;
 }
 
 static int signals_open(void)
@@ -278,7 +297,6 @@ int fsd_serve(struct fsd *fs, int control_fd)
 		[WAKE] = {.fd = fsd_stop_fd(fs->stop), .events = POLLIN},
 		[MOUNTS] = {.events = POLLPRI},
 	};
-	struct serving serving = {.control_fd = control_fd};
 	bool visible;
 
 	fds[MOUNTS].fd = fsd_place_watch(fs->place);
@@ -293,9 +311,7 @@ int fsd_serve(struct fsd *fs, int control_fd)
 
 	if (fs->daemon->identity.is_tiebreaker)
 		fsd_guard_log_crashes();
-	if (fs->cluster_locks)
-		fsd_numbers_note_cluster_locks(fs->numbers);
-	start_threads(fs, &serving);
+	fsd_serve_early(fs, control_fd);
 	fsd_systemd_notify("READY=1");
 	while (!fsd_stop_is_asked(fs->stop)) {
 		fsd_wish_wake(fs->daemon->wish);

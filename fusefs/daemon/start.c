@@ -220,7 +220,7 @@ static int begin_cluster(struct fsd_start *st)
 	st->made_cluster = !rv;
 	if (rv)
 		return rv;
-	fsd_notice(st->options, 'I', "started a new, empty cluster");
+	fsd_notice(st->options, 'I', "started a new%s cluster", fsd_bare_imports() ? "" : ", empty");
 	if (st->options->lacks_mode && !identity->is_tiebreaker)
 		fsd_notice(st->options, 'I',
 			   "the default mode is 'any', in which writers need a busy timeout: mount "
@@ -575,12 +575,14 @@ static void await_first_entries(const struct fsd *fs, const struct fsd_options *
 		   "check the disk under the data directory");
 }
 
-static int start_serving(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
+static int start_serving(struct fsd_start *st, char errmsg[FSD_ERRMSG_SIZE])
 {
+	struct fsd *fs = st->fs;
 	int rv = fsd_tasks_start();
 
 	if (!rv)
-		return fs->daemon->identity.is_tiebreaker ? 0 : fsd_place_mount(fs, errmsg);
+		return fs->daemon->identity.is_tiebreaker ? 0
+							  : fsd_place_mount(fs, fsd_bare_adopt, st, errmsg);
 	return fsd_fail(errmsg, rv,
 			"the kernel did not start the file system: see its log (dmesg)");
 }
@@ -605,8 +607,10 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	mallopt(M_MMAP_THRESHOLD, 256 << 10);
 	rlog_buf_recycle();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
+	    (rv = fsd_bare_check(&st)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
-	    (rv = fsd_systemd_extend_during(migrate, &st)) || (rv = make_node(&st)) ||
+	    (rv = fsd_systemd_extend_during(migrate, &st)) || (rv = fsd_bare_begin(&st)) ||
+	    (rv = make_node(&st)) ||
 	    (rv = top_open(fs, errmsg)) ||
 	    (fs->daemon->identity.is_tiebreaker && (rv = open_own_shm(&st))))
 		return rv;
@@ -617,7 +621,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 				"and remove it",
 				fs->data_path, strerror(-rv));
 	fsd_missed_bar_load(fs);
-	*control_fd = fsd_control_listen(fs->daemon->state_fd, errmsg);
+	*control_fd = st.control_fd = fsd_control_listen(fs->daemon->state_fd, errmsg);
 	if (*control_fd < 0)
 		return *control_fd;
 	rv = start_replication(&st);
@@ -626,17 +630,16 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	if (st.made_cluster)
 		await_first_entries(fs, options);
 	beneath_fd = fsd_beneath_open(fs->mountpoint);
-	rv = start_serving(fs, errmsg);
+	rv = start_serving(&st, errmsg);
 	if (!rv) {
-		fsd_revoked_start(fs->daemon->revoked, options);
+		if (!fsd_bare_imports())
+			fsd_revoked_start(fs->daemon->revoked, options);
 		fsd_start_warn_of_loopback(&st);
 		tell_of_transport(fs, options);
 		tell_of_lead(fs, options);
 		tell_of_voters(fs, options);
 		remember(&st, beneath_fd);
-		if (!st.has_raft)
-			fsd_bare_pass_on_owner(fs, options, beneath_fd, st.made_cluster);
-		fsd_bare_settle(fs, options, beneath_fd);
+		fsd_bare_settle(&st, beneath_fd);
 		fsd_former_locals_replicate(fs, options);
 		if (fs->daemon->identity.is_tiebreaker)
 			fsd_notice(
@@ -646,6 +649,8 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 				fs->data_path, fs->mountpoint);
 		else if (!options->foreground && !st.made_cluster)
 			fsd_lock_mode_tell(fs, options);
+	} else if (fsd_bare_abandon(&st)) {
+		unmake(&st);
 	} else {
 		if (beneath_fd >= 0)
 			close(beneath_fd);

@@ -176,7 +176,6 @@ void fsd_readings_clear(struct fsd_readings *r)
 	json_decref(r->locks);
 	json_decref(r->facts);
 	json_decref(r->starts);
-	json_decref(r->hidden);
 	json_decref(r->machines);
 	json_decref(r->tour);
 }

@@ -95,7 +95,6 @@ struct fsd_readings {
 	const char *lost_own_file;	     /* or NULL: daemon/own_files.h */
 	json_t *paths, *locks, *facts;
 	json_t *starts;	  /* daemon/starts.h */
-	json_t *hidden;	  /* daemon/hidden.h */
 	json_t *machines; /* the names of each of `raft.members`: daemon/machine_names.h */
 	json_t *tour;	  /* as the status has it: daemon/app/tours.h */
 	pid_t hasty[FSD_HASTY_MAX]; /* processes that try to write without a pause */

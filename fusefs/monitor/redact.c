@@ -373,13 +373,6 @@ static void redact_hints(json_t *hints)
 						       "file", HIDDEN));
 }
 
-static void redact_beneath(json_t *beneath)
-{
-	json_object_set_new(beneath, "names", json_string(HIDDEN));
-	if (fsd_string_at(beneath, "database"))
-		json_object_set_new(beneath, "database", json_string(HIDDEN));
-}
-
 void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const char *named,
 		       json_t *status)
 {
@@ -404,7 +397,6 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	FSD_EACH(missed, json_object_get(status, "missed_commits"))
 		json_object_update_new(missed, json_pack("{s:n, s:s, s:s, s:n}", "pid", "name",
 							 HIDDEN, "program", HIDDEN, "wal"));
-	redact_beneath(fsd_at(status, "beneath"));
 	keep_own_processes(user, fsd_at(status, "revoked.processes"));
 	if (json_string_length(json_object_get(damage, "last")))
 		json_object_set_new(damage, "last", json_string(HIDDEN));

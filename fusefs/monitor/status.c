@@ -426,7 +426,7 @@ static json_t *whole_json(const struct fsd_monitor *m, const struct fsd_readings
 	json_object_set_new(status, "disk", disk_json(&r->space));
 	json_object_set_new(status, "config", config_json(r));
 	json_object_set(status, "starts", r->starts);
-	json_object_set(status, "beneath", r->hidden);
+	json_object_set_new(status, "beneath", json_null()); /* scripts may read it */
 	json_object_set_new(status, "lost_own_file", text_or_null_json(r->lost_own_file));
 	json_object_set_new(status, "paths", json_incref(r->paths));
 	json_object_set_new(status, "reads", reads_json(m->fs, r));

@@ -89,32 +89,23 @@ static int set_immutable(int fd, int flags, bool on)
 	return ioctl(fd, FS_IOC_SETFLAGS, &flags) ? -errno : 0;
 }
 
-/* The mark comes first and goes last: a crash in between leaves one that is taken up, or undone, the next time. A directory
- * with files gets only the mark. */
+/* The mark comes first and goes last: a crash in between leaves one that is taken up, or undone, the next time. */
 int fsd_beneath_protect(int fd)
 {
-	char names[256];
-	int flags = 0, count = fsd_beneath_names(fd, names, sizeof(names)), rv;
+	int flags = 0, rv;
 
-	if (count < 0)
-		return count;
 	if (ioctl(fd, FS_IOC_GETFLAGS, &flags))
 		return -errno;
 	if (flags & FS_IMMUTABLE_FL)
 		return -EALREADY;
 	if (fsetxattr(fd, MARK, "1", 1, 0))
 		return -errno;
-	if (count)
-		return -ENOTEMPTY;
 	rv = set_immutable(fd, flags, true);
 	if (rv)
 		fremovexattr(fd, MARK);
+	else
+		fsync(fd); /* a file system that cannot is protected all the same */
 	return rv;
-}
-
-int fsd_beneath_protect_if_wanted(int fd)
-{
-	return fgetxattr(fd, MARK, NULL, 0) < 0 ? 0 : fsd_beneath_protect(fd);
 }
 
 int fsd_beneath_unprotect(int fd)

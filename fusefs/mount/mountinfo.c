@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "mount/aside.h"
 #include "whole.h"
 
 void fsd_mountinfo_unescape(char *field)
@@ -79,7 +80,8 @@ static bool is_made_from(const char *template, const char *path)
 {
 	const size_t len = strlen(template), common = len - strlen("XXXXXX");
 
-	return strlen(path) == len && !strncmp(path, template, common) && !strchr(path + common, '/');
+	return !strncmp(path, template, common) && strcspn(path + common, "/") == len - common &&
+	       (!path[len] || !strcmp(path + len, FSD_MOUNT_ASIDE_BELOW));
 }
 
 static bool is_aside(const char *mountpoint)

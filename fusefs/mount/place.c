@@ -6,12 +6,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 #include "base/log.h"
+#include "mount/aside.h"
 #include "mount/clone.h"
 #include "mount/guard.h"
 #include "mount/lost_commits.h"
@@ -24,7 +26,7 @@
 
 struct fsd_place {
 	bool dead; /* at the mount point is a mount of a daemon that was killed */
-	int mount_id;
+	_Atomic int mount_id;
 	unsigned device;
 	int mounts_fd; /* /proc/self/mountinfo, or -1 */
 };
@@ -135,6 +137,17 @@ static int move_to_mountpoint(struct fsd *fs, const char *aside)
 	return rv;
 }
 
+static void remove_aside_directories(char *aside)
+{
+	char *name = strrchr(aside, '/');
+
+	rmdir(aside);
+	if (strcmp(name, FSD_MOUNT_ASIDE_BELOW) != 0)
+		return;
+	*name = '\0';
+	rmdir(aside);
+}
+
 /* Mounts aside, left by daemons of this data directory that were killed before they had moved them. None
  * of these daemons lives, because we have the lock. */
 static void remove_left_aside(const struct fsd *fs)
@@ -143,10 +156,11 @@ static void remove_left_aside(const struct fsd *fs)
 
 	while (!fsd_mountinfo_aside(fs->data_path, &m) &&
 	       !umount2(m.mountpoint, MNT_DETACH | UMOUNT_NOFOLLOW))
-		rmdir(m.mountpoint);
+		remove_aside_directories(m.mountpoint);
 }
 
-static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ERRMSG_SIZE])
+static int mount_by_way_of(struct fsd *fs, const char *aside, fsd_fill_fn *fill, void *arg,
+			   char errmsg[FSD_ERRMSG_SIZE])
 {
 	struct fsd_place *p = fs->place;
 	int rv = fsd_session_mount(fs->session, aside);
@@ -171,6 +185,9 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 	if (rv)
 		return fsd_fail(errmsg, rv, "cannot clone the mount: %s", strerror(-rv));
 	fsd_status_socket_open(fs);
+	rv = fill(arg, aside);
+	if (rv)
+		return rv;
 	wrep_read_only(fs->wrep, fs->read_only);
 	rv = move_to_mountpoint(fs, aside);
 	if (rv)
@@ -182,27 +199,30 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, char errmsg[FSD_ER
 	return 0;
 }
 
-int fsd_place_mount(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
+int fsd_place_mount(struct fsd *fs, fsd_fill_fn *fill, void *arg, char errmsg[FSD_ERRMSG_SIZE])
 {
 	char preferred[] = FSD_MOUNT_ASIDE, otherwise[] = FSD_MOUNT_ASIDE_OTHERWISE;
-	const char *aside;
+	char aside[sizeof(otherwise) + sizeof(FSD_MOUNT_ASIDE_BELOW)];
+	const char *parent;
 	int rv;
 
 	remove_left_aside(fs);
-	aside = mkdtemp(preferred);
-	if (!aside)
-		aside = mkdtemp(otherwise);
-	if (!aside)
+	parent = mkdtemp(preferred);
+	if (!parent)
+		parent = mkdtemp(otherwise);
+	if (parent)
+		snprintf(aside, sizeof(aside), "%s" FSD_MOUNT_ASIDE_BELOW, parent);
+	if (!parent || mkdir(aside, 0700))
 		return fsd_fail(errmsg, -errno,
 				"cannot make a directory in /run or /dev/shm (%s): make one of them "
 				"writable",
 				strerror(errno));
 	rv = fsd_transport_prepare(fs, errmsg);
 	if (!rv)
-		rv = mount_by_way_of(fs, aside, errmsg);
+		rv = mount_by_way_of(fs, aside, fill, arg, errmsg);
 	fsd_transport_restore(fs);
 	umount2(aside, MNT_DETACH | UMOUNT_NOFOLLOW);
-	rmdir(aside);
+	remove_aside_directories(aside);
 	if (rv)
 		return rv;
 	fsd_log('I', "mounted mountpoint=%s data=%s transport=%s shm=%s", fs->mountpoint,

@@ -14,9 +14,12 @@ struct fsd_place *fsd_place_new(void);
 void fsd_place_replaces_dead(struct fsd_place *p);
 bool fsd_place_is_dead(const struct fsd_place *p);
 
+/* Prepares the mount while it is at the path `aside`, where no application looks. 0, or -errno with a line. */
+typedef int fsd_fill_fn(void *arg, const char *aside);
+
 /* Mount the session, serve, and open the clone. 0, or -errno with one line: then nothing is to be seen, and the
  * session is to be stopped. [main thread] */
-int fsd_place_mount(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE]);
+int fsd_place_mount(struct fsd *fs, fsd_fill_fn *fill, void *arg, char errmsg[FSD_ERRMSG_SIZE]);
 
 /* The minor number of the file system's device (its major is 0), which is its FUSE connection's number. */
 unsigned fsd_place_device(const struct fsd_place *p);

@@ -160,4 +160,7 @@ class Suite:
             subprocess.run(["ip", "netns", "del", path.name], stderr=subprocess.DEVNULL)
             left.append(f"namespace {path.name}")
         shutil.rmtree(self.tmp, ignore_errors=True)
+        if os.path.exists(self.tmp):  # a node has protected its mount point
+            subprocess.run(["chattr", "-R", "-f", "-i", self.tmp], stderr=subprocess.DEVNULL)
+            shutil.rmtree(self.tmp, ignore_errors=True)
         return "left behind: " + ", ".join(left) if left else ""

@@ -8,7 +8,6 @@ unit_tests = {
   'test_commands_archive_rules': [commands],
   'test_fusefs_attempts': [fusefs_inside],
   'test_fusefs_backoff': [fusefs_inside],
-  'test_fusefs_bare': [fusefs_inside],
   'test_fusefs_child': [fusefs_inside],
   'test_commands_config': [commands],
   'test_commands_failover': [commands],

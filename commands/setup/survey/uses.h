@@ -28,7 +28,7 @@ struct fsd_use {
 /* `use` and its path are valid during the call. */
 typedef void fsd_use_visitor(const struct fsd_use *use, void *arg);
 
-/* Visits the descriptors, mappings and working directories in the tree, which may be missing. A mount point is not read,
+/* Visits the descriptors, mappings and working directories in the tree, which may be missing. A mount of ours is not read,
  * because its daemon may hang: its uses then have `directory` as their path. Returns false after an error message. */
 bool fsd_uses_of_files(const char *directory, fsd_use_visitor *visit, void *arg);
 

@@ -111,7 +111,8 @@ bool fsd_uses_of_files(const char *directory, fsd_use_visitor *visit, void *arg)
 {
 	struct fsd_mountinfo mount;
 	struct files files = {0};
-	const bool is_mounted = !fsd_mountinfo_at(directory, &mount);
+	const bool is_mounted =
+		!fsd_mountinfo_at(directory, &mount) && !strcmp(mount.fstype, FSD_FSTYPE);
 	int rv = fsd_process_visit_all(add_process, &files);
 
 	if (!rv && !is_mounted && files.count)

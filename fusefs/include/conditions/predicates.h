@@ -89,8 +89,6 @@ void fsd_find_secret_unusable(struct fsd_inquiry *q);
 void fsd_find_drained(struct fsd_inquiry *q);
 void fsd_find_config_missing(struct fsd_inquiry *q);
 void fsd_find_config_empty(struct fsd_inquiry *q);
-void fsd_find_database_hidden(struct fsd_inquiry *q);
-void fsd_find_files_hidden(struct fsd_inquiry *q);
 void fsd_find_own_file_lost(struct fsd_inquiry *q);
 void fsd_find_restart_pending(struct fsd_inquiry *q);
 void fsd_find_daemon_older(struct fsd_inquiry *q);

@@ -35,7 +35,8 @@ bool fsd_data_disk_has_tiebreaker(const char *data);
 /* Does `path` name a tiebreaker, running or not, as its mount point or as its data directory? `data` then gets the latter. */
 bool fsd_data_disk_find_tiebreaker(const char *path, char data[PATH_MAX]);
 
-/* The data directory of a mount point that remembers none. It may contain links. */
+/* The data directory of a mount point that remembers none: /var/lib/dqlitefs/srv-app for /srv/app. If another mount point has that
+ * name too, and was first, a hash of the path is added. It may contain links. */
 void fsd_data_disk_default(const char *place, char out[PATH_MAX]);
 
 /* Refuses a start without an identity in `data` if `place` remembers a node there, and the start
@@ -52,7 +53,7 @@ void fsd_data_disk_warn_of_previous(const struct fsd *fs, const struct fsd_optio
 void fsd_data_disk_note(const struct fsd *fs, const struct fsd_options *options,
 			const char *const *peers, int beneath_fd);
 
-/* Updates the note if the members have changed. [one thread at a time, after fsd_data_disk_note(); may wait for the disk] */
+/* Updates the note if the members have changed. Does nothing before fsd_data_disk_note(). [one thread at a time; may wait for the disk] */
 void fsd_data_disk_note_members(const struct fsd *fs, const struct rlog_status *status);
 
 #endif

@@ -1,7 +1,7 @@
 /* The directory that the mount lies on.
  *
  * While nothing is mounted it is an ordinary directory, and a program that starts then makes itself a local
- * database in it, which nobody misses until the mount hides it. So an empty one is made immutable (chattr(1), +i):
+ * database in it, whose commits the cluster never gets. So it is made immutable (chattr(1), +i):
  * nobody, not even root, makes a file there, and a mount is not hindered. An extended attribute of the directory says
  * that we did that, so that what somebody else has protected is never undone.
  */
@@ -14,12 +14,8 @@
  * beneath. A descriptor, or -errno: -ENOTUNIQ, there are several mounts on top of each other. */
 int fsd_beneath_open(const char *mountpoint);
 
-/* Protect it. 0: now it is; -EALREADY: it was; -ENOTEMPTY: it has files, and only the wish was noted; else -errno, the
- * file system or the container does not allow it. */
+/* Protect it. 0: now it is; -EALREADY: it was; else -errno, the file system or the container does not allow it. */
 int fsd_beneath_protect(int fd);
-
-/* The same if that wish was noted, for a directory that has been emptied since. Otherwise 0. */
-int fsd_beneath_protect_if_wanted(int fd);
 
 /* Undo that. 0: done; -ENODATA: we have not protected it; -errno. */
 int fsd_beneath_unprotect(int fd);

@@ -208,7 +208,7 @@ def test_import_that_was_killed_is_finished_by_the_next(node, workspace):
         assert sql_file(node.path(name), CONTENT) == sql_file(source / name, CONTENT)
 
 
-def test_import_of_the_mount_point_takes_what_the_mount_hides(workspace, source):
+def test_import_of_the_mount_point_after_the_first_mount_succeeds(workspace, source):
     node = Node(workspace, "n1", options=["--files=local"])
     shutil.copytree(source, node.mnt, dirs_exist_ok=True)
     (node.mnt / "notes.txt").write_text("no database")

@@ -1,9 +1,10 @@
-"""After `import MOUNTPOINT MOUNTPOINT`, an application that starts before the mount finds no old copy."""
+"""`import MOUNTPOINT MOUNTPOINT` adds the files that a node other than the first had in its mount point."""
 
 import os
 import sqlite3
 from contextlib import closing
 
+import former
 import pytest
 from copies import dqlitefs
 from harness import Node, SqlError, Workspace, run, sql, sql_file
@@ -11,14 +12,13 @@ from harness import Node, SqlError, Workspace, run, sql, sql_file
 
 @pytest.fixture
 def node():
-    """Has an application's database beneath its mount. /var/tmp has immutable directories, which a tmpfs may lack."""
+    """A stopped member with an application's database in its mount point. /var/tmp has immutable directories, which a
+    tmpfs may lack."""
     with Workspace("/var/tmp") as workspace:
-        node = Node(workspace, "n1")
+        node = Node(workspace, "n1").start()
+        node.stop()
         sql(node, "app.db", "CREATE TABLE t AS SELECT 'old' AS x")
-        try:
-            yield node
-        finally:
-            dqlitefs("umount", node.mnt, "--force", "--unprotect")
+        yield node
 
 
 @pytest.mark.parametrize("protect", ["--protect", "--no-protect"])
@@ -31,7 +31,7 @@ def test_old_files_move_aside_whole(node, protect):
     node.start().wait_settled()
     result = dqlitefs("import", node.mnt, node.mnt)
     assert result.code == 0 and f"aside to {aside}:" in result.err, result
-    assert sql(node, "app.db", "SELECT x FROM t") == "old"
+    assert sql(node, "app.db", "SELECT x FROM t") == "old" and node.mnt.stat().st_mode & 0o777 == 0o755
     assert dqlitefs("import", node.mnt, node.mnt).code == 0
     node.stop()
     assert sorted(node.dir.glob("mnt.*")) == [taken, aside] and not os.listdir(taken)
@@ -42,13 +42,32 @@ def test_old_files_move_aside_whole(node, protect):
         sql(node, "app.db", "SELECT x FROM t")
 
 
+def test_files_that_the_previous_release_hides_are_imported(workspace):
+    node = Node(workspace, "n1", options=["--protect"])
+    sql(node, "app.db", "CREATE TABLE t AS SELECT 'old' AS x")
+    node.program = former.program()
+    node.start().wait_settled()
+    assert dqlitefs("import", node.mnt, node.mnt).code == 0
+    assert sql(node, "app.db", "SELECT x FROM t") == "old"
+    node.stop()
+    assert os.listdir(node.mnt) == [] and os.listdir(node.dir / "mnt.before-import") == ["app.db"]
+    with pytest.raises(PermissionError):
+        node.path("app.db").touch()
+
+
 def test_incomplete_import_moves_nothing_and_says_so(node):
     assert run(["mkfifo", node.path("pipe")]).code == 0
     node.start().wait_settled()
     result = dqlitefs("import", node.mnt, node.mnt)
-    assert result.code == 1 and "nothing was moved from beneath the mount" in result.err, result
-    node.stop()
-    assert sorted(os.listdir(node.mnt)) == ["app.db", "pipe"]
+    assert result.code == 1 and f"the old files stay in {node.mnt}.not-imported" in result.err, result
+    assert sorted(os.listdir(f"{node.mnt}.not-imported")) == ["app.db", "pipe"]
+
+
+def test_directory_that_another_user_has_named_so_is_not_imported(node):
+    node.start().wait_settled()
+    os.chown(f"{node.mnt}.not-imported", 60001, 60001)
+    assert dqlitefs("import", node.mnt, node.mnt).code == 0
+    assert os.listdir(node.mnt) == []
 
 
 def test_wal_of_an_interrupted_move_is_not_played_into_the_database(node):

@@ -330,8 +330,7 @@ def test_role_lasts_until_another_is_given(workspace):
     assert "stays a tiebreaker" in starts_as_tiebreaker("--log-size=8M")
     refuses(dqlitefs("mount", node.data, "--check"), "is the data directory of a tiebreaker")
     (node.mnt / "stray.db").touch()
-    assert "(stray.db)" in starts_as_tiebreaker()
-    (node.mnt / "stray.db").unlink()
+    assert f"aside to {node.mnt}.not-imported" in starts_as_tiebreaker() and not (node.mnt / "stray.db").exists()
     helper = workspace.base / "mount.dqlitefs"
     helper.symlink_to(PROGRAM)
     result = run([helper, node.data, node.mnt])

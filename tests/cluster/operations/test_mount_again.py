@@ -118,7 +118,7 @@ def test_two_candidates_are_not_guessed_between(machine):
 
 @pytest.mark.parametrize("is_default", [False, True], ids=["named", "default"])
 def test_options_of_an_earlier_release_are_not_guessed(machine, is_default):
-    machine.mount(*([] if is_default else ["--data", machine.data]), "--mode=single")
+    machine.mount(*([] if is_default else ["--data", machine.data]), "--mode=single", "--no-protect")
     node = machine.status()["node"]
     machine.umount()
     # An earlier release writes three strings, and leaves an outdated record in the data directory.

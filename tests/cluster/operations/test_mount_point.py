@@ -15,7 +15,6 @@ from harness import (
     Cluster,
     Connection,
     Node,
-    Workspace,
     is_mounted,
     mounts_under,
     run,
@@ -35,16 +34,6 @@ def can_protect(folder):
     run(["chattr", "-i", probe])
     probe.rmdir()
     return able
-
-
-@pytest.fixture
-def workspace(workspace):
-    """Among temporary files, where a node protects no mount point unless it is told to."""
-    if str(workspace.base).startswith(("/tmp/", "/var/tmp/")):
-        yield workspace
-        return
-    with Workspace("/var/tmp") as temporary:
-        yield temporary
 
 
 @pytest.fixture
@@ -77,12 +66,12 @@ def is_immutable(point):
 
 def test_empty_mount_point_is_protected_until_that_is_undone(place):
     mnt = place / "mnt"
-    assert PROTECTED in mount(place, "--protect")
+    assert mount(place) == ""
     assert sql_file(mnt / "a.db", "CREATE TABLE t(x); SELECT count(*) FROM t;", busy_ms=5000) == "0"
     umount(place)
     with pytest.raises(PermissionError):
         (mnt / "a.db").touch()
-    assert mount(place, "--protect") == "", "said once"
+    assert mount(place) == ""
     assert sql_file(mnt / "a.db", "SELECT count(*) FROM t", busy_ms=5000) == "0"
     umount(place, "--unprotect")
     (mnt / "own").touch()
@@ -106,11 +95,8 @@ def test_what_somebody_else_protected_stays(place):
     assert is_immutable(place / "mnt")
 
 
-@pytest.mark.parametrize(
-    "options", [["--no-protect"], []], ids=["as_told", "among_temporary_files"]
-)
-def test_mount_point_is_left_as_it_is(place, options):
-    assert mount(place, *options) == ""
+def test_mount_point_is_left_as_it_is(place):
+    assert mount(place, "--no-protect") == ""
     umount(place)
     assert not is_immutable(place / "mnt")
 
@@ -134,17 +120,6 @@ def test_dead_mount_is_protected_by_the_one_that_replaces_it(workspace, place):
     assert PROTECTED in node.log_text()
     node.stop()
     assert is_immutable(node.mnt)
-
-
-def test_files_that_the_mount_hides_are_named_and_stay(place):
-    mnt = place / "mnt"
-    mnt.mkdir()
-    sql_file(mnt / "before.db", "CREATE TABLE t(x);")
-    told = mount(place, "--protect")
-    assert "before.db" in told and f"import {mnt} {mnt}" in told and PROTECTED not in told
-    assert os.listdir(mnt) == []
-    umount(place)
-    assert os.listdir(mnt) == ["before.db"] and not is_immutable(mnt)
 
 
 def test_file_system_without_immutable_directories_is_told_of(workspace, place):

@@ -12,11 +12,10 @@ import stat
 import subprocess
 
 import pytest
-from conditions import check_notice, provokes, seen_everywhere, strict
+from conditions import provokes
 from copies import succeeds
-from harness import PROGRAM, Cluster, Network, Node, Workspace, run, sql_file, until
+from harness import PROGRAM, Cluster, Network, Node, Workspace, run, until
 from machines import Machine
-from users import BOB, command, user
 
 FOUNDED = "started a new, empty cluster"
 
@@ -152,31 +151,6 @@ def test_new_cluster_without_a_mode_says_what_to_choose(machine):
         assert f"--mode=any contradicts {opposite}" in machine.mount("--mode=any", opposite, code=2)
 
 
-def test_hidden_database_fails_only_the_strict_check_until_it_is_imported(workspace):
-    cluster = Cluster(workspace, options=["--mode=all"])
-    covering, other, _ = cluster.nodes
-    (covering.mnt / "state").mkdir()
-    sql_file(covering.mnt / "state/history", "CREATE TABLE t(x); INSERT INTO t VALUES(7);")
-    cluster.start()
-    told = seen_everywhere([covering, other], "database-hidden")
-    assert "state/history" in covering.text_status() and "history" not in told["message"]
-    assert not re.search('state/history|"names": "state', run(command(covering, user(BOB), "status", "--json")).out)
-    until("the other checks pass", lambda: succeeds("status", covering.mnt, "--check=cluster"))
-    paste(told["command"])
-    until("the warning ends", lambda: strict(other.mnt)[0] == 0)
-    assert covering.status()["beneath"] is None
-    assert sql_file(other.mnt / "state/history", "SELECT x FROM t;") == "7"
-
-
-@provokes("files-hidden")
-def test_other_hidden_files_are_a_notice(workspace):
-    node = Node(workspace, "n1")
-    (node.mnt / "notes.txt").write_text("no database, although it is long enough")
-    (node.mnt / "empty.db").touch()
-    os.mkfifo(node.mnt / "pipe.db")
-    node.start()
-    check_notice(node, "files-hidden")
-    assert "notes.txt" in node.text_status() and "database-hidden" not in names(node.status()["conditions"])
 
 
 def shown(node):

@@ -1237,10 +1237,13 @@ class Workspace:
                 run(["umount", "-l", *points])
             for point in mounts_from(self.base):
                 run(["umount", "-l", point])
-                run(["rmdir", point])
+                run(["rmdir", point, point.removesuffix("/mnt")])
             for network in self.networks:
                 network.close()
             if self in workspaces:
                 workspaces.remove(self)
             assert not mounts_under(self.base), f"{self.base} has mounts that do not go away"
             shutil.rmtree(self.base, ignore_errors=True)
+            if self.base.exists():  # a node has protected its mount point
+                run(["chattr", "-R", "-f", "-i", self.base])
+                shutil.rmtree(self.base, ignore_errors=True)
