@@ -573,6 +573,13 @@ void rlog_status(struct rlog *l, struct rlog_status *out)
 	pthread_mutex_unlock(&l->lock);
 }
 
+void rlog_banner_set(struct rlog *l, const char *text)
+{
+	pthread_mutex_lock(&l->lock);
+	snprintf(l->banner, sizeof l->banner, "%s", text);
+	pthread_mutex_unlock(&l->lock);
+}
+
 bool rlog_rests_through(struct rlog *l, unsigned timeout_ms)
 {
 	const uint64_t until_ns = rlog_clock_ns() + timeout_ms * RLOG_NS_PER_MS;

@@ -83,30 +83,6 @@ static void print_text(const struct fsd_findings *f)
 	printf("\n%s\n", summary(f));
 }
 
-/* Adds a finding if another member has the other --locks mode. Only a running node knows the other members. */
-static void probe_lock_mode(struct fsd_findings *f, const char *data)
-{
-	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
-	json_t *locks = json_object_get(status, "locks");
-	const char *address =
-		json_string_value(json_array_get(json_object_get(locks, "differs_on"), 0));
-
-	if (address)
-		fsd_findings_add(f, "lock_mode",
-				 (struct fsd_outcome){FSD_FOUND_LIMITED,
-						      "programs on the two can hold the same lock",
-						      "mount all nodes with the same --locks"},
-				 "this node has --locks=%s, and %s has the other mode",
-				 fsd_says_at(locks, "mode", "cluster") ? "cluster" : "node",
-				 address);
-}
-
-static void probe_data(struct fsd_findings *f, const char *data)
-{
-	fsd_probe_data_features(f, data);
-	probe_lock_mode(f, data);
-}
-
 static bool parse_role(const char *text, bool *is_tiebreaker)
 {
 	*is_tiebreaker = !strcasecmp(text, "tiebreaker");
@@ -171,7 +147,7 @@ int fsd_cmd_doctor(int argc, char **argv)
 						      NULL, NULL},
 				 "cannot use the data directory %s (%s)", given, strerror(-rv));
 	else if (fsd_probe_data_place(&findings, data))
-		probe_data(&findings, data);
+		fsd_probe_data_features(&findings, data);
 	if (as_json)
 		print_json(&findings, paths);
 	else

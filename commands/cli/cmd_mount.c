@@ -22,6 +22,7 @@
 #include "base/addr.h"
 #include "base/json.h"
 #include "base/log.h"
+#include "base/mode_values.h"
 #include "base/owners.h"
 #include "base/parse.h"
 #include "base/paths.h"
@@ -33,6 +34,7 @@
 #include "cli/config.h"
 #include "cli/old_files.h"
 #include "cli/repeat.h"
+#include "cli/shared_options.h"
 #include "cli/token_option.h"
 #include "client/bindings.h"
 #include "client/cli.h"
@@ -69,27 +71,6 @@ static bool parse_use(const char *option, const char *text, enum fsd_use *out)
 	return i >= 0;
 }
 
-static bool parse_follow(const char *text, enum fsd_lead *lead)
-{
-	const int is_on = fsd_option_boolean(text);
-
-	*lead = is_on > 0 ? FSD_LEAD_FOLLOWS : FSD_LEAD_STAYS;
-	if (is_on >= 0)
-		return true;
-	fsd_complain("--follow-writer=%s is not one of on, off", text);
-	return false;
-}
-
-static const char *const mode_names[] = {"single", "all", "any"};
-
-static bool parse_mode(const char *text, enum fsd_mode *mode)
-{
-	const int i = parse_choice("mode", text, mode_names, 3);
-
-	*mode = (enum fsd_mode)(FSD_MODE_SINGLE + i);
-	return i >= 0;
-}
-
 static bool parse_role(const char *text, enum fsd_role *role)
 {
 	const int i =
@@ -106,14 +87,6 @@ static bool parse_reads(const char *text, struct fsd_replica_options *o)
 
 	o->eventual_reads = i == 1;
 	o->strict_reads = i == 2;
-	return i >= 0;
-}
-
-static bool parse_locks(const char *text, bool *span_cluster)
-{
-	const int i = parse_choice("locks", text, (const char *[]){"node", "cluster"}, 2);
-
-	*span_cluster = i == 1;
 	return i >= 0;
 }
 
@@ -389,16 +362,8 @@ static bool fit_together(const struct fsd_options *o)
 			     "leads");
 		return false;
 	}
-	if (o->replica.strict_reads && !o->replica.cluster_locks) {
-		fsd_complain("--reads=strict needs --locks=cluster, without which SQLite reads "
-			     "without asking the daemon: give both");
-		return false;
-	}
-	if (o->replica.strict_reads && o->raft.election_timeout_ms &&
-	    o->raft.election_timeout_ms < 400) {
-		fsd_complain(
-			"--reads=strict needs an --election-timeout of at least 400 ms, because "
-			"a read lease lasts that long");
+	if (o->replica.strict_reads && fsd_mode_against_strict(o->shared)) {
+		fsd_complain("%s: change one of them", fsd_mode_against_strict(o->shared));
 		return false;
 	}
 	return true;
@@ -436,9 +401,6 @@ static bool take_as_given(int option, const char *text, struct fsd_options *o)
 		return true;
 	case FSD_OPT_START_EMPTY:
 		o->starts_empty = true;
-		return true;
-	case FSD_OPT_XATTRS:
-		o->xattrs = true;
 		return true;
 	case FSD_OPT_PROTECT:
 		o->protect = FSD_PROTECT_YES;
@@ -490,13 +452,14 @@ static bool take(int option, char *text, struct fsd_options *o)
 	case FSD_OPT_DATA:
 		return parse_data(text, o);
 	case FSD_OPT_MODE:
-		return parse_mode(text, &o->mode);
 	case FSD_OPT_FOLLOW_WRITER:
-		return parse_follow(text, &o->lead);
+	case FSD_OPT_LOCKS:
+	case FSD_OPT_ELECTION_TIMEOUT:
+		return fsd_shared_option_take(option, text, o->shared);
+	case FSD_OPT_XATTRS:
+		return fsd_shared_option_take(option, NULL, o->shared);
 	case FSD_OPT_READS:
 		return parse_reads(text, &o->replica);
-	case FSD_OPT_LOCKS:
-		return parse_locks(text, &o->replica.cluster_locks);
 	case FSD_OPT_REVOKED:
 		return parse_revoked(text, &o->terminates_revoked);
 	case FSD_OPT_REVOKED_GRACE:
@@ -523,8 +486,6 @@ static bool take(int option, char *text, struct fsd_options *o)
 		return parse_timeout(name, text, FSD_SECOND_MS, &o->replica.commit_interval_ms);
 	case FSD_OPT_COMMIT_TIMEOUT:
 		return parse_timeout(name, text, FSD_SECOND_MS, &o->raft.commit_timeout_ms);
-	case FSD_OPT_ELECTION_TIMEOUT:
-		return parse_timeout(name, text, 1, &o->raft.election_timeout_ms);
 	case FSD_OPT_NAME_CACHE:
 		return parse_name_cache(name, text, &o->name_cache_ms);
 	case FSD_OPT_READER_LIMIT:
@@ -554,6 +515,7 @@ struct parsed {
 	bool only_checks, is_helper;
 	bool is_bare; /* the command line leaves the node as it was, but for --config */
 	bool has_file_options;
+	bool is_recalled; /* options of the last mount were added */
 	bool on_command_line[FSD_OPT_END], in_file[FSD_OPT_END]; /* by slot_of() */
 };
 
@@ -574,13 +536,14 @@ static bool take_of_file(void *arg, int option, char *value)
 
 	if (option == FSD_OPT_CONFIG)
 		fsd_complain("a configuration file cannot include another one");
-	if (option == FSD_OPT_CHECK)
-		fsd_complain("--check belongs on the command line: remove it here");
-	if (option == '?' || option == FSD_OPT_CONFIG || option == FSD_OPT_CHECK)
+	if (option == FSD_OPT_CHECK || option == FSD_OPT_FORGET)
+		fsd_complain("--%s belongs on the command line: remove it here",
+			     option == FSD_OPT_CHECK ? "check" : "forget");
+	if (option == '?' || option == FSD_OPT_CONFIG || option == FSD_OPT_CHECK || option == FSD_OPT_FORGET)
 		return false;
 	p->has_file_options = true;
 	if (p->on_command_line[slot_of(option)] ||
-	    (p->options->is_repeated && fsd_repeat_omits(option)) ||
+	    ((p->options->is_repeated || p->is_recalled) && fsd_repeat_omits(option)) ||
 	    (option == FSD_OPT_INSECURE && p->on_command_line[FSD_OPT_SECRET]))
 		return true;
 	if (p->in_file[slot_of(option)] && !repeatable) {
@@ -589,33 +552,6 @@ static bool take_of_file(void *arg, int option, char *value)
 	}
 	p->in_file[slot_of(option)] = true;
 	return take(option, value, p->options);
-}
-
-/* Sets the options that --mode stands for. False after a complaint. */
-static bool apply_mode(const struct parsed *p)
-{
-	struct fsd_options *o = p->options;
-	const bool is_all = o->mode == FSD_MODE_ALL, is_single = o->mode == FSD_MODE_SINGLE;
-	const bool has_locks = p->on_command_line[FSD_OPT_LOCKS] || p->in_file[FSD_OPT_LOCKS];
-	const char *opposite = NULL;
-
-	o->lacks_mode = o->mode == FSD_MODE_UNSET && !has_locks && o->lead == FSD_LEAD_AS_BEFORE;
-	if (o->mode == FSD_MODE_UNSET)
-		return true;
-	if (o->lead == (is_single ? FSD_LEAD_FOLLOWS : FSD_LEAD_STAYS))
-		opposite = is_single ? "--follow-writer=on" : "--follow-writer=off";
-	else if (!is_single && has_locks && o->replica.cluster_locks != is_all)
-		opposite = is_all ? "--locks=node" : "--locks=cluster";
-	if (opposite) {
-		fsd_complain("--mode=%s contradicts %s: remove one of them%s%s",
-			     mode_names[o->mode - FSD_MODE_SINGLE], opposite,
-			     o->config ? " from the command line or from " : "",
-			     o->config ? o->config : "");
-		return false;
-	}
-	o->lead = is_single ? FSD_LEAD_STAYS : FSD_LEAD_FOLLOWS;
-	o->replica.cluster_locks |= is_all;
-	return true;
 }
 
 static bool take_command_line(int argc, char **argv, struct parsed *p)
@@ -630,7 +566,7 @@ static bool take_command_line(int argc, char **argv, struct parsed *p)
 			p->config = optarg;
 		else if (c == FSD_OPT_CHECK)
 			p->only_checks = true;
-		else if (!take(c, optarg, p->options))
+		else if (c == FSD_OPT_FORGET ? !fsd_repeat_forget(optarg) : !take(c, optarg, p->options))
 			return false;
 		p->on_command_line[slot_of(c)] = true;
 		p->is_bare &= c == FSD_OPT_CHECK || c == FSD_OPT_FOREGROUND ||
@@ -648,6 +584,25 @@ static bool take_last_mount(struct parsed *p)
 
 	optind = 0;
 	return !count || (count > 0 && take_command_line(count, words, p));
+}
+
+/* Puts the options of the last mount before those of the command line. False after a complaint. */
+static bool add_last_mount(struct parsed *p)
+{
+	static char **words; /* the options point into them */
+	struct fsd_options *o = p->options;
+	const int count = fsd_repeat_complete(o, &words);
+	const char *flags = o->mount_options;
+	json_t *typed = o->lasting;
+
+	if (count <= 0)
+		return !count;
+	p->is_recalled = true;
+	o->mount_options = NULL;
+	o->lasting = json_array();
+	optind = 0;
+	return take_command_line(count, words, p) && !json_array_extend(o->lasting, typed) &&
+	       (!flags || add_mount_options(flags, &o->mount_options));
 }
 
 /* Reads the file of --config, if that was given. False after a complaint. */
@@ -709,7 +664,7 @@ static bool take_defaults(struct parsed *p)
 	warn_of_globs("match", o->replica.match);
 	warn_of_globs("local", o->replica.local);
 	warn_of_local_databases(o->replica.local, o->replica.match);
-	return fsd_token_option_join(&o->member) && apply_mode(p) && fit_together(o);
+	return fsd_token_option_join(&o->member) && fsd_shared_options_expand(o->shared, o->config) && fit_together(o);
 }
 
 /* A directory that setup has bound stands for its mount point. */
@@ -740,6 +695,7 @@ static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks
 	o->revoked_grace_ms = REVOKED_GRACE_MS;
 	o->name_cache_ms = FSD_SECOND_MS;
 	o->lasting = json_array();
+	o->shared = json_object();
 	if (take_command_line(argc, argv, &p))
 		o->mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!o->mountpoint)
@@ -747,6 +703,9 @@ static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks
 	if (is_run_by_unit(&p))
 		o->starter = FSD_BY_UNIT;
 	o->mountpoint = own_mountpoint(o->mountpoint);
+	/* A configuration file and a line of fstab have all options. */
+	if (!p.is_bare && !p.config && !p.is_helper && !add_last_mount(&p))
+		return FSD_EXIT_FAILED;
 	if (!take_file(&p))
 		return FSD_EXIT_USAGE;
 	if (repeats(&p)) {

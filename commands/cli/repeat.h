@@ -1,4 +1,4 @@
-/* A bare `dqlitefs mount MOUNTPOINT` repeats that mount point's last mount.
+/* A bare `dqlitefs mount MOUNTPOINT` repeats that mount point's last mount, and options on the command line add to it.
  *
  * The mount point remembers the data directory (daemon/data_disk.h), and the data directory remembers the command line
  * (daemon/last_mount.h). This file decides which options are repeated. A configuration file is read again, so that a change to
@@ -28,5 +28,12 @@ bool fsd_repeat_has_options(const char *mountpoint, const char *unusable);
  * Restores that mount's working directory and DQLITEFS_REVOKED, and makes the mount point absolute. Returns the number of
  * words, with "mount" as the first; 0 if there is nothing to repeat; -1 after an error message. */
 int fsd_repeat_recall(struct fsd_options *options, char ***argv);
+
+/* Takes a value of --forget, which fsd_repeat_complete() obeys. False after an error message. */
+bool fsd_repeat_forget(const char *names);
+
+/* As fsd_repeat_recall(), for a command line with options, which `options` holds. `*argv` gets the node's recorded options
+ * that this command line neither replaces nor forgets. */
+int fsd_repeat_complete(struct fsd_options *options, char ***argv);
 
 #endif

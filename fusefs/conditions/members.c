@@ -185,21 +185,6 @@ void fsd_find_secrets_conflict(struct fsd_inquiry *q)
 			first, other);
 }
 
-void fsd_find_locks_differ(struct fsd_inquiry *q)
-{
-	const json_t *addresses = fsd_at(q->status, "quorum.other_locks");
-	const char *first = json_string_value(json_array_get(addresses, 0));
-	char more[32] = "";
-
-	if (json_array_size(addresses) > 1)
-		snprintf(more, sizeof(more), " and %zu more", json_array_size(addresses) - 1);
-	if (first)
-		fsd_found(
-			q, NULL,
-			"--locks differs on %s%s, so programs on two nodes can hold the same lock",
-			first, more);
-}
-
 void fsd_find_mounts_differ(struct fsd_inquiry *q)
 {
 	FSD_EACH(difference, fsd_at(q->status, "quorum.mount_differences"))

@@ -14,6 +14,8 @@
 #include "locks.h"
 #include "walrepl.h"
 
+#define MODE_LOOK_MS 50
+
 /* ---- common replies ----------------------------------------------------------------------------- */
 
 void fsd_reply_read_err(fuse_req_t req, int rv)
@@ -200,6 +202,22 @@ static const struct wrep_file *file_of(const struct fsd_pend *pend)
 	return inode ? inode->file : NULL;
 }
 
+/* While another mode is in effect, an application opens no file and changes nothing. It fails after the commit timeout. */
+static int await_mode(struct fsd_pend *pend)
+{
+	struct fsd *fs = pend->fs;
+	const bool is_about_file = pend->inode && pend->inode->file;
+
+	if (!fs->awaits_mode || (pend->kind->enters != FSD_ENTERS_TO_WRITE && !is_about_file) ||
+	    pend->handle || fsd_is_internal(fs, pend->req))
+		return 0;
+	if (fsd_signals_has(pend))
+		return -EINTR;
+	if (rlog_clock_ms() - pend->request.arrived_ms >= fs->commit_timeout_ms)
+		return -EIO;
+	return wrep_wait_change(&pend->op, NULL, 0, MODE_LOOK_MS);
+}
+
 static void start(struct fsd_pend *pend)
 {
 	int rv;
@@ -216,9 +234,9 @@ static void start(struct fsd_pend *pend)
 	fsd_pend_ref(pend);
 	if (pend->kind->begins)
 		pend->kind->begins(pend);
-	rv = pend->kind->enters == FSD_ENTERS_TO_WRITE
-		     ? wrep_flock_await(pend->fs->wrep, file_of(pend), &pend->op)
-		     : 0;
+	rv = await_mode(pend);
+	if (!rv && pend->kind->enters == FSD_ENTERS_TO_WRITE)
+		rv = wrep_flock_await(pend->fs->wrep, file_of(pend), &pend->op);
 	if (!rv)
 		rv = pend->kind->start ? pend->kind->start(pend) : start_at_path(pend);
 	if (rv != WREP_PENDING)

@@ -14,6 +14,7 @@
  *   {"command": "application", ...}        see fsd_application_answer()
  *   {"command": "facts", ...}              see fsd_facts_answer()
  *   {"command": "options", ...}            see fsd_shared_options_answer()
+ *   {"command": "settings", ...}           see fsd_mode_answer()
  *   {"command": "prove"}                   {"ticket": N} of fsd_fitness_renew(); "transfer" renews too, unless it has "proved"
  *   {"command": "call", ...}               see fsd_peer_calls_answer()
  *   {"command": "record_tour", ...}        see fsd_tours_answer()
@@ -89,6 +90,7 @@
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/leaving.h"
+#include "daemon/mode.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
@@ -238,23 +240,6 @@ static json_t *secret_conflict(const struct rlog_status *status,
 	return addresses;
 }
 
-/* The members that have answered with the other --locks mode than this node's. */
-static json_t *other_locks(const struct fsd *fs, const struct rlog_status *status,
-			   const struct fsd_member_state *states)
-{
-	json_t *addresses = json_array();
-
-	for (unsigned i = 0; i < status->member_count; i++) {
-		const bool is_cluster = states[i].bits & FSD_HAS_CLUSTER_LOCKS;
-
-		if (states[i].replied && is_cluster != fs->cluster_locks &&
-		    !fs->daemon->identity.is_tiebreaker)
-			json_array_append_new(addresses,
-					      fsd_bytes_json(status->members[i].address));
-	}
-	return addresses;
-}
-
 /* Returns each difference of fsd_ask_differences() as one sentence, in a new array. */
 static json_t *sentences_of(const json_t *differences)
 {
@@ -320,7 +305,7 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 			 tiebreakers, "healthy_servers", healthy_servers, "needed",
 			 fsd_majority_of(voters), "index", fsd_number_json(index), "unhealthy",
 			 unhealthy, "secret_conflict", secret_conflict(&status, states),
-			 "other_locks", other_locks(fs, &status, states), "differences",
+			 "other_locks", fsd_mode_other_locks(fs), "differences",
 			 sentences_of(differences), "mount_differences", differences);
 }
 
@@ -1060,6 +1045,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 		reply = answer_quiesce(fs, lasts_ms, fsd_number_at(request, "opened"));
 	else if (!strcmp(command, "resume"))
 		reply = answer_resume(fs, fsd_number_of(ticket));
+	else if (!strcmp(command, "settings"))
+		reply = fsd_mode_answer(fs, request);
 	else if (!strcmp(command, "policy"))
 		reply = fsd_policy_answer(fs, request);
 	else if (!strcmp(command, "token"))

@@ -3,6 +3,7 @@
 #define FUSEFS_DAEMON_H
 
 #include "base/starter.h"
+#include "daemon/mode_choice.h"
 #include "monitor/monitor.h"
 
 /* The part of a mount that only this folder knows: the node as a member of its cluster. */
@@ -14,6 +15,7 @@ struct fsd_daemon {
 	char log_path[2 * PATH_MAX]; /* of the daemon log; empty: standard error */
 	int state_fd, lock_fd;
 	unsigned election_timeout_ms;
+	struct fsd_mode_choice mode;
 	struct fsd_identity identity;
 	struct rlog_tls *tls;	  /* or NULL */
 	char zone[FSD_ZONE_SIZE]; /* which may fail as one; empty: not known */

@@ -37,6 +37,7 @@
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/missed_bar.h"
+#include "daemon/mode.h"
 #include "daemon/mountless.h"
 #include "daemon/questions.h"
 #include "daemon/wish.h"
@@ -551,6 +552,7 @@ static void told(void *ctx, uint64_t from, const struct rlog_note *bytes)
 static void settings_changed(void *ctx, struct wrep *w)
 {
 	fsd_top_follow(ctx, w);
+	fsd_mode_follow(ctx, w);
 	fsd_application_review();
 }
 

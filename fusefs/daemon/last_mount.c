@@ -22,7 +22,6 @@
 #include "scope.h"
 
 #define RECORD FSD_LAST_MOUNT_FILE
-#define TIEBREAKER "--role=tiebreaker" /* in the place of a mode */
 
 /* ---- words -------------------------------------------------------------------------------------- */
 
@@ -34,6 +33,23 @@ void fsd_words_add(json_t *words, const char *prefix, const char *value)
 	if (asprintf(&word, "%s%s", prefix, value) < 0 ||
 	    json_array_append_new(words, fsd_bytes_json(word)))
 		abort();
+}
+
+bool fsd_word_sets(const char *word, const char *name)
+{
+	const size_t len = strlen(name);
+
+	if (!strcmp(name, "o"))
+		return !strncmp(word, "-o", strlen("-o"));
+	return !strncmp(word, "--", 2) && !strncmp(word + 2, name, len) &&
+	       (!word[2 + len] || word[2 + len] == '=');
+}
+
+void fsd_words_drop(json_t *words, const char *name)
+{
+	for (size_t i = json_array_size(words); i-- > 0;)
+		if (fsd_word_sets(fsd_array_text(words, i), name))
+			json_array_remove(words, i);
 }
 
 void fsd_words_add_address(json_t *words, const struct fsd_identity *identity)
@@ -78,13 +94,6 @@ char *fsd_mount_command(const char *mountpoint, const char *data)
 	return command;
 }
 
-const char *fsd_mode_name(bool follows_writer, bool has_cluster_locks)
-{
-	if (follows_writer)
-		return has_cluster_locks ? "--mode=all" : "no --mode";
-	return has_cluster_locks ? "--mode=single --locks=cluster" : "--mode=single";
-}
-
 /* ---- the record --------------------------------------------------------------------------------- */
 
 /* Loads the record, unless another user could have written it: it may have options such as -osuid and --log. */
@@ -105,7 +114,6 @@ void fsd_last_mount_free(struct fsd_last_mount *last)
 	json_decref(last->words);
 	free(last->directory);
 	free(last->revoked);
-	free(last->mode);
 	free(last->mountpoint);
 	*last = (struct fsd_last_mount){0};
 }
@@ -117,12 +125,11 @@ static bool unpack(const json_t *record, const struct fsd_identity *identity,
 		.words = json_deep_copy(json_object_get(record, "options")),
 		.directory = fsd_bytes_of(json_object_get(record, "directory")),
 		.revoked = fsd_bytes_of(json_object_get(record, "revoked")),
-		.mode = fsd_bytes_of(json_object_get(record, "mode")),
 		.was_service = fsd_flag_at(record, "service"),
 		.starter = fsd_starter_named(fsd_text_at(record, "by"), FSD_BY_OTHER),
 		.mountpoint = fsd_bytes_of(json_object_get(record, "mountpoint")),
 	};
-	if (!json_is_array(out->words) || !out->directory || !out->revoked || !out->mode) {
+	if (!json_is_array(out->words) || !out->directory || !out->revoked) {
 		fsd_last_mount_free(out);
 		return false;
 	}
@@ -149,7 +156,17 @@ bool fsd_last_mount_read(const char *data, struct fsd_last_mount *out)
 	return is_read;
 }
 
-static json_t *record_of(const struct fsd *fs, const struct fsd_options *options, const char *mode)
+/* Release 0.10.0 needs "mode" after a rollback, and warns unless it has these words. */
+static const char *mode_of(const struct fsd *fs)
+{
+	if (fs->daemon->identity.is_tiebreaker)
+		return "--role=tiebreaker";
+	if (fs->follow_writer)
+		return fs->cluster_locks ? "--mode=all" : "no --mode";
+	return fs->cluster_locks ? "--mode=single --locks=cluster" : "--mode=single";
+}
+
+static json_t *record_of(const struct fsd *fs, const struct fsd_options *options)
 {
 	const char *revoked = getenv("DQLITEFS_REVOKED");
 	char directory[PATH_MAX];
@@ -159,24 +176,9 @@ static json_t *record_of(const struct fsd *fs, const struct fsd_options *options
 	return json_pack("{s:O, s:b, s:o, s:o, s:s, s:b, s:s, s:o}", "options", options->lasting,
 			 "listen", (int)options->is_address_typed, "directory",
 			 fsd_bytes_json(directory), "revoked",
-			 fsd_bytes_json(revoked ? revoked : ""), "mode", mode, "service",
+			 fsd_bytes_json(revoked ? revoked : ""), "mode", mode_of(fs), "service",
 			 getenv("NOTIFY_SOCKET") != NULL, "by", fsd_starter_name(options->starter),
 			 "mountpoint", fsd_bytes_json(fs->mountpoint));
-}
-
-static void warn_of_other_mode(const struct fsd *fs, const struct fsd_options *options,
-			       const struct fsd_last_mount *last, const char *mode)
-{
-	AUTO_FREE char *command = fsd_mount_command(fs->mountpoint, fs->data_path);
-	AUTO_FREE char *words = fsd_words_quoted(last->words);
-
-	if (strcmp(last->mode, mode) != 0 && strcmp(last->mode, TIEBREAKER) != 0 &&
-	    strcmp(mode, TIEBREAKER) != 0)
-		fsd_notice(
-			options, 'W',
-			"the mode has changed: this mount has %s, and the previous one had %s; if "
-			"you did not mean that, unmount, and give the previous options: %s%s",
-			mode, last->mode, command, words);
 }
 
 static int store(int state_fd, const json_t *record)
@@ -189,17 +191,10 @@ static int store(int state_fd, const json_t *record)
 
 void fsd_last_mount_save(const struct fsd *fs, const struct fsd_options *options)
 {
-	const char *mode = fs->daemon->identity.is_tiebreaker
-				   ? TIEBREAKER
-				   : fsd_mode_name(fs->follow_writer, fs->cluster_locks);
 	const int state_fd = fs->daemon->state_fd;
-	json_t *before = load(state_fd), *now = record_of(fs, options, mode);
+	json_t *before = load(state_fd), *now = record_of(fs, options);
 	const int rv = json_equal(before, now) ? 0 : store(state_fd, now);
-	struct fsd_last_mount last;
 
-	if (unpack(before, &fs->daemon->identity, &last))
-		warn_of_other_mode(fs, options, &last, mode);
-	fsd_last_mount_free(&last);
 	json_decref(before);
 	json_decref(now);
 	if (!rv)

@@ -13,9 +13,7 @@
 #include "core/inode.h"
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
-#include "daemon/last_mount.h"
-#include "daemon/notice.h"
-#include "daemon/questions.h"
+#include "daemon/mode.h"
 #include "locks.h"
 #include "mount/locks.h"
 #include "mount/place.h"
@@ -90,133 +88,11 @@ static void scan_locks(struct fsd *fs)
 	next_ms = rlog_clock_ms() + (pause_ms > SCAN_MS ? pause_ms : SCAN_MS);
 }
 
-/* ---- members with the other mode ---------------------------------------------------------------- */
-
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a leaf */
-/* Only `watch` changes these. A member stays until it has answered otherwise, or is removed. */
-static struct other {
-	uint64_t node;
-	char address[RLOG_ADDRESS_MAX];
-} others[RLOG_MEMBERS_MAX] GUARDED_BY(lock);
-static unsigned other_count GUARDED_BY(lock);
-static struct fsd_task watch;
-
-static const char *mode_word(bool is_cluster)
-{
-	return is_cluster ? "cluster" : "node";
-}
-
-/* Does `node` have the other mode? With 0, does any node? */
-static bool is_other(uint64_t node)
-{
-	LOCK_SCOPE(lock);
-
-	for (unsigned i = 0; i < other_count; i++)
-		if (!node || others[i].node == node)
-			return true;
-	return false;
-}
-
-/* Finds the members with the other mode. Nodes with the default mode send nothing until one of those has asked them. */
-static void compare_members(struct fsd *fs, const struct rlog_status *status)
-{
-	struct fsd_member_state states[RLOG_MEMBERS_MAX];
-	struct other found[RLOG_MEMBERS_MAX];
-	unsigned count = 0;
-
-	if (!fs->cluster_locks && !fsd_was_asked_by_cluster_locks(fs->daemon->questions) &&
-	    !is_other(0))
-		return;
-	fsd_ask_states(fs->daemon->questions, status->members, status->member_count, states);
-	for (unsigned i = 0; i < status->member_count; i++) {
-		const struct rlog_member *m = &status->members[i];
-		const bool was_other = is_other(m->id);
-		const bool is_cluster = states[i].bits & FSD_HAS_CLUSTER_LOCKS;
-
-		if (states[i].replied ? is_cluster == fs->cluster_locks : !was_other)
-			continue;
-		found[count].node = m->id;
-		memcpy(found[count++].address, m->address, sizeof(m->address));
-		if (!was_other)
-			fsd_log('W',
-				"this node has --locks=%s and another has --locks=%s, so programs on "
-				"the two can hold the same lock: mount all nodes with the same mode "
-				"node=%08" PRIx64 " address=%s",
-				mode_word(fs->cluster_locks), mode_word(is_cluster), m->id,
-				m->address);
-	}
-	LOCK_SCOPE(lock);
-	memcpy(others, found, count * sizeof(*found));
-	other_count = count;
-}
-
-#define CONTACT_MS 1000
-#define CONTACT_PAUSE_MS 20
-
-/* Is another member connected, or is it clear that none will be? */
-static bool is_contact_settled(const struct fsd *fs, const struct rlog_status *status)
-{
-	bool is_listed = false, is_pending = false;
-
-	for (const struct rlog_member *m = status->members;
-	     m < status->members + status->member_count; m++) {
-		if (m->id == fs->daemon->identity.node)
-			is_listed = true;
-		else if (m->connected)
-			return true;
-		else
-			is_pending |= !m->is_gone && !m->refuses;
-	}
-	return is_listed && !is_pending;
-}
-
-/* Does a member that has replied in `states` differ in --follow-writer? */
-static bool differs_in_lead(struct fsd *fs, const struct rlog_status *status,
-			    const struct fsd_member_state *states)
-{
-	json_auto_t *differences = fsd_ask_differences(fs->daemon->questions, status, states);
-
-	FSD_EACH(difference, differences)
-		if (fsd_says_at(difference, "code", "mode"))
-			return true;
-	return false;
-}
-
-void fsd_lock_mode_tell(struct fsd *fs, const struct fsd_options *options)
-{
-	const char *own = fsd_mode_name(fs->follow_writer, fs->cluster_locks);
-	struct fsd_member_state states[RLOG_MEMBERS_MAX];
-	struct rlog_status status;
-
-	rlog_status(wrep_log(fs->wrep), &status);
-	for (int waited_ms = 0; !is_contact_settled(fs, &status) && waited_ms < CONTACT_MS;
-	     waited_ms += CONTACT_PAUSE_MS) {
-		usleep(CONTACT_PAUSE_MS * 1000);
-		rlog_status(wrep_log(fs->wrep), &status);
-	}
-	fsd_ask_states(fs->daemon->questions, status.members, status.member_count, states);
-	for (unsigned i = 0; i < status.member_count; i++) {
-		struct fsd_member_state only[RLOG_MEMBERS_MAX] = {0};
-		const char *theirs;
-
-		if (!states[i].replied)
-			continue;
-		only[i] = states[i];
-		theirs = fsd_mode_name(fs->follow_writer != differs_in_lead(fs, &status, only),
-				       states[i].bits & FSD_HAS_CLUSTER_LOCKS);
-		if (!strcmp(theirs, own))
-			continue;
-		fsd_notice(options, 'W',
-			   "this node has %s, but the member %s has %s: mount all nodes with the "
-			   "same mode",
-			   own, status.members[i].address, theirs);
-		return;
-	}
-}
-
 /* ---- all together -------------------------------------------------------------------------------- */
 
-/* The task: records the members, compares their lock modes, and scans the kernel's locks. */
+static struct fsd_task watch;
+
+/* The task: records the members, and scans the kernel's locks. */
 static int look(void *arg)
 {
 	struct fsd *fs = arg;
@@ -226,7 +102,6 @@ static int look(void *arg)
 	fsd_data_disk_note_members(fs, &status);
 	if (fs->daemon->identity.is_tiebreaker)
 		return LOOK_MS;
-	compare_members(fs, &status);
 	if (status.member_count > 1)
 		scan_locks(fs);
 	return LOOK_MS;
@@ -264,12 +139,6 @@ static json_t *hints_json(void)
 
 json_t *fsd_lock_mode_json(const struct fsd *fs)
 {
-	json_t *addresses = json_array();
-
-	pthread_mutex_lock(&lock);
-	for (unsigned i = 0; i < other_count; i++)
-		json_array_append_new(addresses, fsd_bytes_json(others[i].address));
-	pthread_mutex_unlock(&lock);
-	return json_pack("{s:s, s:o, s:o}", "mode", mode_word(fs->cluster_locks), "differs_on",
-			 addresses, "hints", hints_json());
+	return json_pack("{s:s, s:o, s:o}", "mode", fs->cluster_locks ? "cluster" : "node",
+			 "differs_on", fsd_mode_other_locks(fs), "hints", hints_json());
 }

@@ -42,7 +42,7 @@ static struct copy {
 	{.path = OWN(FSD_NODE_FILE)},	   {.path = OWN(FSD_LAST_MOUNT_FILE)},
 	{.path = OWN(FSD_RECOVERED_FILE)}, {.path = OWN("origin")},
 	{.path = OWN("archives")},	   {.path = OWN("mounts")},
-	{.path = OWN(FSD_SECRET_FILE)},
+	{.path = OWN(FSD_SECRET_FILE)},	   {.path = OWN(FSD_MODE_FILE)},
 };
 
 /* Each keep_ function returns whether its file was lost, and then tries to create it again. */

@@ -33,7 +33,7 @@
 /* On the wire: only append. */
 enum what {
 	ASKS_STATE =
-		1, /* about: 1 if who asks has --locks=cluster; reply: bits, the low half of its durable index, and the zone */
+		1, /* about: 1 from release 0.10.0 with --locks=cluster; reply: bits, the low half of its durable index, and the zone */
 	ASKS_REMOVAL, /* about a member; reply: a place in `results`, and the quorum, a byte for each number */
 	ASKS_VOTERS, /* about how many are wanted; the same reply */
 	ASKS_ORIGIN, /* reply: see put_origin() */
@@ -77,7 +77,6 @@ struct fsd_questions {
 	fsd_move_fn *move, *move_without_clients;
 	pthread_t thread;
 	bool running;
-	_Atomic bool by_cluster_locks;
 	pthread_mutex_t lock; /* nothing is called while it is held */
 	pthread_cond_t changed;
 	bool stop GUARDED_BY(lock);
@@ -174,8 +173,7 @@ void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, 
 		    struct fsd_member_state *states)
 {
 	const struct fsd_note question = {.kind = FSD_NOTE_QUESTION,
-					  .b = ASKS_STATE,
-					  .c = q->fs->cluster_locks};
+					  .b = ASKS_STATE};
 	struct asking a = {0};
 
 	for (unsigned i = 0; i < count; i++)
@@ -244,7 +242,7 @@ struct fsd_origin fsd_ask_origin(struct fsd_questions *q, bool asks_members)
 }
 
 /* `b` and `c` are the mount point's owner and group. The text has four octal digits of its permissions, and then 1 or 0 for
- * --follow-writer. It is empty if they are unknown. */
+ * --follow-writer, which only release 0.10.0 reads. It is empty if they are unknown. */
 #define SETUP_FOLLOW 4
 
 static void put_setup(const struct fsd *fs, struct fsd_note *reply)
@@ -281,10 +279,6 @@ static void compare_setup(const struct fsd_note *own, const struct asked *other,
 					    other->result, other->more, other->text, address, own->b,
 					    own->c, own->text),
 			       "make them equal with chown and chmod");
-	if (other->text[SETUP_FOLLOW] != own->text[SETUP_FOLLOW])
-		add_difference(differences, "mode",
-			       json_sprintf("only one of %s and this node has --mode=single", address),
-			       "give all nodes the same mode");
 }
 
 json_t *fsd_ask_differences(struct fsd_questions *q, const struct rlog_status *status,
@@ -311,11 +305,6 @@ json_t *fsd_ask_differences(struct fsd_questions *q, const struct rlog_status *s
 	for (unsigned i = 0; i < a.count; i++)
 		compare_setup(&own, &a.asked[i], addresses[i], differences);
 	return differences;
-}
-
-bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q)
-{
-	return atomic_exchange(&q->by_cluster_locks, false);
 }
 
 static int change_here(struct fsd *fs, const struct fsd_member_change *change,
@@ -459,8 +448,6 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 	if (w->question.b == ASKS_STATE) {
 		struct fsd_member_state own;
 
-		if (w->question.c)
-			q->by_cluster_locks = true;
 		fsd_own_state(q->fs, &own);
 		reply.b = own.bits;
 		/* A tiebreaker has no mode and no mount point. So it agrees with every member. */

@@ -33,7 +33,7 @@ void fsd_questions_told(struct fsd_questions *q, uint64_t from, const struct fsd
 #define FSD_HAS_NO_LEADER 16u /* or no connection to it */
 #define FSD_REACHES_FEW 32u   /* it is connected to a bare majority of the voters at most */
 #define FSD_TELLS_INDEX 64u   /* always set: release 0.10.0 reads `durable_low` only then */
-#define FSD_HAS_CLUSTER_LOCKS 128u
+#define FSD_HAS_CLUSTER_LOCKS 128u /* only release 0.10.0 reads it */
 #define FSD_RUNS_UNAWAITED 0x1000u /* a command that may delay nothing: runs.h */
 #define FSD_HAS_RUN 0x2000u /* a `dqlitefs run` is there */
 #define FSD_RUNS_COMMAND 0x4000u /* its command runs, or may start: runs.h */
@@ -56,8 +56,8 @@ void fsd_own_state(const struct fsd *fs, struct fsd_member_state *state);
 void fsd_ask_states(struct fsd_questions *q, const struct rlog_member *members, unsigned count,
 		    struct fsd_member_state *states);
 
-/* Compares what is set on each node separately: the mount point's owner and permissions, and --follow-writer. `states` is from
- * fsd_ask_states(). Returns a new array with {"code": "mount-point" or "mode", "message": TEXT, "remedy": TEXT} for each
+/* Compares what is set on each node separately: the mount point's owner and permissions. `states` is from
+ * fsd_ask_states(). Returns a new array with {"code": "mount-point", "message": TEXT, "remedy": TEXT} for each
  * difference from this node. Waits for a moment. [any thread that may wait] */
 json_t *fsd_ask_differences(struct fsd_questions *q, const struct rlog_status *status,
 			    const struct fsd_member_state *states);
@@ -65,9 +65,6 @@ json_t *fsd_ask_differences(struct fsd_questions *q, const struct rlog_status *s
 /* The cluster's origin as this node has it, or with `asks_members` as any connected member has it. Waits for a moment then.
  * [any thread that may wait] */
 struct fsd_origin fsd_ask_origin(struct fsd_questions *q, bool asks_members);
-
-/* Has a node with --locks=cluster asked for this one's state since the last call? [any thread] */
-bool fsd_was_asked_by_cluster_locks(struct fsd_questions *q);
 
 /* What the leader is to do: rlog_remove() of node `remove`, fsd_move() to node `next_leader`, or where both are 0
  * rlog_want_voters(). */

@@ -52,6 +52,7 @@
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
 #include "daemon/missed_bar.h"
+#include "daemon/mode.h"
 #include "daemon/own_files.h"
 #include "daemon/questions.h"
 #include "daemon/self_check.h"
@@ -149,6 +150,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_monitor_start(&fs->daemon->monitor, fs->daemon->tls, fs->daemon->state_fd);
 	fsd_deposed_start(fs, fsd_runs_may_have_instance);
 	fsd_machine_names_start();
+	fsd_mode_start(fs);
 	fsd_facts_start(fs);
 	fsd_starts_publish(fs);
 	fsd_missed_bar_start(fs);
@@ -180,6 +182,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_peer_calls_stop();
 	fsd_missed_bar_stop();
 	fsd_facts_stop();
+	fsd_mode_stop(fs);
 	fsd_deposed_stop();
 	fsd_archivers_stop();
 	fsd_disks_stop();

@@ -1,6 +1,7 @@
 /* What the cluster remembers: walrepl's settings, for threads that may wait.
  *
  *   top.owner, top.mode    the mount point's "UID:GID" and octal permissions: core/top.h
+ *   mode, mode.done        the mode, and the other values that all members share: daemon/mode.h
  *   application            an application is expected: daemon/app/application.h
  *   maintenance, restore   the reasons for which `run` stops its command: daemon/app/maintenance.h
  *   start                  changes with each `app start`: daemon/app/maintenance.h

@@ -21,7 +21,9 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/json.h"
 #include "base/log.h"
+#include "base/mode_values.h"
 #include "base/owners.h"
 #include "base/paths.h"
 #include "base/process.h"
@@ -41,7 +43,6 @@
 #include "daemon/host.h"
 #include "daemon/joining.h"
 #include "daemon/last_mount.h"
-#include "daemon/lock_mode.h"
 #include "daemon/missed_bar.h"
 #include "daemon/mountless.h"
 #include "daemon/notice.h"
@@ -221,11 +222,13 @@ static int begin_cluster(struct fsd_start *st)
 	if (rv)
 		return rv;
 	fsd_notice(st->options, 'I', "started a new%s cluster", fsd_bare_imports() ? "" : ", empty");
-	if (st->options->lacks_mode && !identity->is_tiebreaker)
-		fsd_notice(st->options, 'I',
-			   "the default mode is 'any', in which writers need a busy timeout: mount "
-			   "all nodes with --mode=all to run the application on each, or with "
-			   "--mode=single to run it on one");
+	if (!fsd_at(st->options->shared, FSD_MODE_FOLLOW) &&
+	    !fsd_at(st->options->shared, FSD_MODE_LOCKS) && !identity->is_tiebreaker)
+		fsd_notice(
+			st->options, 'I',
+			"the default mode is 'any', in which writers need a busy timeout: mount "
+			"this node again with --mode=all to run the application on each node, or "
+			"with --mode=single to run it on one");
 	return 0;
 }
 
@@ -253,7 +256,7 @@ static int make_node(struct fsd_start *st)
 		identity->claim = fsd_identity_random64();
 	if (!st->has_identity)
 		identity->node = fsd_identity_random32();
-	identity->lead_follows |= !st->has_identity || st->options->lead == FSD_LEAD_FOLLOWS;
+	identity->lead_follows |= !st->has_identity || fs->follow_writer;
 	identity->is_tiebreaker = st->options->member.role == FSD_ROLE_TIEBREAKER;
 	/* A node that had begun to join may found the cluster instead, now that all are known to be empty. */
 	if (!st->has_identity || (!st->has_raft && !st->peer)) {
@@ -392,11 +395,6 @@ static int check_log_backend(const struct fsd_start *st)
 	return fsd_fail(st->errmsg, -EOPNOTSUPP, "%s, or leave --io-uring=on out", why);
 }
 
-static bool follows_writer(const struct fsd_start *st)
-{
-	return st->fs->daemon->identity.lead_follows && st->options->lead != FSD_LEAD_STAYS;
-}
-
 /* Opens every file, which takes minutes with many files on a slow disk. */
 static int open_replica(void *arg)
 {
@@ -423,7 +421,7 @@ static int open_replica(void *arg)
 		.all_local = st->options->replica.files == FSD_FILES_LOCAL,
 		.replicates_files = st->options->replica.files == FSD_FILES_REPLICATE,
 		.max_file_bytes = st->options->replica.max_file_bytes,
-		.follow_writer = follows_writer(st),
+		.follow_writer = fs->follow_writer,
 		.log = {.dir = st->raft,
 			.id = fs->daemon->identity.node,
 			.cluster_id = fs->daemon->identity.cluster,
@@ -433,7 +431,7 @@ static int open_replica(void *arg)
 			.tls = fs->daemon->tls,
 			.version = FSD_VERSION,
 			.policy_file = policy_file,
-			.election_timeout_ms = st->options->raft.election_timeout_ms,
+			.election_timeout_ms = fs->daemon->election_timeout_ms,
 			.commit_timeout_ms = st->options->raft.commit_timeout_ms,
 			.stands_by = fs->daemon->stands_by,
 			.is_tiebreaker = fs->daemon->identity.is_tiebreaker,
@@ -469,23 +467,17 @@ static int start_replication(struct fsd_start *st)
 	fs->daemon->drained = fs->daemon->identity.is_tiebreaker;
 	snprintf(fs->daemon->zone, sizeof(fs->daemon->zone), "%s",
 		 st->options->member.zone ? st->options->member.zone : "");
-	fs->xattrs = st->options->xattrs;
 	fs->keeps_names = st->options->name_cache_ms != WREP_NEVER;
 	fs->name_cache_ms = (unsigned)st->options->name_cache_ms;
-	fs->cluster_locks = st->options->replica.cluster_locks;
 	fs->strict_reads = st->options->replica.strict_reads;
 	fs->daemon->config = st->options->config;
 	fs->daemon->missing_config = st->options->missing_config;
 	fs->daemon->is_config_empty = st->options->is_config_empty;
 	fs->daemon->is_of_setup = st->options->is_of_setup;
 	fs->daemon->starter = st->options->starter;
-	fs->follow_writer = follows_writer(st);
 	fs->commit_timeout_ms = st->options->raft.commit_timeout_ms
 					? st->options->raft.commit_timeout_ms
 					: RLOG_COMMIT_TIMEOUT_MS;
-	fs->daemon->election_timeout_ms = st->options->raft.election_timeout_ms
-						  ? st->options->raft.election_timeout_ms
-						  : RLOG_ELECTION_TIMEOUT_MS;
 	fs->names_timeout_ms = NAMES_ELECTIONS * fs->daemon->election_timeout_ms;
 	if (fs->names_timeout_ms > fs->commit_timeout_ms)
 		fs->names_timeout_ms = fs->commit_timeout_ms;
@@ -512,7 +504,7 @@ static int start_replication(struct fsd_start *st)
  * that. */
 static void tell_of_lead(struct fsd *fs, const struct fsd_options *options)
 {
-	if (!fs->daemon->identity.lead_follows && options->lead == FSD_LEAD_AS_BEFORE)
+	if (!fs->daemon->identity.lead_follows && !fsd_at(options->shared, FSD_MODE_FOLLOW))
 		fsd_notice(options, 'I',
 			   "leadership does not follow writers, as before the upgrade: with "
 			   "--follow-writer=on programs may write on any node");
@@ -607,7 +599,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	mallopt(M_MMAP_THRESHOLD, 256 << 10);
 	rlog_buf_recycle();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
-	    (rv = fsd_bare_check(&st)) ||
+	    (rv = fsd_mode_choose(&st, true)) || (rv = fsd_bare_check(&st)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
 	    (rv = fsd_systemd_extend_during(migrate, &st)) || (rv = fsd_bare_begin(&st)) ||
 	    (rv = make_node(&st)) ||
@@ -647,8 +639,6 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 				"this node is a tiebreaker: it votes and stores all files in %s, "
 				"and mounts nothing at %s",
 				fs->data_path, fs->mountpoint);
-		else if (!options->foreground && !st.made_cluster)
-			fsd_lock_mode_tell(fs, options);
 	} else if (fsd_bare_abandon(&st)) {
 		unmake(&st);
 	} else {
@@ -673,6 +663,8 @@ int fsd_start_preview(const struct fsd_options *options, struct rlog_tls_state *
 
 	if (!rv)
 		rv = fsd_start_check_beside(&st);
+	if (!rv)
+		rv = fsd_mode_choose(&st, false);
 	if (rv)
 		return rv;
 	rlog_tls_state(fs.daemon->tls, tls);

@@ -42,10 +42,6 @@ void fsd_tiebreaker_settle_options(struct fsd_options *options)
 	/* Nobody reads here, so no commit, rename or lock waits for this node. */
 	options->replica.eventual_reads = true;
 	options->replica.strict_reads = false;
-	options->replica.cluster_locks = false;
-	/* While it leads, each server writes as its own mode allows. */
-	options->lead = FSD_LEAD_FOLLOWS;
-	options->xattrs = true;
 }
 
 /* ---- listing ------------------------------------------------------------------------------------ */

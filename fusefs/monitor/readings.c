@@ -30,7 +30,7 @@ static void take(const struct fsd_monitor *m, struct fsd_readings *r)
 		fsd_opens_reason(fs, r->opens_wait_for);
 		r->leads = wrep_leads(w) && !m->identity->is_tiebreaker;
 		r->can_write = !fs->read_only && !fs->removed && !m->identity->is_tiebreaker &&
-			       wrep_is_ready(w) && wrep_may_write(w);
+			       !fs->awaits_mode && wrep_is_ready(w) && wrep_may_write(w);
 	}
 	m->read_daemon(fs, r);
 	fsd_expected_read(m, &r->raft, &r->health, &r->expected);

@@ -47,6 +47,7 @@ struct fsd {
 
 	_Atomic bool can_omit_flush; /* by INIT: the kernel and libfuse have FOPEN_NOFLUSH */
 	_Atomic bool removed; /* from the cluster: applications get I/O errors */
+	_Atomic bool awaits_mode; /* another mode is in effect, so applications wait: daemon/mode.h */
 
 	struct fsd_stop *stop; /* base/ */
 

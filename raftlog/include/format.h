@@ -24,12 +24,13 @@
  *
  *   level  newest forms
  *   10     frames 1, segments and records 1, `meta` 2, snapshot 1; entries 9 and manifest 9 of walrepl
+ *   11     the banner in JOINED (banner.h); the setting "mode", which every member obeys (fusefs/daemon/mode.h)
  */
 #ifndef RAFTLOG_FORMAT_H
 #define RAFTLOG_FORMAT_H
 
 /* The newest that this build reads, and may write. */
-#define RLOG_FORMAT_LEVEL 10u
+#define RLOG_FORMAT_LEVEL 11u
 /* The lowest at which a node runs: that of the previous release. */
 #define RLOG_FORMAT_OLDEST 10u
 /* What an operator does about a cluster below RLOG_FORMAT_OLDEST. */

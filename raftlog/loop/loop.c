@@ -594,6 +594,15 @@ static uint64_t net_leader(void *ctx, const char **address)
 	return rlog_server_leader(((struct rlog *)ctx)->server, address);
 }
 
+static void net_banner(void *ctx, char out[RLOG_BANNER_SIZE])
+{
+	struct rlog *l = ctx;
+
+	pthread_mutex_lock(&l->lock);
+	memcpy(out, l->banner, RLOG_BANNER_SIZE);
+	pthread_mutex_unlock(&l->lock);
+}
+
 static int make_net(struct rlog *l)
 {
 	struct rlog_net_config config = {
@@ -623,6 +632,7 @@ static int make_net(struct rlog *l)
 				.add = net_add,
 				.outcome_of = net_outcome_of,
 				.leader = net_leader,
+				.banner = net_banner,
 			},
 		.ring = l->ring,
 		.helper = l->helper,

@@ -111,6 +111,7 @@ struct rlog {
 	bool started GUARDED_BY(lock);
 	int start_result GUARDED_BY(lock);
 	struct rlog_status status GUARDED_BY(lock);
+	char banner[RLOG_BANNER_SIZE] GUARDED_BY(lock);
 };
 
 void rlog_loop_log(struct rlog *l, char level, const char *fmt, ...)

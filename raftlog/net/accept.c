@@ -82,9 +82,12 @@ static int add(struct rlog_conn *c, const struct rlog_message *m)
 static void answer(struct rlog_conn *c, enum rlog_answer what, const char *address)
 {
 	const struct rlog_guest *guest = rlog_cipher_guest(c->cipher);
+	const struct rlog_net_owner *owner = &c->net->config.owner;
 	struct rlog_message m = {.type = RLOG_MSG_JOINED};
 
 	assert(c->state == CONN_JOINER);
+	if (what == RLOG_ANSWER_OTHER_CLUSTER && c->join.reads_banner && owner->banner != NULL)
+		owner->banner(owner->ctx, m.joined.banner);
 	c->join.waiting = false;
 	/* The cluster ID is the proof of membership. */
 	m.joined.cluster_id =
@@ -106,6 +109,7 @@ static void join_request(struct rlog_conn *c, const struct rlog_message *m)
 	const char *leader_address;
 	uint64_t leader;
 
+	c->join.reads_banner = m->reads >= RLOG_BANNER_LEVEL;
 	if (m->join.cluster_id != 0 && m->join.cluster_id != self->cluster_id) {
 		answer(c, RLOG_ANSWER_OTHER_CLUSTER, "");
 		return;

@@ -69,7 +69,7 @@ struct rlog_conn {
 	bool here;	/* ours: the other side is on this machine */
 	unsigned reads; /* the level of the other side, by its greeting; 0: none has come */
 	struct {
-		bool waiting;
+		bool waiting, reads_banner;
 		uint64_t index, term;
 	} join;			   /* JOINER: for this entry */
 	struct rlog_message hello; /* DOUBTED */

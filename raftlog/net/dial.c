@@ -96,6 +96,22 @@ static int ask(const char *address, struct rlog_tls *tls, const struct rlog_mess
 	return rv;
 }
 
+int rlog_banner_read(const char *address, struct rlog_tls *tls, unsigned timeout_ms,
+		     char out[RLOG_BANNER_SIZE])
+{
+	const struct rlog_message question = {
+		.type = RLOG_MSG_JOIN,
+		.reads = RLOG_FORMAT_LEVEL,
+		.join = {.cluster_id = UINT64_MAX, .id = UINT32_MAX, .address = "check:0"}};
+	struct rlog_message reply = {};
+	const int rv = ask(address, tls, &question, &reply, rlog_clock_ms() + timeout_ms);
+
+	if (rv != 0)
+		return rv;
+	memcpy(out, reply.joined.banner, RLOG_BANNER_SIZE);
+	return reply.reads >= RLOG_BANNER_LEVEL ? 0 : -ENOTSUP;
+}
+
 int rlog_dial_stream(const struct rlog_self *self, uint64_t id, const char *address,
 		     unsigned timeout_ms, char errmsg[RLOG_ERRMSG_SIZE])
 {

@@ -65,6 +65,7 @@ struct rlog_net_owner {
 	int (*add)(void *ctx, uint64_t id, const char *address, uint64_t *index, uint64_t *term);
 	int (*outcome_of)(void *ctx, uint64_t index, uint64_t term);
 	uint64_t (*leader)(void *ctx, const char **address);
+	void (*banner)(void *ctx, char out[RLOG_BANNER_SIZE]); /* banner.h; NULL: there is none */
 };
 
 struct rlog_net;

@@ -76,7 +76,7 @@ static size_t fixed_bytes(const struct rlog_message *m)
 		return 40 + 16 * (size_t)m->append.count;
 	if (m->type == RLOG_MSG_NOTE)
 		return m->note.len;
-	return 64 + RLOG_ADDRESS_MAX;
+	return 64 + RLOG_ADDRESS_MAX + (m->type == RLOG_MSG_JOINED ? RLOG_BANNER_SIZE : 0);
 }
 
 static void put_append(struct writer *w, const struct rlog_message *m)
@@ -183,6 +183,15 @@ static void put_forwarding(struct writer *w, const struct rlog_message *m)
 	}
 }
 
+static void put_banner(struct writer *w, const char *banner)
+{
+	const size_t len = strnlen(banner, UINT8_MAX);
+
+	put8(w, (uint8_t)len);
+	memcpy(w->at, banner, len);
+	w->at += len;
+}
+
 static void put_body(struct writer *w, const struct rlog_message *m)
 {
 	switch (m->type) {
@@ -209,6 +218,8 @@ static void put_body(struct writer *w, const struct rlog_message *m)
 		put64(w, m->joined.cluster_id);
 		put32(w, m->joined.answer);
 		put_address(w, m->joined.address);
+		if (m->joined.banner[0] != 0)
+			put_banner(w, m->joined.banner);
 		break;
 	case RLOG_MSG_NOTE:
 		assert(m->note.len <= RLOG_NOTE_MAX);
@@ -421,6 +432,16 @@ static int read_join(struct reader *r, struct rlog_message *m)
 	return m->join.id == 0 || m->join.address[0] == 0 ? -EPROTO : 0;
 }
 
+/* Its length (u8), and that many bytes. */
+static int read_banner(struct reader *r, char out[RLOG_BANNER_SIZE])
+{
+	const size_t len = get8(r);
+
+	static_assert(RLOG_BANNER_SIZE > UINT8_MAX);
+	memset(out, 0, RLOG_BANNER_SIZE);
+	return len > 0 && take(r, out, len) && strlen(out) == len ? 0 : -EPROTO;
+}
+
 static int read_joined(struct reader *r, struct rlog_message *m)
 {
 	m->joined.cluster_id = get64(r);
@@ -428,6 +449,8 @@ static int read_joined(struct reader *r, struct rlog_message *m)
 	get_address(r, m->joined.address);
 	if (r->left == 0)
 		return 0;
+	if (m->joined.answer == RLOG_ANSWER_OTHER_CLUSTER)
+		return read_banner(r, m->joined.banner);
 	m->joined.secrets = rlog_buf_new(r->left);
 	if (m->joined.secrets == NULL)
 		return -ENOMEM;

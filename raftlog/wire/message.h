@@ -21,11 +21,13 @@
 
 #include <raft.h>
 #include <sys/uio.h>
+#include "banner.h"
 #include "base/address.h"
 #include "base/record.h"
 #include "tls.h"
 
 #define RLOG_WIRE_VERSION 1
+#define RLOG_BANNER_LEVEL 11u
 #define RLOG_FRAME_HEADER 32
 /* The largest body that is accepted: one entry of this size, about. Only APPEND and FORWARD carry entries; whatever
  * else there is fits into RLOG_FRAME_SMALL, but for the secrets in JOINED. */
@@ -156,6 +158,7 @@ struct rlog_message {
 			uint64_t cluster_id;
 			enum rlog_answer answer;
 			char address[RLOG_ADDRESS_MAX]; /* ANSWER_LEADER, ADDRESS_USED */
+			char banner[RLOG_BANNER_SIZE];	/* ANSWER_OTHER_CLUSTER; sent unless empty */
 			/* As in struct rlog_joiner, or NULL. One reference belongs to the message. */
 			struct rlog_buf *secrets;
 		} joined;

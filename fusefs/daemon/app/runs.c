@@ -241,9 +241,10 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 		fsd_address_facts_told(request);
 	rlog_status(wrep_log(fs->wrep), &status);
 	wrep_health(fs->wrep, &health);
-	serves = health.state == WREP_SERVING && !status.removed;
+	serves = health.state == WREP_SERVING && !status.removed && !fs->awaits_mode;
 	leads = status.view.role == RLOG_LEADER && wrep_leads(fs->wrep) &&
-		!rlog_is_silent(wrep_log(fs->wrep)) && !fs->daemon->identity.is_tiebreaker;
+		!rlog_is_silent(wrep_log(fs->wrep)) && !fs->daemon->identity.is_tiebreaker &&
+		!fs->awaits_mode;
 	led_term = leads ? status.view.term : 0;
 	if (holders_maintenance)
 		leads = fsd_address_stays(fs, &status, leads, fsd_flag_at(request, "active"));

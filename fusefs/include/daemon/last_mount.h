@@ -1,4 +1,4 @@
-/* The options of a node's last mount, which its data directory keeps so that a bare `mount MOUNTPOINT` can repeat them.
+/* The options of a node's last mount, which its data directory keeps so that the next mount can repeat them.
  *
  * A list of words is a JSON array of strings from fsd_bytes_json(), each a whole option such as "--mode=single". [main thread]
  */
@@ -16,7 +16,6 @@ struct fsd_last_mount {
 	json_t *words;	  /* with the node's present address, if the command line gave one */
 	char *directory;  /* where relative paths in the configuration file start */
 	char *revoked;	  /* the value of DQLITEFS_REVOKED, or "" */
-	char *mode;	  /* as fsd_mode_name() */
 	bool was_service; /* systemd started it */
 	enum fsd_starter starter; /* FSD_BY_OTHER in a record of release 0.9.0 or older */
 	char *mountpoint;	  /* NULL in such a record */
@@ -26,12 +25,12 @@ struct fsd_last_mount {
 bool fsd_last_mount_read(const char *data, struct fsd_last_mount *out);
 void fsd_last_mount_free(struct fsd_last_mount *last);
 
-/* Replaces the record after a successful start, and warns if the mode differs from the recorded one. If the disk refuses the
- * record, the previous one is removed, with a warning. */
+/* Replaces the record after a successful start. If the disk refuses the record, the previous one is removed, with a warning. */
 void fsd_last_mount_save(const struct fsd *fs, const struct fsd_options *options);
 
-/* The options that give a node these two settings, for messages: "--mode=single", "no --mode". */
-const char *fsd_mode_name(bool follows_writer, bool has_cluster_locks);
+/* Is the word the option `name`, which has no dashes? The second function removes all such words. */
+bool fsd_word_sets(const char *word, const char *name);
+void fsd_words_drop(json_t *words, const char *name);
 
 /* Appends --listen, and --advertise if the node has one. */
 void fsd_words_add_address(json_t *words, const struct fsd_identity *identity);

@@ -19,12 +19,6 @@ enum fsd_protect { FSD_PROTECT_LASTING, FSD_PROTECT_YES, FSD_PROTECT_NO };
 /* What becomes of files that are no databases. */
 enum fsd_files { FSD_FILES_REPLICATE, FSD_FILES_LOCAL, FSD_FILES_REFUSE };
 
-/* --follow-writer. Not given: as when the data directory was made, or since somebody gave `on`. */
-enum fsd_lead { FSD_LEAD_AS_BEFORE, FSD_LEAD_FOLLOWS, FSD_LEAD_STAYS };
-
-/* --mode. The parser has set `lead` and `cluster_locks` from it. */
-enum fsd_mode { FSD_MODE_UNSET, FSD_MODE_SINGLE, FSD_MODE_ALL, FSD_MODE_ANY };
-
 /* --role. Not given: a voter, unless the data directory holds a tiebreaker. */
 enum fsd_role { FSD_ROLE_UNSET, FSD_ROLE_VOTER, FSD_ROLE_STANDBY, FSD_ROLE_TIEBREAKER };
 
@@ -53,7 +47,7 @@ struct fsd_replica_options {
 	const char *match[FSD_MATCH_MAX + 1]; /* NULL-terminated */
 	const char *local[FSD_MATCH_MAX + 1]; /* the same */
 	enum fsd_files files;
-	bool eventual_reads, strict_reads, cluster_locks;
+	bool eventual_reads, strict_reads;
 	uint64_t log_bytes, scrub_rate, scrub_period_ms, reader_limit_ms; /* 0: walrepl's default */
 	unsigned commit_interval_ms;					  /* the same */
 	uint64_t max_transaction_bytes, max_file_bytes;			  /* 0: walrepl's default */
@@ -61,17 +55,16 @@ struct fsd_replica_options {
 
 /* What is passed on to raftlog. */
 struct fsd_raft_options {
-	enum fsd_use io_uring;				 /* for the Raft log and the network */
-	enum fsd_use compress;				 /* messages to other nodes */
-	unsigned commit_timeout_ms, election_timeout_ms; /* 0: raftlog's default */
+	enum fsd_use io_uring;	    /* for the Raft log and the network */
+	enum fsd_use compress;	    /* messages to other nodes */
+	unsigned commit_timeout_ms; /* 0: raftlog's default */
 };
 
 struct fsd_options {
 	/* the mount */
 	const char *mountpoint;
 	const char *mount_options; /* NULL: not given */
-	bool xattrs;
-	uint64_t name_cache_ms; /* WREP_NEVER: off */
+	uint64_t name_cache_ms;	   /* WREP_NEVER: off */
 	enum fsd_protect protect;
 	enum fsd_use uring;	  /* FUSE requests over io_uring */
 	enum fsd_use passthrough; /* for -shm files */
@@ -80,15 +73,13 @@ struct fsd_options {
 	const char *data, *log; /* NULL: not given */
 	const char *http;	/* HOST:PORT, or NULL */
 	bool foreground;
-	bool starts_empty; /* also where the data directory's disk seems to be missing */
-	enum fsd_mode mode;
-	enum fsd_lead lead;
+	bool starts_empty;	   /* also where the data directory's disk seems to be missing */
+	json_t *shared;		   /* the given ones among the values of base/mode_values.h */
 	bool terminates_revoked;   /* --revoked=terminate */
 	uint64_t revoked_grace_ms; /* between SIGTERM and SIGKILL */
 	/* The configuration file that was read, and an optional one that is missing; NULL: none. */
 	const char *config, *missing_config;
 	bool is_config_empty; /* neither that file nor anything else has given an option */
-	bool lacks_mode;      /* none of --mode, --locks and --follow-writer was given */
 	enum fsd_starter starter;
 	bool is_of_setup; /* `setup` has a record of the mount point */
 	/* The words of the command line that a bare mount repeats, without the address (last_mount.h). */
