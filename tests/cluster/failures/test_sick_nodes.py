@@ -13,6 +13,7 @@ from counters import INCREMENT, VALUE, last_writer
 from harness import PYTHON, Cluster, Connection, Hang, Network, SqlError, Workspace, run, sql, until
 from lock_agents import DONE, Agent
 from preloads import preloaded
+from releases import OLDEST
 from small_disks import Disk
 
 STUTTER = """if True:
@@ -153,7 +154,7 @@ def test_commit_of_a_dead_leader_precedes_the_next_transaction(workspace, db, tm
     # The transaction must outwait a split vote, which costs the others up to two election timeouts.
     for node in cluster.nodes:
         node.options = [*node.options, "--election-timeout", "5000" if node in others else "60000"]
-    cluster.start().wait_voters()
+    cluster.start(hold=OLDEST).wait_voters()
     with last_writer(leader, db) as dead, Connection(healthy, db) as successor:
         assert successor.value(VALUE) == 1
         with held(hold / "applier") as applier, held(hold / "wal") as wal:

@@ -142,6 +142,7 @@ def test_copies_take_them_along(node, workspace):
 def test_copies_of_a_node_without_them_have_them(node, workspace):
     ok("touch", node.path("marked"))
     assert set_one(node.path("marked"), "user.mark", "1").code == 0
+    ok(PROGRAM, "settings", node.mnt, "--xattrs=off")
     node.stop()
     node.options.remove("--xattrs")
     node.start()

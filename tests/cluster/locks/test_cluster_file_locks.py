@@ -214,7 +214,6 @@ def test_leader_of_the_previous_release_serves_the_locks(workspace, agents):
     assert [a("lock('r')"), b("lock('w')")] == [DONE, BUSY]
     cluster.have_lead(new[0])
     assert [b("wait('r')"), b("lock('w')"), a("lock('u')"), b("lock('w')")] == [DONE, BUSY, DONE, DONE]
-    until("the old node is reported", lambda: new[0].status()["locks"]["differs_on"] == [old.address])
 
 
 def test_revoked_handle_keeps_its_range_lock_and_gets_no_new_one(three, db, agents):

@@ -8,6 +8,7 @@ import pytest
 import lock_agents
 from harness import LEADER_ONLY, Cluster, Network, sql, until
 from lock_agents import BUSY, DONE, start_cluster
+from releases import OLDEST
 from same_files import wait_everywhere
 from transfers import OPTIONS, away, wait_serving, write
 
@@ -27,7 +28,7 @@ def test_holder_that_could_not_fence_does_not_overwrite_a_late_commit(workspace,
     cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
     leader, cut_off, follower = cluster.nodes
     follower.options = [*follower.options, LEADER_ONLY]
-    cluster.start().have_lead(follower)
+    cluster.start(hold=OLDEST).have_lead(follower)  # at that level each node has its own mode
     (waiter,) = agents(follower, name="counter")
     assert waiter("os.write(fd, b'1'), os.fsync(fd)") == "(1, None)"
     cluster.have_lead(leader)

@@ -1,13 +1,12 @@
-"""The default mode names the programs that need --locks=cluster, and nodes report members with the other mode."""
+"""The default mode names the programs that need --locks=cluster."""
 
 import contextlib
-import json
 import os
 
 import pytest
 
 from children import python, start
-from conditions import check_notice, provokes, seen_everywhere
+from conditions import check_notice, provokes
 from harness import LEADER_ONLY, PROGRAM, Cluster, Workspace, run, sql, until
 from lock_agents import Agent, start_cluster
 
@@ -121,38 +120,3 @@ def test_writer_that_is_refused_by_an_open_transaction_gets_no_hint(workspace):
 def traces(node):
     """A trace has one perf event for each CPU."""
     return run(["ls", "-l", f"/proc/{node.process.pid}/fd"]).out.count("perf_event") / os.cpu_count()
-
-
-@provokes("locks-differ")
-def test_members_with_the_other_mode_are_reported_until_they_agree(three):
-    odd, usual = three.followers()
-    options = odd.options
-    for child in three.workspace.children:  # they keep the mounts busy
-        child.kill()
-        child.wait(20)
-
-    def remount(*more):
-        odd.stop()
-        odd.options = [*options, *more]
-        odd.start()
-
-    def cluster_check(node):
-        def passes():
-            result = run([PROGRAM, "status", node.mnt, "--check=cluster"])
-            return result.code == 0 and result.out
-
-        return until("the check passes, so that a change of mode can continue with the next node", passes)
-
-    remount("--locks=cluster")
-    assert f"WARNING: --locks differs on {odd.address}, so programs" in cluster_check(usual)
-    assert " and 1 more, so programs on two nodes can hold the same lock" in cluster_check(odd)
-    until("both sides know", lambda: [len(node.status()["locks"]["differs_on"]) for node in (odd, usual)] == [2, 1])
-    assert usual.log_text().count("another has --locks=cluster") == 1
-    seen_everywhere([usual, odd], "locks-differ")
-    checks = json.loads(run([PROGRAM, "doctor", "--data", usual.data, "--json"]).out)["checks"]
-    assert [(check["status"], odd.address in check["found"]) for check in checks if check["name"] == "lock_mode"] == [
-        ("limited", True)
-    ]
-    remount()
-    until("all agree", lambda: not any(node.status()["locks"]["differs_on"] for node in three.nodes))
-    assert "WARNING" not in cluster_check(usual)

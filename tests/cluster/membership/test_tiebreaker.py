@@ -319,7 +319,7 @@ def test_role_lasts_until_another_is_given(workspace):
 
     def starts_as_tiebreaker(*options):
         result = run([*confined(), PROGRAM, "mount", node.mnt, *options])
-        assert result.code == 0 and "mode has changed" not in result.err, result
+        assert result.code == 0, result
         assert json.loads(succeeds(dqlitefs("status", node.mnt, "--json")))["tiebreaker"] and not is_mounted(node.mnt)
         succeeds(run([*confined(), PROGRAM, "umount", node.mnt]))
         refuses(dqlitefs("status", node.mnt), "does not run")
@@ -327,7 +327,7 @@ def test_role_lasts_until_another_is_given(workspace):
 
     starts_as_tiebreaker("--role=tiebreaker", "--data", node.data)
     assert "--role=tiebreaker" in starts_as_tiebreaker()
-    assert "stays a tiebreaker" in starts_as_tiebreaker("--log-size=8M")
+    assert "stays a tiebreaker" in starts_as_tiebreaker("--forget=all")
     refuses(dqlitefs("mount", node.data, "--check"), "is the data directory of a tiebreaker")
     (node.mnt / "stray.db").touch()
     assert f"aside to {node.mnt}.not-imported" in starts_as_tiebreaker() and not (node.mnt / "stray.db").exists()

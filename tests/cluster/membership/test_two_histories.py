@@ -75,6 +75,7 @@ def recover(node):
 
 def return_after_recovery(cluster):
     survivor, *lost = cluster.nodes
+    assert run([PROGRAM, "settings", survivor.mnt, "--election-timeout=1000"]).code == 0
     crash(*cluster.nodes)
     recover(survivor)
     for node in lost:

@@ -9,6 +9,7 @@ import pytest
 from conditions import provokes, seen_everywhere
 from copies import dqlitefs, fails, succeeds
 from harness import LEADER_ONLY, Cluster, Node, run, sql, sql_file, until
+from releases import OLDEST
 
 FOUNDED = "started a new, empty cluster"
 
@@ -136,7 +137,7 @@ def test_different_new_secrets_are_noticed_before_the_old_one_is_retired(workspa
     # `mount --check` notices a secret that the others would refuse, in another file or in the node's own.
     node, wrong = cluster.followers()[0], workspace.base / "wrong"
     own = files[cluster.nodes.index(node)]
-    mount = ["mount", node.mnt, "--data", node.data, "--listen", node.address, "--check", "--secret"]
+    mount = ["mount", node.mnt, "--data", node.data, "--listen", node.address, "--forget=all", "--check", "--secret"]
     succeeds("secret", wrong)
     succeeds(*mount, workspace.base / "secret")
     until("it is refused", lambda: "the running node has another secret" in dqlitefs(*mount, wrong).err)
@@ -160,13 +161,13 @@ def test_check_asks_the_nodes_of_join_about_the_secret(workspace):
         assert (result.code, result.out) == (1, "") and "different secrets" in result.err, result
     assert len(node.status()["members"]) == 1
     node.stop()
-    for words in (check, ["mount", node.mnt, "--data", node.data, "--check"]):
+    for words in (check, ["mount", node.mnt, "--data", node.data, "--forget=all", "--check"]):
         result = dqlitefs(*words, "--secret", wrong)
         assert result.code == 0 and "no other node has confirmed the secret" in result.err, result
 
 
 @provokes("mounts-differ")
-def test_cluster_check_warns_of_another_owner_and_another_mode(workspace):
+def test_cluster_check_warns_of_another_owner(workspace):
     cluster = Cluster(workspace).start()
     first, _, last = cluster.nodes
 
@@ -178,11 +179,9 @@ def test_cluster_check_warns_of_another_owner_and_another_mode(workspace):
         last.own_mount_point(user, group, bits)
         warning = f"owner {user}:{group} and permissions {bits:04o} on {last.address}, but 0:0 and 0755 here"
         until("it warns", lambda: warning in verdict())
-    last.options.append("--mode=single")
-    last.own_mount_point(0, 0, 0o755)
-    until("it warns", lambda: f"only one of {last.address} and this node has --mode=single" in verdict())
     seen_everywhere(cluster.nodes, "mounts-differ", as_user=False)
-    assert "owner" not in until("the cluster is healthy", verdict)
+    last.own_mount_point(0, 0, 0o755)
+    until("it is content", lambda: "owner" not in verdict())
 
 
 @pytest.mark.parametrize(
@@ -226,7 +225,7 @@ def test_can_write_is_true_where_a_write_succeeds(workspace):
     cluster = Cluster(workspace)
     _, follower, refusing = cluster.nodes
     refusing.options.append(LEADER_ONLY)
-    cluster.start()
+    cluster.start(hold=OLDEST)  # at that level each node has its own mode
     sql(follower, "a.db", "CREATE TABLE t(x)", busy_ms=10000)
     until("it is told", lambda: [node.status()["can_write"] for node in cluster.nodes] == [True, True, False])
     assert not follower.status()["leads"]

@@ -1,5 +1,6 @@
 """Mounting again brings the same node back, however little of the first command the operator repeats."""
 
+import json
 import os
 import shlex
 import shutil
@@ -87,18 +88,40 @@ def test_secret_from_a_pipe_is_asked_for(machine):
     assert "read an option from a pipe" in machine.mount(code=1)
 
 
-def test_options_without_data_bring_the_node_back_and_name_the_changed_mode(machine):
-    machine.mount("--data", machine.data, "--mode=single")
+def test_options_add_to_those_of_the_last_mount(machine):
+    def recorded():
+        return set(json.loads((machine.data / ".dqlitefs/last-mount").read_text())["options"])
+
+    first = {"--mode=single", "--local=*.a", "--log-size=8M", "-onoexec", "--map-user=7:8", "--map-user=17:18"}
+    machine.mount("--data", machine.data, *first, "--listen=127.0.0.1:0")
     before = setup_of(machine)
     machine.umount()
-    told = machine.mount("--xattrs")
-    assert "this mount has no --mode, and the previous one had --mode=single" in told
-    assert setup_of(machine)[::2] == (before[0], True) and not os.listdir(machine.lib)
+    second = {"--local=*.b", "--log-size=16M", "-oro", "--map-user=7:9"}
+    assert "'--local=*.a'" in machine.mount(*second)
+    assert setup_of(machine) == before and not os.listdir(machine.lib)
+    assert recorded() == (first | second) - {"--log-size=8M", "--map-user=7:8"}
+    assert {"ro", "noexec"} <= set(machine.run("findmnt", "-no", "VFS-OPTIONS", machine.mnt).out.strip().split(","))
     machine.umount()
-    assert machine.run(*advised(told)).code == 0 and setup_of(machine) == before
+    machine.mount("--data", machine.data, "--forget=local,map-user", "--local=*.c", "-orw")
+    assert recorded() == {"--mode=single", "--local=*.c", "--log-size=16M", "-onoexec", "-oro", "-orw"}
+    assert machine.run("touch", machine.mnt / "written").code == 0
+    machine.umount()
+    assert "give the name of an option" in machine.mount("--forget=locale", code=2)
+    machine.mount("--forget=all")
+    assert not recorded() and setup_of(machine) == before
     machine.umount()
     machine.mount("--config", f"-{machine.dir}/missing.conf")  # as the unit does
     assert machine.status()["node"] == before[0]
+
+
+def test_added_path_and_remembered_file_keep_their_directories(machine):
+    succeeds("secret", machine.dir / "key")
+    (machine.dir / "node.conf").write_text("data = data\nsecret = key\n")
+    machine.mount("--config=node.conf", cwd=machine.dir)
+    before = setup_of(machine)
+    machine.umount()
+    machine.mount("--log=told", cwd=machine.lib)
+    assert setup_of(machine) == before and (machine.lib / "told").exists()
 
 
 def test_two_candidates_are_not_guessed_between(machine):
@@ -165,15 +188,6 @@ def test_empty_node_starts_when_it_is_told_to(machine):
         assert FOUNDED in machine.mount(*options) and machine.data.exists()
     machine.dqlitefs("umount", "--unprotect")
     assert FOUNDED in machine.mount() and os.listdir(machine.lib)
-
-
-def test_mode_that_differs_from_a_member_is_named(workspace, machine):
-    peer = Node(workspace, "n2", options=["--mode=single", "--locks=node"]).start()
-    told = machine.mount("--data", machine.data, "--join", peer.address)
-    assert f"this node has no --mode, but the member {peer.address} has --mode=single" in told
-    for mode, differs in (("all", True), ("single", False)):
-        machine.umount()
-        assert ("but the member" in machine.mount(f"--mode={mode}")) == differs
 
 
 def test_bare_mount_keeps_the_address_from_recover(workspace, machine):

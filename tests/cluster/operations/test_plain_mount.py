@@ -98,7 +98,7 @@ def test_forgotten_secret_is_answered_with_the_last_command(machine):
     before = essence(machine)
     machine.umount()
     assert "its last mount was" in helper(machine, "none", "rw,mode=all", code=1)
-    paste(machine.mount("--mode=all", code=1).rpartition("its last mount was: ")[2], machine.run)
+    paste(machine.mount("--forget=all", code=1).rpartition("its last mount was: ")[2], machine.run)
     assert essence(machine) == before
 
 

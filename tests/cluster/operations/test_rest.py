@@ -88,6 +88,7 @@ def test_member_with_a_shorter_timeout_keeps_its_leader(workspace, timeout_ms):
     cluster = Cluster(workspace, options=AS_AFTER_SETUP).start()
     leader = cluster.wait_follows()
     hasty = cluster.followers()[0]
+    assert run([PROGRAM, "settings", leader.mnt, f"--election-timeout={timeout_ms}"]).code == 0
     hasty.stop()
     hasty.options = ["--mode=single", f"--election-timeout={timeout_ms}"]
     hasty.start()

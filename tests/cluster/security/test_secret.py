@@ -185,7 +185,7 @@ def test_forgotten_secret_is_refused_until_insecure_ends_it(workspace, db):
 
     def is_refused():
         before = (node.data / ".dqlitefs" / "node").read_bytes()
-        result = run([PROGRAM, "mount", node.mnt, "--data", node.data])
+        result = run([PROGRAM, "mount", node.mnt, "--data", node.data, "--forget=all"])
         assert result.code == 1 and result.err.count("\n") == 1, result
         assert "--secret FILE again" in result.err and "--insecure" in result.err
         assert (node.data / ".dqlitefs" / "node").read_bytes() == before

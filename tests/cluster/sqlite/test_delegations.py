@@ -39,6 +39,7 @@ from harness import (
     until,
 )
 from members import wipe
+from releases import OLDEST
 
 LOCKED = "SQLITE_BUSY"
 
@@ -313,7 +314,8 @@ def test_node_without_lock_tracing_writes_when_it_is_alone_or_leads(cluster, db)
     assert cluster.wait_same(db, VALUE) == "3"
 
 
-def test_leader_that_does_not_follow_writers_is_the_only_writer(cluster, db):
+def test_leader_that_does_not_follow_writers_is_the_only_writer(workspace, db):
+    cluster = Cluster(workspace).start(hold=OLDEST)  # at that level each node has its own mode
     make(cluster, db)
     jealous, other = cluster.followers()
     usual = jealous.options

@@ -566,6 +566,7 @@ class LossyDisk:
 
 class Node:
     program = PROGRAM  # another one for a node that is to run another version
+    election = ["--election-timeout", "3000"]
 
     def __init__(self, workspace, name, host="127.0.0.1", options=(), prefix=(), disk=None):
         self.workspace = workspace
@@ -593,15 +594,26 @@ class Node:
     def path(self, db):
         return self.mnt / db
 
+    def election_option(self, join):
+        """A joiner has the timeout of its cluster, and keeps it."""
+        if join or any(str(word).startswith("--join") for word in self.options):
+            named = re.split("[ ,=]", " ".join(map(str, [join, *self.options])))
+            peer = next((node for node in self.workspace.nodes if node.address in named and node is not self), None)
+            words = " ".join(map(str, [*peer.election, *peer.options])) if peer else ""
+            found = re.findall(r"--election-timeout[= ](\S+)", words)
+            self.election = ["--election-timeout", found[-1]] if found else []
+        return self.election
+
     def command(self, join=None):
         command = [self.program, "mount", str(self.mnt), "--data", str(self.data)]
         command += ["--listen", self.address, "--foreground", *transport()]
         # Most tests are no matter of elections, which a busy machine, or its disk, is not to bring about. (Who is killed
         # is succeeded at once.)
         if not any(str(word).startswith("--election-timeout") for word in self.options):
-            command += ["--election-timeout", "3000"]
+            command += self.election_option(join)
         if self.program == PROGRAM:  # the former one does not know it
             command += ["--no-protect"]  # its directories will be removed
+            command += ["--forget=all"]  # `options` has all that the node is to have
             command += lock_mode()
             if "--fuse-uring=on" not in self.options:  # that test is about the fast path
                 command += fallbacks()

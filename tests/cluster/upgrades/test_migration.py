@@ -15,7 +15,7 @@ import pytest
 
 import releases
 from copies import dqlitefs, fails, succeeds
-from harness import PROGRAM, TOP, Cluster, Node, run, sql, sql_file, tree, until
+from harness import LEVEL, PROGRAM, TOP, Cluster, Node, run, sql, sql_file, tree, until
 from peer import _hash
 from preloads import preloaded
 from releases import OLDEST, change, levels, no_complaints
@@ -96,7 +96,7 @@ def test_members_are_refused_until_the_operator_migrates_them(workspace, release
         migrate(node)
     assert "Nothing was changed" in succeeds("recover", "--data", first.data).out
     start_all(cluster, cluster.nodes)
-    assert levels(cluster) == {OLDEST}
+    until("all have risen", lambda: levels(cluster) == {LEVEL})
     for node in cluster.servers:
         sql(node, "app.db", "INSERT INTO t VALUES(2)", busy_ms=20000)
     assert sql(first, "app.db", "SELECT group_concat(x) FROM t", busy_ms=20000) == "1,2,2"
@@ -156,7 +156,7 @@ def test_only_member_migrates_itself_unless_it_is_held(workspace, release):
     assert "would migrate first" in run([*node.command(), "--check"]).out
     assert tree(node.data) == before
     start_all(cluster, [node])
-    assert rows(cluster) == "1" and levels(cluster) == {OLDEST}
+    assert rows(cluster) == "1" and until("it has risen", lambda: levels(cluster) == {LEVEL})
     change(node, PROGRAM)
     assert node.log_text().count(f"from format level {OLDEST - 1} to {OLDEST}") == 1
 
@@ -321,7 +321,7 @@ def test_refusal_changes_nothing(old, fault):
 
 
 def test_node_that_the_release_has_raised_keeps_refusing_writes_as_a_follower(workspace):
-    node = Node(workspace, "n1").start()
+    node = Node(workspace, "n1").hold_level(OLDEST).start()
     node.stop()
     edit_identity(lead_follows=False)(node.data / ".dqlitefs")
     assert "already" in succeeds("upgrade", "finalize", "--data", node.data).out

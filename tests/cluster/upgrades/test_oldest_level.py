@@ -63,6 +63,7 @@ def test_new_nodes_of_both_releases_form_a_cluster_and_can_swap_programs(workspa
     cluster = Cluster(workspace)
     founder, second, third = sorted(cluster.nodes, key=lambda node: node.address)
     (founder if founder_is_old else second).program = third.program = release
+    founder.hold_level(OLDEST)
     for node in cluster.nodes:
         node.launch(join=",".join(node.address for node in cluster.nodes))
     for node in cluster.nodes:

@@ -1,0 +1,220 @@
+"""The cluster has one mode: the Raft log stores it, nodes adopt it, and `settings` changes it."""
+
+import json
+
+import pytest
+from conditions import provokes, seen_everywhere
+from copies import dqlitefs, fails, succeeds
+from harness import LEVEL, Cluster, Node, run, sql, until
+from lock_agents import DONE, Agent
+from machines import Machine
+from releases import OLDEST, levels
+from tiebreakers import Trio
+
+LOCK = "__import__('fcntl').lockf(fd, EX | NB)"
+
+
+def stored(node):
+    return node.status()["facts"][node.status()["node"]]["settings"]["cluster"]
+
+
+def in_use(node):
+    return node.status()["facts"][node.status()["node"]]["settings"]["own"]
+
+
+def has(node, condition):
+    return condition in [each["name"] for each in node.status()["conditions"]]
+
+
+def restart(node, *options):
+    node.stop()
+    node.options = list(options)
+    return node.start()
+
+
+def start(workspace, *options, count=3):
+    cluster = Cluster(workspace, count, options).start()
+    until("all have the settings", lambda: all(len(stored(node)) == 4 for node in cluster.nodes))
+    return cluster
+
+
+def test_joiner_adopts_the_settings_and_keeps_them_without_a_peer(workspace):
+    first = Node(workspace, "n1", options=["--mode=single", "--locks=cluster", "--xattrs", "--election-timeout=1700"])
+    first.start()
+    mnt, data = workspace.base / "mnt", workspace.base / "data"
+    mnt.mkdir()
+    expected = {"follow-writer": "off", "locks": "cluster", "xattrs": "on", "election-timeout": "1700"}
+
+    def status():
+        return json.loads(succeeds("status", mnt, "--json").out)
+
+    def mount(*options):
+        assert (result := dqlitefs("mount", mnt, "--data", data, "--no-protect", *options)).code == 0, result
+        assert (status()["mode"], status()["locks"]["mode"]) == ("single", "cluster")
+        facts = until("it knows the members", lambda: status()["facts"].get(status()["node"]))
+        assert facts["settings"]["own"] == expected
+
+    mount("--join", first.address)
+    assert dqlitefs("wait", mnt).code == 0 and "Read-only" in run(["mkdir", mnt / "refused"]).err
+    assert dqlitefs("umount", "--force", mnt).code == 0
+    first.kill9()
+    mount("--forget=all")
+
+
+@pytest.mark.parametrize("option", ["--mode=all", "--locks=cluster", "--xattrs", "--election-timeout=1700"])
+def test_contradicting_joiner_is_refused_before_it_is_a_member(workspace, option):
+    first = Node(workspace, "n1", options=["--mode=single"]).start()
+    joiner = Node(workspace, "n2", options=[option])
+    result = run(joiner.command(first.address))
+    assert result.code == 1 and "contradicts the cluster" in result.err and "dqlitefs settings" in result.err, result
+    assert len(first.status()["members"]) == 1 and not list(joiner.data.iterdir())
+
+
+def test_member_with_a_new_contradicting_option_is_refused_with_a_remedy_that_works(workspace):
+    cluster = start(workspace)
+    first, _, last = cluster.nodes
+    last.stop()
+    last.options = ["--xattrs"]
+    for check in ["--check"], []:
+        result = run([*last.command(), *check])
+        assert result.code == 1 and "--xattrs=on contradicts the cluster, which has --xattrs=off" in result.err, result
+    succeeds("settings", first.mnt, result.err.split()[-1])
+    assert in_use(last.start())["xattrs"] == "on"
+
+
+def test_node_that_missed_a_change_adopts_it_despite_its_previous_option(workspace):
+    cluster = start(workspace, "--mode=single", "--election-timeout=3000")
+    first, _, last = cluster.nodes
+    last.stop()
+    assert f"restart {last.address}" in succeeds("settings", first.mnt, "--mode=all", "--election-timeout=2s").out
+    last.start()
+    assert last.status()["mode"] == "all" and in_use(last)["election-timeout"] == "2000"
+    assert "so this node ignores --mode=single --election-timeout=3000" in last.log_text()
+    assert "--mode=single" not in json.loads((last.data / ".dqlitefs/last-mount").read_text())["options"]
+
+
+@provokes("mode-changing", "settings-differ")
+def test_nodes_of_two_modes_never_serve_together(workspace):
+    cluster = start(workspace, "--commit-timeout=2")
+    first, second, last = cluster.nodes
+    holder = Agent(last, "LOCK")
+    assert holder(LOCK) == DONE
+    told = succeeds("settings", second.mnt, "--mode=all").out
+    assert all(f"restart {node.address}" in told for node in cluster.nodes) and "serves no files" in told
+    seen_everywhere([first], "settings-differ")
+    for node in first, second:
+        restart(node, "--commit-timeout=2")
+        cluster.wait_voters()
+    assert "Input/output error" in run(["sh", "-c", ': <> "$0"', first.path("LOCK")]).err
+    assert not first.status()["can_write"] and first.status()["locks"]["differs_on"] == [last.address]
+    seen_everywhere([first], "mode-changing")
+    assert holder("os.write(fd, b'old'), os.fsync(fd)") == "(3, None)"
+    holder.end()
+    last.stop()
+    assert "Input/output error" in run(["cat", first.path("LOCK")]).err  # it might be cut off, and still serve
+    last.start()
+    until("all serve", lambda: not any(has(n, "mode-changing") or has(n, "settings-differ") for n in cluster.nodes))
+    one, other = Agent(first, "LOCK"), Agent(last, "LOCK")
+    assert [one(LOCK), other(LOCK)] == [DONE, "EAGAIN"]
+    assert "restart" not in succeeds("settings", last.mnt).out
+
+
+def test_change_can_be_taken_back_before_all_have_restarted(workspace):
+    cluster = start(workspace, "--mode=all")
+    first, _, last = cluster.nodes
+    succeeds("settings", first.mnt, "--mode=single")
+    assert has(restart(last), "mode-changing")
+    until("it has reported", lambda: f"restart {last.address}" in succeeds("settings", first.mnt, "--mode=all").out)
+    sql(first, "a.db", "CREATE TABLE t(x)", busy_ms=20000)
+    assert sql(restart(last), "a.db", "SELECT count(*) FROM t", busy_ms=20000) == "0"
+
+
+def test_only_member_changes_the_settings_with_its_options(workspace):
+    (node,) = start(workspace, "--mode=all", count=1).nodes
+    sql(restart(node, "--mode=single", "--xattrs"), "a.db", "CREATE TABLE t(x)")
+    expected = {"follow-writer": "off", "locks": "node", "xattrs": "on", "election-timeout": "3000"}
+    until("they are stored", lambda: stored(node) == expected)
+    assert in_use(restart(node)) == expected
+
+
+def test_cluster_without_a_leader_takes_another_election_timeout(workspace):
+    cluster = start(workspace, count=2)
+    for node in cluster.nodes:
+        node.kill9()
+    for node in cluster.nodes:
+        node.options = ["--election-timeout=1000"]
+        node.start()
+    until("it is stored", lambda: {stored(node)["election-timeout"] for node in cluster.nodes} == {"1000"})
+
+
+def test_rise_stores_only_what_the_members_agree_on(workspace):
+    cluster = Cluster(workspace, options=["--xattrs"])
+    first, _, last = cluster.nodes
+    last.options.append("--locks=cluster")
+    cluster.start(hold=OLDEST)
+    fails("each node uses its own options", "settings", first.mnt, "--mode=all")
+    until("they are compared", lambda: has(first, "settings-differ"))
+    assert not stored(first)
+    succeeds("upgrade", "finalize", first.mnt)
+    expected = {"follow-writer": "on", "xattrs": "on", "election-timeout": "3000"}
+    until("it has risen", lambda: levels(cluster) == {LEVEL} and stored(last) == expected)
+    for node in first, last:
+        sql(node, f"{node}.db", "CREATE TABLE t(x)", busy_ms=20000)
+    assert has(first, "settings-differ") and "not stored" in succeeds("settings", first.mnt).out
+    restart(last)
+    until("the last value is stored", lambda: stored(first) == {**expected, "locks": "node"})
+    until("nothing differs", lambda: not has(first, "settings-differ"))
+
+
+def test_change_that_a_strict_node_could_not_start_with_is_refused(workspace):
+    (node,) = start(workspace, "--mode=all", "--reads=strict", count=1).nodes
+    fails("needs --locks=cluster", "settings", node.mnt, "--mode=any")
+    fails("at least 400 ms", "settings", node.mnt, "--election-timeout=300")
+    for wrong in ["--mode=both"], ["--mode=all", "--locks=node"], ["--xattrs=maybe"], ["--election-timeout=1"]:
+        assert dqlitefs("settings", node.mnt, *wrong).code == 2
+    assert succeeds("settings", node.mnt).out.split()[:2] == ["mode", "all"]
+
+
+def test_tiebreaker_needs_no_restart_for_a_change_of_the_mode(workspace):
+    trio = Trio(workspace, ["--mode=single"]).start()
+    until("all are heard", lambda: len(trio.servers[0].status()["facts"]) == 3)
+    assert trio.tiebreaker.address not in succeeds("settings", trio.servers[0].mnt, "--mode=all").out
+    for server in trio.servers:
+        restart(server)
+        trio.wait_voters()
+    sql(trio.servers[0], "a.db", "CREATE TABLE t(x)", busy_ms=20000)
+
+
+def test_node_without_its_copy_does_not_serve_in_a_wrong_mode(workspace):
+    cluster = start(workspace, "--mode=all")
+    last = cluster.nodes[-1]
+    sql(last, "a.db", "CREATE TABLE t(x)", busy_ms=20000)
+    last.stop()
+    (last.data / ".dqlitefs/settings").write_text("{damaged")
+    last.options = ["--commit-timeout=1"]
+    last.start()
+    until("it waits", lambda: has(last, "mode-changing"))
+    assert run(["cat", last.path("a.db")]).code != 0
+    assert sql(restart(last), "a.db", "SELECT count(*) FROM t", busy_ms=20000) == "0"
+    assert last.status()["mode"] == "all"
+
+
+def test_configuration_of_setup_changes_all_settings_but_the_mode(workspace):
+    machine, config = Machine(workspace, "db1"), workspace.base / "node.conf"
+    machine.add_to_etc(f"dqlitefs/setup/{machine.instance()}.json", '{"stage": "done"}')
+    cluster = start(workspace, "--mode=single", count=2)
+    first = cluster.nodes[0]
+
+    def mount(lines, code=0):
+        config.write_text(f"data = {machine.data}\njoin = {first.address}\nmode = single\n{lines}")
+        return machine.mount("--config", config, code=code)
+
+    assert "ignores --election-timeout=2500" in mount("election-timeout = 2500\n")  # from an outdated invitation
+    cluster.wait_voters(3)
+    machine.umount()
+    assert "dqlitefs settings" in mount("locks = cluster\n", code=1)
+    mount("election-timeout = 2000\nxattrs\n")
+    until("they are stored", lambda: stored(first).items() >= {("election-timeout", "2000"), ("xattrs", "on")})
+    for option in "--mode=all", "--election-timeout=1000":
+        assert "'dqlitefs setup' manages" in machine.dqlitefs("settings", option, code=1).err
+    assert "restart" in machine.dqlitefs("settings", "--locks=cluster").out
