@@ -5,6 +5,7 @@
  */
 #include "base/secret.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -49,6 +50,38 @@ static const char *flaw_of(const char *line, unsigned earlier_count)
 	return NULL;
 }
 
+/* Copies a line without its comment and its quotes. Returns false if it has neither, or if the rest is no secret. */
+static bool unwrap(const char *line, char out[RLOG_SECRET_SIZE])
+{
+	const char *quote = line[0] == '"' || line[0] == '\'' ? strchr(line + 1, line[0]) : NULL;
+	const char *start = quote ? line + 1 : line, *end = quote ? quote : line;
+
+	while (!quote && *end &&
+	       !(isblank((unsigned char)*end) && strchr("#;", *fsd_text_skip_blanks(end))))
+		end++;
+	if (!*end || end - start >= RLOG_SECRET_SIZE ||
+	    (quote && !strchr("#;", *fsd_text_skip_blanks(quote + 1))))
+		return false;
+	(void)snprintf(out, RLOG_SECRET_SIZE, "%.*s", (int)(end - start), start);
+	return !flaw_of(out, 0);
+}
+
+void fsd_secret_unwrap(struct rlog_secret_list *list, bool keeps_lines)
+{
+	char bare[RLOG_SECRET_SIZE];
+
+	for (unsigned i = list->count; i-- > 0;) {
+		if (!unwrap(list->texts[i], bare) ||
+		    (keeps_lines && list->count == RLOG_SECRETS_MAX))
+			continue;
+		if (keeps_lines)
+			memmove(list->texts[i + 1], list->texts[i],
+				(list->count++ - i) * sizeof(*list->texts));
+		memcpy(list->texts[keeps_lines ? i + 1 : i], bare, sizeof(bare));
+	}
+	explicit_bzero(bare, sizeof(bare));
+}
+
 static int parse(char *text, const char *path, struct rlog_secret_list *out,
 		 char errmsg[RLOG_ERRMSG_SIZE])
 {
@@ -57,6 +90,12 @@ static int parse(char *text, const char *path, struct rlog_secret_list *out,
 
 		if (!line[0] || line[0] == '#')
 			continue;
+		/* A comment may be long, and need not be ASCII. */
+		if (out->count < RLOG_SECRETS_MAX && flaw_of(line, 0) &&
+		    unwrap(line, out->texts[out->count])) {
+			out->count++;
+			continue;
+		}
 		flaw = flaw_of(line, out->count);
 		if (flaw) {
 			snprintf(errmsg, RLOG_ERRMSG_SIZE, "line %u of %.100s %s", number, path,

@@ -54,6 +54,8 @@ static bool reads_as_secret(const uint8_t *input, size_t len)
 
 	MUST(fchmod(fd, 0600) == 0);
 	accepted = fsd_secret_read(fd, "secret", &secrets, errmsg) == 0;
+	if (accepted)
+		fsd_secret_unwrap(&secrets, len % 2);
 	MUST(!accepted || (secrets.count && secrets.count <= RLOG_SECRETS_MAX));
 	for (unsigned i = 0; accepted && i < secrets.count; i++)
 		MUST(strlen(secrets.texts[i]) >= FSD_SECRET_MIN_CHARACTERS);
@@ -76,6 +78,7 @@ void fuzz_seeds(void)
 		"OPTIONS=\"--log-size 1G -o 'ro' \\\n --join=a:1,b:2\" # as systemd has it\n",
 		"data=/srv/data,ro,nosuid,_netdev,x-systemd.automount,join=\"a:1,b:2\",log_size=1G",
 		"# the older one\n0123456789abcdefghijklmnopqrstuvwxyz\n ABCDEFGHIJKLMNOPQRSTUVWXYZ+/=9876543210\n",
+		"\"0123456789abcdefghijklmnopqrstuvwxyz\" # quoted\n0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ ; bare\n",
 	};
 
 	fuzz_seed_texts(texts, FUZZ_COUNT(texts));

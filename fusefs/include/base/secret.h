@@ -16,6 +16,11 @@
 int fsd_secret_read(int fd, const char *path, struct rlog_secret_list *out,
 		    char errmsg[RLOG_ERRMSG_SIZE]);
 
+/* Takes the quotes and the comment off each line that fsd_secret_read() has returned, if a valid secret remains. Release 0.10.0
+ * takes the whole line for the secret. With `keeps_lines`, that line therefore stays as an older secret, or alone if the list
+ * is full. */
+void fsd_secret_unwrap(struct rlog_secret_list *list, bool keeps_lines);
+
 /* Opens `path` for fsd_secret_read(), with these additional `flags` of open(). Returns the descriptor, or -errno with
  * one line in `errmsg`. */
 int fsd_secret_open(const char *path, int flags, char errmsg[RLOG_ERRMSG_SIZE]);
