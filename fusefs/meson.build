@@ -127,6 +127,7 @@ fusefs_sources = files(
   'daemon/notes.c',
   'daemon/notice.c',
   'daemon/own_files.c',
+  'daemon/plain.c',
   'daemon/policy_request.c',
   'daemon/probe.c',
   'daemon/questions.c',

@@ -249,6 +249,8 @@ static void print_network(json_t *network)
 		       fsd_number_at(network, "secrets"));
 	else if (fsd_number_at(network, "secrets"))
 		printf("secret   TLS with the cluster's secret\n");
+	if (fsd_number_at(network, "secrets") && fsd_flag_at(network, "also_plain"))
+		printf("secret   this node also accepts plain TCP\n");
 }
 
 static void print_setup(json_t *status)

@@ -23,6 +23,7 @@
 #include "daemon/joining.h"
 #include "daemon/last_mount.h"
 #include "daemon/notice.h"
+#include "daemon/plain.h"
 #include "daemon/probe.h"
 #include "daemon/tokens.h"
 #include "migrate/migration.h"
@@ -568,6 +569,28 @@ static int gather(struct fsd_start *st, const struct rlog_gathering *gathering)
 				    names, GATHER_TIMEOUT_MS / 1000);
 }
 
+/* Empty nodes of one machine find each other in plain TCP. The founder generates the secret, and the others ask it for a token. */
+static bool gathers_without_credential(const struct fsd_options *options)
+{
+	for (const char *const *join = options->member.join; *join; join++)
+		if (!fsd_addr_is_own(*join))
+			return false;
+	return !options->encryption.secret && !options->encryption.tls && !options->encryption.insecure;
+}
+
+/* Nodes of several machines have no safe way to tell each other from strangers. */
+static int check_list_credential(struct fsd_start *st)
+{
+	if (st->has_raft || st->options->member.token.ticket.expires ||
+	    !fsd_joining_lacks_credential(st) || gathers_without_credential(st->options))
+		return 0;
+	return fsd_fail(st->errmsg, -ENOKEY,
+			"machines that form a cluster from one --join list need one secret: run "
+			"'dqlitefs secret FILE', copy the file to each, and give --secret FILE; if the "
+			"cluster runs already, pipe 'dqlitefs member token' from a member into "
+			"--token - instead");
+}
+
 /* All nodes may be given the same list, with themselves in it: then it says which nodes the cluster is to have, and they
  * begin it together. */
 static int find_cluster(struct fsd_start *st)
@@ -605,8 +628,10 @@ static int find_cluster(struct fsd_start *st)
 	st->is_listed = gathering.address;
 	if (!gathering.address || st->has_raft || st->options->member.token.ticket.expires)
 		return find_peer(st);
-	return fsd_joining_lacks_credential(st) ? fsd_joining_refuse(st, st->peers[0])
-						: gather(st, &gathering);
+	if (gathers_without_credential(st->options))
+		gathering.tls = NULL;
+	rv = check_list_credential(st);
+	return rv ? rv : gather(st, &gathering);
 }
 
 static int listen_for_http(struct fsd_start *st)
@@ -618,8 +643,10 @@ static int listen_for_http(struct fsd_start *st)
 
 static int check_network(struct fsd_start *st)
 {
-	int rv = fsd_encryption_open(st->fs, st->options, st->data, st->errmsg);
+	int rv = fsd_plain_check(st, true);
 
+	if (!rv)
+		rv = fsd_encryption_open(st->fs, st->options, st->data, st->errmsg);
 	if (!rv)
 		rv = listen_for_http(st);
 	if (!rv)
@@ -745,6 +772,9 @@ static int check_admission(struct fsd_start *st, bool is_mounted)
 	const char *own = member->advertise ? member->advertise : member->listen;
 	bool is_refused = false;
 
+	for (const char *const *peer = member->join; own && *peer; peer++)
+		if (fsd_addr_same(*peer, own) && check_list_credential(st))
+			return -ENOKEY;
 	for (const char *const *peer = member->join; *peer; peer++) {
 		int rv;
 
@@ -786,7 +816,7 @@ int fsd_start_check_beside(struct fsd_start *st)
 				"%s: correct --data, or stop the node and move its directory",
 				mount.source, st->data);
 	if ((rv = read_identity_beside(st)) || (rv = check_identity(st)) ||
-	    (rv = check_secret_kept(st)))
+	    (rv = check_secret_kept(st)) || (rv = fsd_plain_check(st, false)))
 		return rv;
 	st->fs->mountpoint = st->mountpoint;
 	rv = fsd_encryption_open(st->fs, st->options, st->data, st->errmsg);

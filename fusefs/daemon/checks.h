@@ -26,7 +26,8 @@ struct fsd_start {
 	struct rlog_tls *token_tls; /* with which a new node joins; NULL: it needs no token */
 };
 
-/* All checks. 0, or -errno with one line; nothing on disk was changed. */
+/* All checks. 0, or -errno with one line; nothing on disk was changed, except that a plain node may have got its secret
+ * (plain.h). */
 int fsd_start_check(struct fsd_start *st);
 
 /* After a start: warns if the node's address is a name that this machine resolves to its loopback interface. */

@@ -17,6 +17,7 @@
 #include "base/paths.h"
 #include "base/secret.h"
 #include "daemon/daemon.h"
+#include "daemon/plain.h"
 #include "durable.h"
 
 #define RANDOM_BYTES 32
@@ -40,6 +41,7 @@ static int read_secrets(void *ctx, struct rlog_secret_list *out, char errmsg[RLO
 
 	if (s->fixed.count) {
 		*out = s->fixed;
+		fsd_secret_unwrap(out, fsd_plain_may_meet_previous());
 		return 0;
 	}
 	fd = fsd_secret_open(s->path, O_NONBLOCK, errmsg);
@@ -47,6 +49,8 @@ static int read_secrets(void *ctx, struct rlog_secret_list *out, char errmsg[RLO
 		return fd;
 	rv = fsd_secret_read(fd, s->path, out, errmsg);
 	close(fd);
+	if (!rv)
+		fsd_secret_unwrap(out, fsd_plain_may_meet_previous());
 	return rv;
 }
 
@@ -103,7 +107,7 @@ int fsd_encryption_open(struct fsd *fs, const struct fsd_options *options, const
 	const struct rlog_tls_config config = {
 		.dir = options->encryption.tls,
 		.read_secrets = secret ? read_secrets : NULL,
-		.also_plain = options->encryption.tls_also_plain,
+		.also_plain = fsd_plain_open(fs, options, secret),
 		.log = log_line,
 		.ctx = &source,
 	};

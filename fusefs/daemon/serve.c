@@ -54,6 +54,7 @@
 #include "daemon/missed_bar.h"
 #include "daemon/mode.h"
 #include "daemon/own_files.h"
+#include "daemon/plain.h"
 #include "daemon/questions.h"
 #include "daemon/self_check.h"
 #include "daemon/starts.h"
@@ -155,6 +156,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_starts_publish(fs);
 	fsd_missed_bar_start(fs);
 	fsd_peer_calls_start(fs);
+	fsd_plain_start(fs, fsd_peer_calls_answer);
 	fsd_address_facts_start(fs);
 	fsd_application_start(fs, fsd_move, fsd_follow_pin);
 	fsd_archivers_start(fs);
@@ -179,6 +181,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	if (!fsd_stop_exit_code(fs->stop))
 		fsd_move_await_standby(fs, &status);
 	fsd_address_facts_stop();
+	fsd_plain_stop();
 	fsd_peer_calls_stop();
 	fsd_missed_bar_stop();
 	fsd_facts_stop();

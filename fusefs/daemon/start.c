@@ -47,6 +47,7 @@
 #include "daemon/mountless.h"
 #include "daemon/notice.h"
 #include "daemon/own_files.h"
+#include "daemon/plain.h"
 #include "daemon/revoked.h"
 #include "migrate/migration.h"
 #include "mount/beneath.h"
@@ -242,8 +243,10 @@ static void note_secret(const struct fsd_start *st, struct fsd_identity *identit
 		fsd_notice(options, 'W',
 			   "--insecure: this node no longer requires a secret, and any host that "
 			   "reaches its port can join");
-	identity->had_secret = fsd_encryption_secret(options, st->data, path) ||
-			       (identity->had_secret && !options->encryption.insecure);
+	/* After a rollback, 0.10.0 must start a converting node without an option. */
+	identity->had_secret =
+		(fsd_encryption_secret(options, st->data, path) && !fsd_plain_is_converting()) ||
+		(identity->had_secret && !options->encryption.insecure);
 }
 
 static int make_node(struct fsd_start *st)

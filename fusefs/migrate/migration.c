@@ -41,6 +41,9 @@ struct reading {
 static void take_members(struct fsd_migration *m, const struct rlog_member *members, unsigned count)
 {
 	m->is_alone = count == 1 && members[0].id == m->identity->node;
+	m->has_remote_member = false;
+	for (unsigned i = 0; i < count; i++)
+		m->has_remote_member |= !fsd_addr_is_loopback(members[i].address);
 }
 
 static int take_node(void *arg, const struct rlog_dump_node *node)

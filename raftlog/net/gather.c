@@ -142,7 +142,10 @@ static struct round ask_all(const struct rlog_gathering *g, uint64_t list)
 		rv = rlog_dial_gathering(*at, &self, list, &found, &same);
 		if (rv == -ECONNRESET || rv == -EPIPE)
 			r.hangs_up = *at;
-		if (rv != 0)
+		/* Without TLS, all that gather answer. So one that wants TLS has a cluster, or refuses this node anyway. */
+		if (r.hangs_up != NULL && g->tls == NULL)
+			r.member = *at;
+		else if (rv != 0)
 			r.missing = *at;
 		else if (found.cluster_id != 0)
 			r.member = *at;

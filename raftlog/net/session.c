@@ -26,12 +26,13 @@ struct rlog_tls {
 	/* const; one of the first two may be NULL */
 	struct rlog_credentials *credentials;
 	struct rlog_secrets *secrets;
-	bool also_plain, has_token;
+	bool has_token;
 	void (*log)(void *ctx, char level, const char *line);
 	void *ctx;
 
 	struct rlog_allowance lines;
 	_Atomic uint64_t refused;
+	atomic_bool also_plain;
 };
 
 /* Keeps OpenSSL from freeing its state at exit, because sessions run on detached threads. Only its first call can say that. */
@@ -95,6 +96,11 @@ void rlog_tls_state(struct rlog_tls *tls, struct rlog_tls_state *out)
 	out->also_plain = tls->also_plain;
 	if (tls->secrets != NULL)
 		rlog_secrets_state(tls->secrets, out);
+}
+
+void rlog_tls_end_plain(struct rlog_tls *tls)
+{
+	tls->also_plain = false;
 }
 
 bool rlog_tls_admits_plain(const struct rlog_tls *tls)

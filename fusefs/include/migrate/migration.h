@@ -19,9 +19,10 @@ struct fsd_migration {
 	void (*warn)(void *arg, const char *line); /* gets what the operator has to look at */
 	void *arg;
 	/* ---- set by fsd_migration_plan() ---- */
-	unsigned level; /* that the Raft log needs */
-	unsigned held;	/* 0: no hold */
-	bool is_alone;	/* the newest membership in the log has this node only */
+	unsigned level;		/* that the Raft log needs */
+	unsigned held;		/* 0: no hold */
+	bool is_alone;		/* the newest membership in the log has this node only */
+	bool has_remote_member; /* it has an address that is not a loopback one */
 };
 
 /* Reads the whole Raft log and the policy, and changes nothing. Refuses damage, a newer level, and another node's log. */
