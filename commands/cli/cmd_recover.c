@@ -235,8 +235,9 @@ static int finish(struct recovery *r)
 	printf("recovered: node %08" PRIx32 " is the only member of the new cluster %016" PRIx64
 	       "\nStart its unit dqlitefs@, or without systemd mount it again. Move the data directories\n"
 	       "of the other nodes aside. If 'dqlitefs setup' made the cluster, run it here again, and\n"
-	       "send its new invitation to each other machine. Otherwise start their nodes with\n"
-	       "--join %s. If a lost machine returns, run 'dqlitefs status' there.\n",
+	       "send its new invitation to each other machine. Otherwise start their nodes with a\n"
+	       "token from 'dqlitefs member token', or with their --secret or --tls and --join %s.\n"
+	       "If a lost machine returns, run 'dqlitefs status' there.\n",
 	       r->identity.node, r->identity.cluster, fsd_shown(r->identity.address, address));
 	if (r->identity.is_tiebreaker)
 		printf("It stays a tiebreaker, and hands over to the first server that joins. To reach\n"

@@ -103,7 +103,10 @@ static bool read_file(const char *path, struct rlog_secret_list *list, struct st
 	AUTO_CLOSE const int fd = fsd_secret_open(path, O_NONBLOCK, errmsg);
 
 	if (fd >= 0 && (fstat(fd, st) || !S_ISREG(st->st_mode)))
-		fsd_complain("%s is not a regular file: give the file of --secret", path);
+		fsd_complain(
+			"%s is not a regular file: give the file of --secret, or for a generated "
+			"secret DATA/.dqlitefs/secret",
+			path);
 	else if (fd < 0 || fsd_secret_read(fd, path, list, errmsg))
 		fsd_complain("%s", errmsg);
 	else

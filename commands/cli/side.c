@@ -95,7 +95,7 @@ static int copy_top(int old_state_fd, int state_fd)
 	return 0;
 }
 
-/* Makes a data directory at `path` for a node with the address and the options of `old`. Returns 0 or -errno. */
+/* Makes a data directory at `path` for a node with the address, options and secret of `old`. Returns 0 or -errno. */
 static int prepare(const struct fsd_stopped *old, const char *path, const char *address,
 		   bool is_same_cluster)
 {
@@ -118,6 +118,9 @@ static int prepare(const struct fsd_stopped *old, const char *path, const char *
 	state_fd = openat(data_fd, FSD_STATE_DIR, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
 	if (state_fd < 0 ||
 	    linkat(old->state_fd, FSD_LAST_MOUNT_FILE, state_fd, FSD_LAST_MOUNT_FILE, 0))
+		return -errno;
+	/* Both sides of a split have the same generated secret, if they have one. */
+	if (linkat(old->state_fd, FSD_SECRET_FILE, state_fd, FSD_SECRET_FILE, 0) && errno != ENOENT)
 		return -errno;
 	rv = copy_top(old->state_fd, state_fd);
 	if (rv)
