@@ -108,7 +108,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has fewer than the three voters that it needs to survive a failure"
           description: >-
-            Add a machine with 'dqlitefs setup --join', or in a cluster made by hand, mount another node with --join.
+            Add a machine with 'dqlitefs setup --join', or in a cluster made by hand, mount another node with a token from 'dqlitefs member token'.
             'dqlitefs member list' shows the roles.
 
       - alert: DqlitefsNotReady
