@@ -28,6 +28,8 @@ NODES = (1, 2, 3)
 MODES = ("wal", "delete")
 PATIENCE = 300  # seconds: the processor may be emulated, and shared with other suites
 WAL_BYTES = 512 << 10
+# Containers and machines have no file in common, so each node reads the secret from a descriptor.
+WITH_SECRET = 'exec "$@" --secret /proc/self/fd/3 3<<END\n0123456789abcdefghijklmnopqrstuvwxyz\nEND\n'
 
 
 def mountpoint(node):
@@ -70,7 +72,8 @@ class Scenario:
         for node in nodes:
             command = ["dqlitefs", "mount", mountpoint(node), "--foreground", "--data", data(node)]
             command += ["--listen", self.address(node), "--join", ",".join(map(self.address, NODES))]
-            self.place.start(node, command + ["--election-timeout", "10000", "--commit-timeout", "120"])
+            command += ["--election-timeout", "10000", "--commit-timeout", "120"]
+            self.place.start(node, ["sh", "-c", WITH_SECRET, "sh", *command])
         for node in nodes:
             wait(f"node {node} serves as one of three voters", lambda: self.is_voter(node))
 

@@ -11,6 +11,7 @@ import struct
 import pytest
 
 from copies import succeeds
+from credentials import make_secret
 from former_data import at_former_addresses, entries, fixtures, in_each, other_files, unpack
 from harness import LEVEL, PROGRAM, Node, run, sql, tree, until
 
@@ -122,8 +123,9 @@ def test_former_members_with_unequal_logs_agree(workspace, fixture, last):
     cluster = at_former_addresses(workspace, 3)
     expected = unpack(fixture, workspace.base)
     assert not any((cluster.nodes[1].data / name).exists() for name in expected["unapplied"])
+    secret = make_secret(workspace.base / "secret")  # they ran in plain TCP on three machines
     for node in cluster.nodes:
-        node.options += ["--election-timeout", "1000"]
+        node.options += ["--election-timeout", "1000", "--secret", str(secret)]
         if expected["level"] < OLDEST_LEVEL:
             migrate_member(node)
     for node in cluster.nodes:
