@@ -262,7 +262,8 @@ static bool is_mapped_by_hand(const struct fsd_job *job)
 	return options && strstr(fsd_setup_text("\n%s", options), "\nmap-");
 }
 
-/* Looks for names if the command line has named the application or a directory, or without an application the mode. */
+/* Looks for names if the command line has named the application or a directory, or without an application the mode. A mount
+ * that has begun without names stays so: any machine may have stored its own numbers, and their files would change owners. */
 static bool add_new_names(struct census *c)
 {
 	const struct fsd_job *job = c->job;
@@ -270,7 +271,8 @@ static bool add_new_names(struct census *c)
 
 	if (job->request->invitation)
 		return true;
-	if (!job->application.kind && given[FSD_PLAN_MODE])
+	if (!job->application.kind && given[FSD_PLAN_MODE] &&
+	    (job->stage == FSD_STAGE_PLANNED || job->record.of[FSD_PLAN_OWNERS]))
 		add_machine(c);
 	return !job->application.kind || job->application.kind->is_container ||
 	       !(given[FSD_PLAN_SERVICE] || fsd_job_sets(job, FSD_PLAN_DIRECTORIES)) ||

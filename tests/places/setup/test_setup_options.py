@@ -189,6 +189,12 @@ def test_mount_alone_maps_users_by_name(machines):
     second.machine.sh("groupadd -g 904 gone; useradd -M -u 904 -g 904 gone")
     second.must()
     assert wait("the node serves", lambda: second.machine.sh(look)).split() == [*expected[:2], "gone:gone"]
+
+    # A cluster that has begun without names keeps its numbers, here that of a container's user.
+    shared = App(machines[0], "/srv/shared")
+    shared.machine.sh(f"mkdir /var/lib/docker; {shared.command('--mode=all')}; rmdir /var/lib/docker")
+    shared.machine.sh("install -d -o 901 /srv/shared/app")
+    assert "nothing needed a change" in shared.must("--mode=all")
     stop_all(machines)
 
 
