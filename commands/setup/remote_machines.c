@@ -9,6 +9,7 @@
 #include "client/client.h"
 #include "client/site.h"
 #include "conditions/inquiry.h"
+#include "format.h"
 #include "scope.h"
 #include "setup/base/files.h"
 #include "setup/base/interrupt.h"
@@ -242,7 +243,9 @@ static const char *draft(const struct fsd_job *job)
 
 	if (job->plan.of[FSD_PLAN_APPLYING])
 		invitation.plan.of[FSD_PLAN_REVISION] = NEWEST_REVISION;
-	return fsd_invitation_text(&invitation);
+	return fsd_invitation_text(&invitation, job->stage == FSD_STAGE_PLANNED
+							? RLOG_FORMAT_LEVEL
+							: fsd_number_at(status, "format.needed"));
 }
 
 /* Takes the address from the machine's dry run. Returns what is wrong with it, or NULL. */

@@ -8,6 +8,7 @@
 #include "setup/steps.h"
 
 #include <string.h>
+#include "base/json.h"
 #include "base/text.h"
 #include "daemon/data_disk.h"
 #include "setup/base/files.h"
@@ -218,7 +219,10 @@ bool fsd_steps_write_invitation(struct fsd_job *job)
 	json_auto_t *status = fsd_job_status(job);
 	const struct fsd_invitation invitation = {job->plan, fsd_job_members(status),
 						  fsd_setup_file_read(fsd_job_file(job, "secret"))};
-	const char *text = status && invitation.secret ? fsd_invitation_text(&invitation) : NULL;
+	const char *text =
+		status && invitation.secret
+			? fsd_invitation_text(&invitation, fsd_number_at(status, "format.needed"))
+			: NULL;
 
 	if ((text && present && !strcmp(text, present)) ||
 	    !fsd_job_announce(job, "write the invitation to %s", path))

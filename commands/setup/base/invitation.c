@@ -6,11 +6,12 @@
 #include <stdio.h>
 #include <string.h>
 #include <xxhash.h>
+#include "base/mode_values.h"
 #include "base/text.h"
 #include "scope.h"
 #include "setup/base/say.h"
 
-#define VERSION 4
+#define VERSION 5
 #define TEXT_MAX (256u << 10)
 #define LINE_LEN 64
 #define SUM_LEN 8
@@ -23,10 +24,11 @@ static const char *checksum(const char *bytes, size_t len)
 	return fsd_setup_text("%08x", (unsigned)XXH32(bytes, len, 0));
 }
 
-const char *fsd_invitation_text(const struct fsd_invitation *invitation)
+const char *fsd_invitation_text(const struct fsd_invitation *invitation, uint64_t level)
 {
+	const int version = level < FSD_MODE_LEVEL ? VERSION - 1 : VERSION;
 	json_auto_t *object =
-		json_pack("{s:i, s:o, s:s, s:s*, s:s}", "version", VERSION, "plan",
+		json_pack("{s:i, s:o, s:s, s:s*, s:s}", "version", version, "plan",
 			  fsd_plan_json(&invitation->plan, FSD_KEY_SHARED), "members",
 			  invitation->members, "http", invitation->plan.of[FSD_PLAN_HTTP], "secret",
 			  invitation->secret);

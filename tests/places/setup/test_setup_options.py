@@ -2,6 +2,7 @@
 
 import json
 
+import former
 import pytest
 from conditions import provokes
 from small_app import SCRIPT, App, joined, machines_for_setup, refused, stop_all, wait
@@ -196,6 +197,14 @@ def test_mount_alone_maps_users_by_name(machines):
     shared.machine.sh("install -d -o 901 /srv/shared/app")
     assert "nothing needed a change" in shared.must("--mode=all")
     stop_all(machines)
+
+
+def test_previous_release_refuses_to_join_a_new_cluster_in_its_checks(app):
+    app.set_up()
+    app.assert_serves(True)
+    assert "nothing needed a change" in app.set_up()
+    old = app.machine.copy(former.program())
+    refused(app.machine.run(f"{old} setup --join - --dry-run", app.invitation()), "install the same release")
 
 
 def test_database_that_would_stay_behind_is_refused_until_it_is_left(app):
