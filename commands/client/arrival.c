@@ -15,6 +15,7 @@
 #define EXPLAIN_MS 3000
 /* A report can be this old. And without a health check, even an application that ends at once runs for a moment. */
 #define STEADY_MS FSD_APP_REPORT_MS
+#define RUN_BEGINS_MS 10000  /* after a boot, its unit waits for the container engine */
 #define CLAIM_BEGINS_MS 5000 /* after the application's start */
 #define FAILURES_MAX 2	     /* on each node */
 
@@ -146,9 +147,11 @@ static enum fsd_arrival await(struct fsd_query *q, bool elsewhere, uint64_t time
 			changed_ms = waited_ms;
 		is_steady = waited_ms - changed_ms >= STEADY_MS &&
 			    !fsd_says_at(status, "application_state", "unknown");
-		if (is_steady && (now.running || !now.supervised))
-			return now.running ? FSD_ARRIVAL_RUNS : FSD_ARRIVAL_UNSUPERVISED;
-		if ((is_steady && !now.hopeful) || now.is_broken ||
+		if (is_steady && now.running)
+			return FSD_ARRIVAL_RUNS;
+		if (is_steady && !now.supervised && waited_ms >= MIN(timeout_ms, RUN_BEGINS_MS))
+			return FSD_ARRIVAL_UNSUPERVISED;
+		if ((is_steady && now.supervised && !now.hopeful) || now.is_broken ||
 		    waited_ms >= timeout_ms + STEADY_MS)
 			break;
 		if (!now.running && waited_ms >= EXPLAIN_MS && !is_explained) {

@@ -59,7 +59,7 @@ def test_run_keeps_no_mount_busy_and_starts_nothing_beneath_it(node):
     supervisor.wait("stays stopped")
     assert run(["readlink", f"/proc/{supervisor.process.pid}/cwd"]).out == "/\n"
     supervisor.process.send_signal(signal.SIGSTOP)
-    assert run([PROGRAM, "app", "start", node.mnt]).code == 1, "a frozen `run` starts nothing"
+    assert run([PROGRAM, "app", "start", node.mnt, "--timeout=1"]).code == 1, "a frozen `run` starts nothing"
     with open(node.path("held"), "w"):
         assert run(["umount", "-l", node.mnt]).code == 0
         supervisor.process.send_signal(signal.SIGCONT)

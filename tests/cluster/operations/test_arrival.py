@@ -61,12 +61,25 @@ def test_commands_fail_but_undo_nothing_if_no_node_has_a_supervisor(single):
     supervisor.wait(PATIENCE)
     result = app("start", leader)
     assert result.code == 1 and "stays down" in result.err and not leader.status()["maintenance"], result
-    result = app("exec", leader, "--", "true")
+    result = app("exec", leader, "--timeout=1", "--", "true")
     assert result.code == 1 and "true itself has succeeded" in result.err, result
-    result = run([PROGRAM, "drain", follower.mnt], PATIENCE)
+    result = run([PROGRAM, "drain", follower.mnt, "--timeout=1"], PATIENCE)
     assert result.code == 1 and "app forget" in result.err and follower.status()["follow_writer"]["drained"], result
     assert app("forget", leader).code == 0
     assert run([PROGRAM, "drain", follower.mnt], PATIENCE).code == 0
+
+
+def test_app_start_waits_for_a_supervisor_that_is_late(single):
+    leader = single.wait_follows()
+    supervisor = begin(leader, "run", leader.mnt, *OPTIONS)
+    until("it runs", lambda: "running" in states(leader).values(), PATIENCE)
+    assert app("stop", leader).code == 0
+    supervisor.terminate()
+    supervisor.wait(PATIENCE)
+    with subprocess.Popen([PROGRAM, "app", "start", leader.mnt], stderr=subprocess.PIPE, text=True) as start:
+        assert "waiting for the application" in start.stderr.readline()
+        begin(leader, "run", leader.mnt, *OPTIONS)
+        assert start.wait(PATIENCE) == 0
 
 
 def test_at_most_one_of_two_simultaneous_drains_succeeds(single):
