@@ -39,6 +39,7 @@ raftlog_sources = files(
   'net/links.c',
   'net/machine.c',
   'net/net.c',
+  'net/origin.c',
   'net/profiles.c',
   'net/relay.c',
   'net/secrets.c',

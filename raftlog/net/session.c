@@ -18,6 +18,7 @@
 #include <unistd.h>
 #include "allowance.h"
 #include "net/credentials.h"
+#include "net/origin.h"
 #include "net/secrets.h"
 #include "tls.h"
 
@@ -330,8 +331,13 @@ static bool begin_accepted(struct rlog_session *s, uint64_t until_ms)
 {
 	enum outcome outcome;
 
-	if (s->tls->also_plain && !begins_with_tls(s, until_ms))
-		return true;
+	if (s->tls->also_plain && !begins_with_tls(s, until_ms)) {
+		if (!rlog_origin_may_be_other_user(s->fd))
+			return true;
+		atomic_fetch_add(&s->tls->refused, 1);
+		log_failure(s, "within this machine, only root may use plain TCP");
+		return false;
+	}
 	outcome = shake_hands(s, until_ms);
 	/* A client that vanishes has only looked whether the port is open. */
 	if (outcome == REJECTED) {
