@@ -35,6 +35,7 @@
  *   {"command": "remove", "to": "..."}     {"removed": {...}}: a member
  *   {"command": "voters", "wanted": 3}     {}: sets the cluster's number of voters; 0: all members
  *   {"command": "token", "minutes": 60}    see tokens.h
+ *   {"command": "conversion"}              see plain.h
  *   {"command": "events", "after": 17}     {"events": [...], "last": 18, "missed": 0}: see monitor/events.h; "after" may be
  *                                          absent, for future events only
  *   {"command": "verify", "to": "...", "name": "...", "page": 1, "more": ["...", ...]}
@@ -91,6 +92,7 @@
 #include "daemon/follow.h"
 #include "daemon/leaving.h"
 #include "daemon/mode.h"
+#include "daemon/plain.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
 #include "daemon/revoked.h"
@@ -1051,6 +1053,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 		reply = fsd_policy_answer(fs, request);
 	else if (!strcmp(command, "token"))
 		reply = fsd_tokens_answer(fs, request);
+	else if (!strcmp(command, "conversion"))
+		reply = fsd_plain_answer();
 	else if (!strcmp(command, "remove"))
 		reply = answer_remove(fs, to);
 	else if (!strcmp(command, "feed"))

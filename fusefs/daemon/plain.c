@@ -11,38 +11,31 @@
 #include "base/json.h"
 #include "base/secret.h"
 #include "base/task.h"
-#include "base/values.h"
 #include "daemon/daemon.h"
+#include "daemon/tokens.h"
 #include "durable.h"
 #include "migrate/migration.h"
 #include "scope.h"
 
-#define PROVISIONAL "provisional secret of cluster "
+#define MARK "converting-"
 #define DIGITS 64 /* of a generated secret */
 #define LOOK_MS 1000
 
 static struct fsd_task task;
-static fsd_plain_call_fn *call_members;
 static char own_file[PATH_MAX + 32]; /* empty: an option decides */
 static bool keeps_plain;	     /* --tls-also-plain */
 static atomic_bool is_converting, is_beyond_previous;
 
 /* ---- the file ---- */
 
-static void generate(char out[DIGITS + 1])
+/* Replaces the file. Returns 0 or -errno. */
+static int store(const struct fsd *fs, const char secret[DIGITS + 1], bool marks)
 {
-	for (size_t at = 0; at < DIGITS; at += 16)
-		(void)snprintf(out + at, 17, "%016" PRIx64, fsd_identity_random64());
-}
-
-/* Replaces the file by these secrets. Either may be NULL. Returns 0 or -errno. */
-static int store(int state_fd, const char *first, const char *second)
-{
-	char text[2 * RLOG_SECRET_SIZE + 1];
-	const int len = snprintf(text, sizeof(text), "%s%s%s%s", first ? first : "",
-				 first ? "\n" : "", second ? second : "", second ? "\n" : "");
-	const int rv = rlog_replace_file(state_fd, FSD_SECRET_FILE ".new", FSD_SECRET_FILE, text,
-					 (size_t)len);
+	char text[sizeof(MARK) + 2 * (DIGITS + 1)];
+	const int len = marks ? snprintf(text, sizeof(text), MARK "%s\n%s\n", secret, secret)
+			      : snprintf(text, sizeof(text), "%s\n", secret);
+	const int rv = rlog_replace_file(fs->daemon->state_fd, FSD_SECRET_FILE ".new",
+					 FSD_SECRET_FILE, text, (size_t)len);
 
 	explicit_bzero(text, sizeof(text));
 	return rv;
@@ -57,9 +50,9 @@ static bool load(struct rlog_secret_list *out)
 	return fd >= 0 && !fsd_secret_read(fd, own_file, out, errmsg);
 }
 
-static bool is_provisional(const struct rlog_secret_list *list)
+static bool is_marked(const struct rlog_secret_list *list)
 {
-	return !strncmp(list->texts[0], PROVISIONAL, strlen(PROVISIONAL));
+	return !strncmp(list->texts[0], MARK, strlen(MARK));
 }
 
 /* ---- step 1 ---- */
@@ -86,12 +79,9 @@ int fsd_plain_check(struct fsd_start *st, bool writes)
 			"--secret FILE --tls-also-plain, then with --secret FILE");
 	if (!writes)
 		return 0;
-	if (m.is_alone && m.held != RLOG_FORMAT_OLDEST)
-		generate(secret);
-	else
-		(void)snprintf(secret, sizeof(secret), PROVISIONAL "%016" PRIx64,
-			       identity->cluster);
-	rv = store(st->fs->daemon->state_fd, secret, NULL);
+	for (size_t at = 0; at < DIGITS; at += 16)
+		(void)snprintf(secret + at, 17, "%016" PRIx64, fsd_identity_random64());
+	rv = store(st->fs, secret, true);
 	explicit_bzero(secret, sizeof(secret));
 	return rv ? fsd_fail(st->errmsg, rv,
 			     "cannot write the cluster's new secret in %s (%s): repair that, or "
@@ -107,7 +97,7 @@ bool fsd_plain_open(const struct fsd *fs, const struct fsd_options *options, con
 	(void)snprintf(own_file, sizeof(own_file), "%s",
 		       secret && !options->encryption.secret ? secret : "");
 	keeps_plain = options->encryption.tls_also_plain;
-	is_converting = load(&list) && is_provisional(&list);
+	is_converting = load(&list) && is_marked(&list);
 	explicit_bzero(&list, sizeof(list));
 	return keeps_plain || (is_converting && fsd_addr_is_loopback(fs->daemon->identity.address));
 }
@@ -124,66 +114,68 @@ bool fsd_plain_may_meet_previous(void)
 
 /* ---- steps 2 and 3 ---- */
 
-json_t *fsd_plain_perform(void)
+json_t *fsd_plain_answer(void)
 {
 	struct rlog_secret_list list;
-	json_t *answer = json_object();
-	const bool is_read = load(&list);
+	json_t *answer = load(&list) ? json_pack("{s:s, s:b}", "secret",
+						 list.texts[list.count > 1 && is_marked(&list)],
+						 "done", !is_marked(&list))
+				     : json_object();
 
-	if (is_read && !is_provisional(&list))
-		json_object_set_new(answer, "done", json_true());
-	else if (is_read && list.count > 1)
-		json_object_set_new(answer, "secret", json_string(list.texts[list.count - 1]));
 	explicit_bzero(&list, sizeof(list));
 	return answer;
 }
 
-/* Lowers `newest`, which may be empty, to the smallest of the members' new secrets. Returns whether all members had it before,
- * or are done. */
-static bool ask_members(struct fsd *fs, char newest[RLOG_SECRET_SIZE])
+/* Replaces `secret` by that of a member that is done, or else by the smallest of all. Returns whether all had it before. */
+static bool ask_members(struct fsd *fs, char secret[DIGITS + 1])
 {
-	json_auto_t *request =
-		json_pack("{s:{s:s}, s:i}", "call", "name", "conversion", "wait_ms", LOOK_MS);
-	json_auto_t *answer = call_members(fs, request);
-	json_t *replies = json_object_get(answer, "replies"), *reply;
-	struct rlog_contact members[RLOG_MEMBERS_MAX];
-	bool all_agree = newest[0] && json_object_size(replies) &&
-			 json_object_size(replies) == rlog_contacts(wrep_log(fs->wrep), members);
-	const char *node;
+	struct rlog_status status;
+	bool all_agree = true, is_final = false;
 
-	json_object_foreach(replies, node, reply)
-	{
-		const char *other = fsd_text_at(reply, "secret");
+	rlog_status(wrep_log(fs->wrep), &status);
+	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
+	     m++) {
+		json_auto_t *answer = NULL;
+		const char *other;
+		bool is_done;
 
-		all_agree &= fsd_flag_at(reply, "done") || !strcmp(other, newest);
-		if (strlen(other) == DIGITS && strspn(other, "0123456789abcdef") == DIGITS &&
-		    (!newest[0] || strcmp(other, newest) < 0))
-			memcpy(newest, other, DIGITS + 1);
+		/* A member on another machine has joined with the secret. */
+		if (m->is_self || !fsd_addr_is_loopback(m->address))
+			continue;
+		if (m->connected && m->format_reads > RLOG_FORMAT_OLDEST)
+			(void)fsd_tokens_request(m->address, "{\"command\": \"conversion\"}\n",
+						 LOOK_MS, &answer);
+		other = fsd_text_at(answer, "secret");
+		is_done = fsd_flag_at(answer, "done");
+		all_agree &= !strcmp(other, secret);
+		if (strlen(other) == DIGITS && !is_final &&
+		    (is_done || strcmp(other, secret) < 0)) {
+			memcpy(secret, other, DIGITS + 1);
+			is_final = is_done;
+		}
 	}
-	return all_agree;
+	return all_agree && status.member_count;
 }
 
-/* Takes the next step. Returns whether the provisional secret is gone. */
-static bool convert(struct fsd *fs, const struct rlog_secret_list *list)
+/* Takes the next step. Returns whether the mark is gone. */
+static bool convert(struct fsd *fs, struct rlog_secret_list *list)
 {
 	static int last_error;
-	const char *before = list->count > 1 ? list->texts[list->count - 1] : "";
-	char newest[RLOG_SECRET_SIZE];
-	bool retires;
+	char *secret = list->texts[1];
+	bool ends;
 	int rv = 0;
 
-	(void)snprintf(newest, sizeof(newest), "%s", before);
-	retires = ask_members(fs, newest);
-	if (!newest[0])
-		generate(newest);
-	if (retires || strcmp(newest, before) != 0)
-		rv = store(fs->daemon->state_fd, retires ? NULL : list->texts[0], newest);
-	explicit_bzero(newest, sizeof(newest));
+	/* The operator has begun a rotation, and its end removes the mark. */
+	if (list->count != 2 || strlen(secret) != DIGITS)
+		return false;
+	ends = ask_members(fs, secret) && is_beyond_previous;
+	if (ends || strcmp(secret, list->texts[0] + strlen(MARK)) != 0)
+		rv = store(fs, secret, !ends);
 	if (rv && rv != last_error)
-		fsd_log('W', "cannot replace the provisional secret yet file=%s error=\"%s\"",
+		fsd_log('W', "cannot write the cluster's new secret yet file=%s error=\"%s\"",
 			own_file, strerror(-rv));
 	last_error = rv;
-	return retires && !rv;
+	return ends && !rv;
 }
 
 static int look(void *arg)
@@ -191,10 +183,9 @@ static int look(void *arg)
 	struct fsd *fs = arg;
 	struct rlog_secret_list list;
 
-	if (rlog_format_needed(wrep_log(fs->wrep)) <= RLOG_FORMAT_OLDEST)
-		return LOOK_MS;
-	is_beyond_previous = true;
-	if (is_converting && load(&list) && (!is_provisional(&list) || convert(fs, &list))) {
+	is_beyond_previous = rlog_format_needed(wrep_log(fs->wrep)) > RLOG_FORMAT_OLDEST;
+	if (is_converting && load(&list) &&
+	    (is_marked(&list) ? convert(fs, &list) : is_beyond_previous)) {
 		if (!keeps_plain)
 			rlog_tls_end_plain(fs->daemon->tls);
 		is_converting = false;
@@ -202,12 +193,11 @@ static int look(void *arg)
 			own_file);
 	}
 	explicit_bzero(&list, sizeof(list));
-	return is_converting ? LOOK_MS : FSD_TASK_IDLE;
+	return is_converting || !is_beyond_previous ? LOOK_MS : FSD_TASK_IDLE;
 }
 
-void fsd_plain_start(struct fsd *fs, fsd_plain_call_fn *call)
+void fsd_plain_start(struct fsd *fs)
 {
-	call_members = call;
 	fsd_task_start(&task, FSD_ON_WORKER, look, fs, 0);
 }
 

@@ -1,15 +1,15 @@
 /* Takes a cluster that an earlier release ran in plain TCP to a generated secret.
  *
  * Members on several machines are refused, because only the operator can give them a secret in private. The only member of a
- * cluster generates one, unless it is held. A held one, and members that all listen on loopback, convert in three steps:
+ * cluster, and members that all listen on loopback, convert in three steps:
  *
- *   1. Each starts with the provisional secret, which is the cluster ID behind a prefix. On loopback it also accepts plain TCP,
- *      whose proof is that ID too. So it reaches both converted members and those of 0.10.0, and can be rolled back.
- *   2. The format level rises above that of 0.10.0. The members ask each other for their new secret, and add the smallest
- *      answer to their files. A member that gets none generates one.
- *   3. A member retires the provisional secret and plain TCP once all have answered with its own new secret, or are done.
+ *   1. Each generates a secret. On loopback it also accepts plain TCP from root, as 0.10.0 does. So it reaches all members,
+ *      and can be rolled back.
+ *   2. Each asks the control sockets of the others for their secrets, and adopts the smallest. No secret crosses a link.
+ *   3. A member ends plain TCP once all have its secret, and the format level is above that of 0.10.0.
  *
- * A member's new secret only ever gets smaller. So none changes after one member has seen the same on all.
+ * Until step 3, the file begins with a mark: the same secret behind a prefix. The mark is a secret too, so a node that joins
+ * with a token receives it, and converts with the others.
  */
 #ifndef FUSEFS_DAEMON_PLAIN_H
 #define FUSEFS_DAEMON_PLAIN_H
@@ -25,21 +25,18 @@ int fsd_plain_check(struct fsd_start *st, bool writes);
  * fsd_plain_start()] */
 bool fsd_plain_open(const struct fsd *fs, const struct fsd_options *options, const char *secret);
 
-/* Does the node still have the provisional secret? [any thread] */
+/* Is step 3 still to come? [any thread] */
 bool fsd_plain_is_converting(void);
 
 /* May a member run 0.10.0, as far as this node has looked? [any thread] */
 bool fsd_plain_may_meet_previous(void);
 
-/* As fsd_peer_calls_answer(). */
-typedef json_t *fsd_plain_call_fn(struct fsd *fs, const json_t *request);
-
 /* Start and stop the task that watches the format level, and takes steps 2 and 3. [main thread] */
-void fsd_plain_start(struct fsd *fs, fsd_plain_call_fn *call);
+void fsd_plain_start(struct fsd *fs);
 void fsd_plain_stop(void);
 
-/* Answers the call "conversion" with {"secret": TEXT} in step 2, {"done": true} after step 3, or an empty object. [any thread
- * that may wait] */
-json_t *fsd_plain_perform(void);
+/* Answers the control request "conversion" with {"secret": TEXT, "done": BOOL}. The object is empty if an option decides the
+ * node's encryption. [any thread that may wait] */
+json_t *fsd_plain_answer(void);
 
 #endif

@@ -156,7 +156,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_starts_publish(fs);
 	fsd_missed_bar_start(fs);
 	fsd_peer_calls_start(fs);
-	fsd_plain_start(fs, fsd_peer_calls_answer);
+	fsd_plain_start(fs);
 	fsd_address_facts_start(fs);
 	fsd_application_start(fs, fsd_move, fsd_follow_pin);
 	fsd_archivers_start(fs);

@@ -194,9 +194,9 @@ static int open_root(pid_t pid)
 }
 
 /* Sends the request to the control socket in `data`. Returns 0 and the answer, which the caller frees, or -errno. */
-static int ask_control(int root_fd, const char *data, unsigned timeout_ms, char **answer)
+static int ask_control(int root_fd, const char *data, const char *request, unsigned timeout_ms,
+		       char **answer)
 {
-	static const char request[] = "{\"command\": \"token\", \"minutes\": 10}\n";
 	struct sockaddr_un name = {.sun_family = AF_UNIX};
 	AUTO_CLOSE const int data_fd =
 		openat(root_fd, root_fd < 0 ? data : data + 1, O_PATH | O_DIRECTORY | O_CLOEXEC);
@@ -214,11 +214,10 @@ static int ask_control(int root_fd, const char *data, unsigned timeout_ms, char 
 	return fsd_text_read(fd, ANSWER_MAX, answer);
 }
 
-int fsd_tokens_ask(const char *address, unsigned timeout_ms, struct rlog_token *out,
-		   char errmsg[FSD_ERRMSG_SIZE])
+int fsd_tokens_request(const char *address, const char *request, unsigned timeout_ms,
+		       json_t **answer)
 {
 	const uint64_t until_ms = rlog_clock_ms() + timeout_ms;
-	json_auto_t *answer = NULL;
 	AUTO_FREE char *text = NULL;
 	char data[PATH_MAX];
 	int rv = -ENOENT;
@@ -226,15 +225,25 @@ int fsd_tokens_ask(const char *address, unsigned timeout_ms, struct rlog_token *
 	for (pid_t pid; find_data(address, timeout_ms, data, &pid); usleep(PAUSE_MS * 1000)) {
 		AUTO_CLOSE const int root_fd = open_root(pid);
 
-		rv = ask_control(root_fd, data, timeout_ms, &text);
+		rv = ask_control(root_fd, data, request, timeout_ms, &text);
 		/* A node that is starting has no control socket yet. */
 		if ((rv != -ENOENT && rv != -ECONNREFUSED) || root_fd < 0 ||
 		    rlog_clock_ms() >= until_ms)
 			break;
 	}
+	*answer = rv ? NULL : json_loads(text, 0, NULL);
+	return rv;
+}
+
+int fsd_tokens_ask(const char *address, unsigned timeout_ms, struct rlog_token *out,
+		   char errmsg[FSD_ERRMSG_SIZE])
+{
+	json_auto_t *answer = NULL;
+	const int rv = fsd_tokens_request(address, "{\"command\": \"token\", \"minutes\": 10}\n",
+					  timeout_ms, &answer);
+
 	if (rv == -ENOENT || rv == -EACCES)
 		return -ENOENT;
-	answer = rv ? NULL : json_loads(text, 0, NULL);
 	if (rlog_token_parse(fsd_text_at(answer, "token"), out))
 		return 0;
 	return fsd_fail(errmsg, -EACCES, "the node at %s gives no token: %s", address,

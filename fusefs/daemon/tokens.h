@@ -19,6 +19,11 @@ json_t *fsd_tokens_answer(struct fsd *fs, const json_t *request);
  * ends. Logs a failure. [main thread, once] */
 void fsd_tokens_offer(int listen_fd, const char *data);
 
+/* Sends the line `request` to the control socket of the node of this machine at `address`. Returns 0 or -errno. Sets `*answer`
+ * to a new reference, or to NULL. [any thread] */
+int fsd_tokens_request(const char *address, const char *request, unsigned timeout_ms,
+		       json_t **answer);
+
 /* Asks the node at `address` for a token, and waits up to `timeout_ms` if it is starting. Returns 0, -ENOENT (it is no node of
  * this machine whose data directory this process can reach), or another -errno with one line. [any thread] */
 int fsd_tokens_ask(const char *address, unsigned timeout_ms, struct rlog_token *out,

@@ -89,7 +89,7 @@ int rlog_tls_wrap(struct rlog_tls *tls, int fd, bool accepted);
 int rlog_tls_try(struct rlog_tls *tls, const char *address, unsigned timeout_ms,
 		 char errmsg[RLOG_ERRMSG_SIZE]);
 
-/* Ends `also_plain` for new connections. [any thread] */
+/* Ends `also_plain`. The plain connections of members close within a second. [any thread] */
 void rlog_tls_end_plain(struct rlog_tls *tls);
 /* Can a peer without TLS connect? True with `tls` NULL. [any thread] */
 bool rlog_tls_admits_plain(const struct rlog_tls *tls);

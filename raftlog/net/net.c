@@ -91,14 +91,22 @@ uint64_t rlog_net_deadline(const struct rlog_net *net)
 	return at;
 }
 
+/* Has the connection lost what admitted it: its secret, or the permission for plain TCP? */
+static bool is_revoked(const struct rlog_net *net, const struct rlog_conn *c)
+{
+	if (c->cipher != NULL)
+		return rlog_cipher_is_revoked(c->cipher);
+	return (c->state == CONN_SENDING || c->state == CONN_MEMBER) &&
+	       !rlog_tls_admits_plain(net->config.self.tls);
+}
+
 void rlog_net_tick(struct rlog_net *net)
 {
 	struct rlog_conn *c;
 
 	rlog_accept_tick(net);
 	LIST_FOREACH(c, &net->conns, entry)
-		if ((is_timed(c) && c->greet_until_ms <= net->now) ||
-		    rlog_cipher_is_revoked(c->cipher))
+		if ((is_timed(c) && c->greet_until_ms <= net->now) || is_revoked(net, c))
 			rlog_conn_close(c);
 	net->revocation_ms = net->now + RLOG_REVOCATION_MS;
 	rlog_links_tick(net);

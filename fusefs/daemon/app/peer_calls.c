@@ -16,7 +16,6 @@
 #include "daemon/app/runs.h"
 #include "daemon/facts.h"
 #include "daemon/own_files.h"
-#include "daemon/plain.h"
 #include "guarded.h"
 #include "scope.h"
 
@@ -117,8 +116,6 @@ static bool dequeue(struct incoming *out)
 
 static json_t *perform(struct fsd *fs, const json_t *call)
 {
-	if (fsd_says_at(call, "name", "conversion"))
-		return fsd_plain_perform();
 	if (fsd_says_at(call, "name", "reach"))
 		return fsd_reach_perform(fs, call);
 	if (fsd_says_at(call, "name", "last_lines"))

@@ -2,7 +2,6 @@
  *
  * A call is a JSON object whose "name" is one of these. None names a program.
  *
- *   conversion   returns the new secret of a plain cluster that converts itself: plain.h
  *   reach        connects to the application: reach.h
  *   last_lines   returns the application's last output: last_lines.h
  *   lease        reserves the cluster for one tour: application.h

@@ -1,5 +1,6 @@
 """Clusters that the previous release ran in plain TCP reach encryption (fusefs/daemon/plain.h)."""
 
+import os
 import re
 
 import pytest
@@ -95,6 +96,18 @@ def test_several_machines_are_refused_early_and_encrypted_under_a_writer(workspa
         assert status["network"]["encryption"] == "secret" and not status["network"]["insecure"]
 
 
+def test_second_round_ends_plain_tcp_although_options_are_remembered(workspace, release):
+    (node,) = start_plain(Cluster(workspace, 1), release).nodes
+    node.program = PROGRAM
+    command = node.command
+    node.command = lambda join=None: [word for word in command(join) if word != "--forget=all"]
+    secret = ["--secret", str(make_secret(workspace.base / "secret"))]
+    for node.options, also_plain in ([*secret, "--tls-also-plain"], True), ([], True), (secret, False), ([], False):
+        change(node, PROGRAM)
+        assert node.status()["network"]["also_plain"] == also_plain == is_answered(node, 0)
+        assert not is_answered(node, 65534) and not node.secret_path.exists()
+
+
 def test_several_machines_stay_plain_with_insecure(workspace, release, db):
     network = Network(workspace, 2)
     cluster = start_plain(Cluster(workspace, 2, (), network.hosts, network.prefixes()), release)
@@ -123,12 +136,62 @@ def test_one_machine_converts_node_by_node_and_rolls_back_while_held(workspace, 
     writers[-1].stop()
     assert not writers[-1].fails(), writers[-1].fails()
     cluster.check_rows(db, writers)
-    # Without its secret, a converted node does not begin again with the cluster ID.
+    # Without its secret, a converted node does not accept plain TCP again.
     change(first, PROGRAM)
     first.stop()
     first.secret_path.unlink()
     result = run(first.command())
     assert result.code == 1 and "has run with a secret" in result.err, result
+
+
+def is_answered(node, uid):
+    """Does the node answer a greeting in plain TCP, on a connection of that user?"""
+    cluster_id, node_id = identity(node)
+    os.seteuid(uid)
+    try:
+        peer = Peer(node)
+    finally:
+        os.seteuid(0)
+    with peer:
+        return peer.hello(cluster_id, 7, node_id, "127.0.0.1:1") is not None
+
+
+def test_held_cluster_has_a_random_secret_and_keeps_other_users_out(workspace, release):
+    cluster = start_plain(Cluster(workspace), release)
+    first, second, _ = cluster.nodes
+    succeeds("upgrade", "hold", first.mnt)
+    for node in first, second:
+        change(node, PROGRAM)
+    for node in cluster.nodes:
+        assert is_answered(node, 0) and not is_answered(node, 65534)
+    until("both have one secret", lambda: first.secret_path.read_text() == second.secret_path.read_text())
+    assert re.fullmatch(r"converting-([0-9a-f]{64})\n\1\n", first.secret_path.read_text())
+
+    # A node that joins now also reaches the member that runs the previous release.
+    until("the follower's tokens count", lambda: first.status()["network"] == second.status()["network"])
+    cluster.have_lead(first)
+    joiner = Node(workspace, "n4").start(join=second.address)
+    until("it is connected", lambda: [m["connected"] for m in joiner.status()["members"]] == [True] * 4)
+    change(cluster.nodes[2], PROGRAM)
+    cluster.nodes.append(joiner)
+    succeeds("upgrade", "finalize", first.mnt)
+    check_converted(cluster)
+
+
+def test_end_of_the_conversion_closes_plain_connections(workspace, release):
+    cluster = start_plain(Cluster(workspace), release)
+    succeeds("upgrade", "hold", cluster.nodes[0].mnt)
+    for node in cluster.nodes:
+        change(node, PROGRAM)
+    cluster.have_lead(cluster.nodes[0])
+    follower = cluster.nodes[1]  # only the leader refuses a node that it does not know
+    cluster_id, node_id = identity(follower)
+    with Peer(follower) as peer:
+        assert peer.hello(cluster_id, 7, node_id, "127.0.0.1:1") == (cluster_id, node_id, 0)
+        succeeds("upgrade", "finalize", follower.mnt)
+        check_converted(cluster)
+        while peer.socket.recv(4096):
+            pass
 
 
 def test_one_machine_converts_after_all_have_stopped(workspace, release, db):
@@ -151,7 +214,7 @@ def test_conversion_keeps_a_member_that_has_other_options(workspace, release):
     insecure.options = ["--insecure"]
     for node in cluster.nodes:
         change(node, PROGRAM)
-    until("the second step is taken", lambda: converting.status()["network"]["secrets"] == 2)
+    until("the level has risen", lambda: levels(cluster) == {LEVEL})
     change(insecure, PROGRAM)
     wait_connected(cluster)
     assert converting.status()["network"]["also_plain"] and "also accepts plain TCP" in converting.text_status()
