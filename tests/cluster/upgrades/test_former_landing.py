@@ -93,6 +93,8 @@ def test_data_directory_is_read_by_the_other_version_and_back(workspace, program
     missing = KINDS - {"members", "barrier"} - {entry["type"] for entry in seen["entry"]}
     assert not missing, f"the log has no {missing}"
 
+    if writer == "present":  # the release does not look for a generated secret
+        node.options = ["--secret", str(node.secret_path)]
     node.program = reader
     node.start()
     for turn in ("replayed", "from its snapshot"):
