@@ -169,7 +169,8 @@ void fsd_find_plain_tcp(struct fsd_inquiry *q)
 				  ? "any host that reaches the port can join"
 				  : "joining needs TLS");
 	if (fsd_flag_at(q->status, "network.also_plain"))
-		fsd_found_remedy(q, entry, "remove --tls-also-plain when all nodes use TLS", NULL);
+		fsd_found_remedy(q, entry,
+				 "mount with --forget tls-also-plain when all nodes use TLS", NULL);
 }
 
 void fsd_find_secrets_conflict(struct fsd_inquiry *q)

@@ -102,7 +102,9 @@ def test_second_round_ends_plain_tcp_although_options_are_remembered(workspace, 
     command = node.command
     node.command = lambda join=None: [word for word in command(join) if word != "--forget=all"]
     secret = ["--secret", str(make_secret(workspace.base / "secret"))]
-    for node.options, also_plain in ([*secret, "--tls-also-plain"], True), ([], True), (secret, False), ([], False):
+    first, forgets = [*secret, "--tls-also-plain"], ["--forget", "tls-also-plain"]
+    steps = (first, True), ([], True), (secret, False), ([], False), (first, True), (forgets, False)
+    for node.options, also_plain in steps:
         change(node, PROGRAM)
         assert node.status()["network"]["also_plain"] == also_plain == is_answered(node, 0)
         assert not is_answered(node, 65534) and not node.secret_path.exists()
