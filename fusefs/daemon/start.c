@@ -352,8 +352,8 @@ static void warn_of_plain_tcp(const struct fsd_start *st)
 	if (daemon->tls && rlog_tls_admits_plain(daemon->tls) &&
 	    !fsd_identity_is_local(&daemon->identity))
 		fsd_notice(st->options, 'W',
-			   "this node also accepts plain TCP: mount it without --tls-also-plain "
-			   "when all members use TLS");
+			   "this node also accepts plain TCP: mount it with --forget "
+			   "tls-also-plain when all members use TLS");
 }
 
 /* The value of --replace-after in milliseconds for raftlog, where 0 means never. */
