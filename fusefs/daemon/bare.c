@@ -11,13 +11,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/magic.h>
-#include <netinet/in.h>
-#include <netinet/ip.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/signalfd.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
 #include <unistd.h>
@@ -36,6 +33,7 @@
 #include "daemon/serve.h"
 #include "daemon/settings.h"
 #include "durable.h"
+#include "joins.h"
 #include "mount/beneath.h"
 #include "mount/place.h"
 #include "scope.h"
@@ -165,29 +163,13 @@ int fsd_bare_check(struct fsd_start *st)
 	return 0;
 }
 
-/* Sets the least TTL with which a packet reaches the socket; see ip(7). No node sends with the largest, so the kernel then drops their
- * requests for a connection, and they repeat them. 0 or -errno. */
-static int demand_ttl(int fd, int ttl)
-{
-	if (setsockopt(fd, IPPROTO_IP, IP_MINTTL, &ttl, sizeof(ttl)))
-		return -errno;
-	/* An IPv4 socket lacks this option. */
-	if (setsockopt(fd, IPPROTO_IPV6, IPV6_MINHOPCOUNT, &ttl, sizeof(ttl)) &&
-	    errno != ENOPROTOOPT)
-		return -errno;
-	return 0;
-}
-
 int fsd_bare_begin(struct fsd_start *st)
 {
 	int rv;
 
 	if (adopts < ATTRIBUTES)
 		return 0;
-	rv = demand_ttl(st->listen_fd, MAXTTL);
-	if (rv)
-		return fsd_fail(st->errmsg, rv, "cannot keep other nodes waiting: %s",
-				strerror(-rv));
+	rlog_joins_defer(true);
 	rv = rlog_replace_file(st->fs->daemon->state_fd, ADOPTING ".new", ADOPTING, st->mountpoint,
 			       adopts == FILES ? strlen(st->mountpoint) : 0);
 	return rv ? fsd_fail(st->errmsg, rv, "cannot write in the data directory %s: %s", st->data,
@@ -312,8 +294,6 @@ int fsd_bare_adopt(void *start, const char *aside)
 	if (rv || adopts < ATTRIBUTES)
 		return rv;
 	rv = rlog_remove_file(st->fs->daemon->state_fd, ADOPTING);
-	if (!rv)
-		rv = demand_ttl(st->listen_fd, 0);
 	return rv ? fsd_fail(st->errmsg, rv, "cannot complete the new node in %s: %s", st->data,
 			     strerror(-rv))
 		  : 0;
@@ -409,6 +389,7 @@ void fsd_bare_settle(const struct fsd_start *st, int fd)
 	const bool is_filled = has_files(bare_fd);
 	char line[FSD_ERRMSG_SIZE];
 
+	rlog_joins_defer(false);
 	if (is_filled && calls->is_of_system(st->mountpoint)) {
 		fsd_notice(
 			st->options, 'W',

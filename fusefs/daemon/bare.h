@@ -18,7 +18,7 @@ int fsd_bare_check(struct fsd_start *st);
 /* Does this start import files? */
 bool fsd_bare_imports(void);
 
-/* Before the node is made: notes that an adoption has begun, and keeps other nodes from joining until its end. */
+/* Before the node is made: notes that an adoption has begun, and keeps other nodes from joining until fsd_bare_settle(). */
 int fsd_bare_begin(struct fsd_start *st);
 
 /* Adopts the directory while the mount is at the path `aside`. An import starts the daemon's threads, also that of revoked.h.

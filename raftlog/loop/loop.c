@@ -22,6 +22,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 #include "base/address.h"
+#include "joins.h"
 #include "log/log.h"
 #include "log/meta.h"
 #include "net/machine.h"
@@ -579,8 +580,17 @@ static void net_log(void *ctx, char level, const char *line)
 	rlog_loop_log(ctx, level, "%s", line);
 }
 
+static _Atomic bool defers_joins;
+
+void rlog_joins_defer(bool defers)
+{
+	defers_joins = defers;
+}
+
 static int net_add(void *ctx, uint64_t id, const char *address, uint64_t *index, uint64_t *term)
 {
+	if (defers_joins)
+		return -EAGAIN;
 	return rlog_server_add(((struct rlog *)ctx)->server, id, address, index, term);
 }
 

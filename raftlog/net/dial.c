@@ -330,8 +330,8 @@ static int gave_up(const char *peer, struct rlog_tls *tls, bool reached, int err
 {
 	if (reached)
 		snprintf(errmsg, RLOG_ERRMSG_SIZE,
-			 "the cluster at %.128s has no leader now: check that a majority of its "
-			 "voters is running, then try again",
+			 "the cluster at %.100s has no leader now, or still imports its first files: "
+			 "check that a majority of its voters is mounted, then try again",
 			 peer);
 	else if (error == -ECONNRESET)
 		rlog_dial_hung_up(peer, tls, errmsg);

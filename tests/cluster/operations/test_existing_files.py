@@ -4,7 +4,6 @@ import os
 import random
 import shutil
 import signal
-import socket
 import sqlite3
 import stat
 import subprocess
@@ -183,12 +182,13 @@ def test_neither_program_nor_node_sees_half_an_import(node, halfway):
     assert not is_mounted(node.mnt) and sorted(os.listdir(node.mnt)) == ["app.db", "last.db"]
     (aside,) = mounts_from(node.workspace.base)
     assert "Permission denied" in run(["setpriv", "--reuid=60001", "--regid=60001", "--clear-groups", "ls", aside]).err
-    host, port = node.address.split(":")
-    with pytest.raises(TimeoutError):
-        socket.create_connection((host, int(port)), timeout=0.2)
+    other = Node(node.workspace, "n2")
+    other.launch(join=node.address)
+    until("the other node has used its token", (node.data / ".dqlitefs/policy").exists, 10)
+    assert "adding node" not in node.log_text() and not is_mounted(other.mnt)
     os.kill(importer, signal.SIGCONT)
-    node.wait_mounted()
-    other = Node(node.workspace, "n2").start(join=node.address)
+    other.wait_mounted()
+    assert "adding node" in node.log_text()
     until("the other node has the rows", lambda: other.path("last.db").exists() and rows(other) == "old")
 
 
