@@ -4,7 +4,8 @@
  *   after it    the node has all files; the mount covers the directory, whose files then move aside
  *
  * So a node with that file holds nothing but copies, and an application may have changed their originals since. A failure removes
- * such a node, and so does the start after a kill or a power cut. The file holds the mount point if that had files.
+ * such a node, and so does the start after a kill or a power cut. The file holds what the data directory was before the node
+ * took it, as "UID GID MODE\n", and then the mount point if that had files.
  */
 #include "daemon/bare.h"
 
@@ -39,6 +40,7 @@
 #include "scope.h"
 
 #define ADOPTING "adopting"
+#define NOTE_SIZE (PATH_MAX + 32)
 #define PLAIN_MODE 0755
 #define OWNER_PATIENCE_MS 3000 /* for a node that has joined to learn the cluster's */
 #define PAUSE_MS 20
@@ -53,6 +55,7 @@ static enum {
 	FILES,
 } adopts;
 static struct stat attributes;
+static struct stat data_before; /* a new node's mount starts with its owner and mode */
 static uint64_t files_state; /* see fsd_bare_calls */
 
 void fsd_bare_use(const struct fsd_bare_calls *given)
@@ -85,7 +88,19 @@ static int remove_node(const struct fsd *fs)
 	if (!rv)
 		rv = calls->clear(state_fd, (const char *[]){ADOPTING, FSD_LOCK_FILE, FSD_LOG_FILE,
 							     FSD_POLICY_FILE, NULL});
+	if (!rv && (fchown(fs->data_fd, data_before.st_uid, data_before.st_gid) ||
+		    fchmod(fs->data_fd, data_before.st_mode & ALLPERMS) || fsync(fs->data_fd)))
+		rv = -errno;
 	return rv ? rv : rlog_remove_file(state_fd, ADOPTING);
+}
+
+static int write_note(const struct fsd *fs, const char *source)
+{
+	char note[NOTE_SIZE];
+
+	snprintf(note, sizeof(note), "%u %u %o\n%s", data_before.st_uid, data_before.st_gid,
+		 data_before.st_mode & ALLPERMS, source);
+	return rlog_replace_file(fs->daemon->state_fd, ADOPTING ".new", ADOPTING, note, strlen(note));
 }
 
 int fsd_bare_discard_unfinished(struct fsd_start *st)
@@ -93,18 +108,26 @@ int fsd_bare_discard_unfinished(struct fsd_start *st)
 	const int state_fd = st->fs->daemon->state_fd;
 	AUTO_CLOSE const int note_fd =
 		openat(state_fd, ADOPTING, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-	char source[PATH_MAX] = "";
+	char note[NOTE_SIZE] = "";
+	const char *source;
 	int rv;
 
 	if (note_fd < 0 && errno == ENOENT)
 		return 0;
-	if (note_fd < 0 || read(note_fd, source, sizeof(source) - 1) < 0)
+	if (note_fd < 0 || read(note_fd, note, sizeof(note) - 1) < 0)
 		return fsd_fail(st->errmsg, -errno,
 				"cannot read %s/" FSD_STATE_DIR "/" ADOPTING ": %s", st->data,
 				strerror(errno));
 	/* The previous release ignores the note, and applications may have written to its mount. */
 	if (!faccessat(state_fd, FSD_LAST_MOUNT_FILE, F_OK, 0))
 		return rlog_remove_file(state_fd, ADOPTING);
+	source = strchr(note, '\n');
+	if (!source++ ||
+	    sscanf(note, "%u %u %o", &data_before.st_uid, &data_before.st_gid, &data_before.st_mode) != 3)
+		return fsd_fail(st->errmsg, -EBADMSG,
+				"the data directory %s holds an interrupted import with a damaged note: "
+				"move it aside",
+				st->data);
 
 	AUTO_CLOSE const int fd = fsd_beneath_open(st->mountpoint);
 
@@ -170,8 +193,9 @@ int fsd_bare_begin(struct fsd_start *st)
 	if (adopts < ATTRIBUTES)
 		return 0;
 	rlog_joins_defer(true);
-	rv = rlog_replace_file(st->fs->daemon->state_fd, ADOPTING ".new", ADOPTING, st->mountpoint,
-			       adopts == FILES ? strlen(st->mountpoint) : 0);
+	rv = fstat(st->fs->data_fd, &data_before)
+		     ? -errno
+		     : write_note(st->fs, adopts == FILES ? st->mountpoint : "");
 	return rv ? fsd_fail(st->errmsg, rv, "cannot write in the data directory %s: %s", st->data,
 			     strerror(-rv))
 		  : 0;
@@ -307,7 +331,7 @@ bool fsd_bare_abandon(struct fsd_start *st)
 		return false;
 	/* The mount may have failed after the import. The next start must then import again, not move the originals aside. */
 	if (faccessat(state_fd, ADOPTING, F_OK, 0))
-		(void)rlog_replace_file(state_fd, ADOPTING ".new", ADOPTING, "", 0);
+		(void)write_note(st->fs, "");
 	remove_node(st->fs); /* the next start removes what is left */
 	return true;
 }

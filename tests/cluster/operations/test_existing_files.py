@@ -153,9 +153,13 @@ def test_full_disk_refuses_the_mount_until_there_is_room(node):
     assert mount(node).code == 0 and node.path("large").read_bytes() == content
 
 
+def is_stopped(pid):
+    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T"
+
+
 def importer_of(node):
     for pid in Path(f"/proc/{node.process.pid}/task/{node.process.pid}/children").read_text().split():
-        if Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T":
+        if is_stopped(pid):
             return int(pid)
     return None
 
@@ -208,6 +212,21 @@ def test_interrupted_import_is_repeated_with_the_current_files(workspace, halfwa
     sql(node, "app.db", "INSERT INTO t VALUES('later')")
     node.start()
     assert rows(node) == "old,later" and sorted(os.listdir(node.mnt)) == ["app.db", "last.db"]
+
+
+def test_node_that_joins_after_an_interrupted_import_shows_the_clusters_mode(node, halfway):
+    halfway(node)
+    node.kill9()
+    first = Node(node.workspace, "n2").start()
+    assert attributes(node.start(join=first.address).mnt) == (0, 0, 0o755)
+    assert os.listdir(node.mnt) == [] and sorted(os.listdir(f"{node.mnt}.not-imported")) == ["app.db", "last.db"]
+
+
+def test_owner_of_the_data_directory_outlasts_an_interrupted_import(node, halfway):
+    os.chown(node.data, 60001, 60002)
+    halfway(node)
+    node.kill9()
+    assert attributes(node.start().mnt) == (60001, 60002, 0o755)
 
 
 def test_interrupted_import_whose_files_are_gone_starts_no_empty_cluster(node, halfway):
