@@ -212,8 +212,11 @@ static int adopt_attributes(struct fsd *fs)
 
 	if (fstat(fs->top_fd, &top))
 		return -errno;
-	/* The data directory may have passed an owner on, as in the image. */
-	if (is_plain(&like) && (is_plain(&top) || top.st_uid || top.st_gid))
+	/* An owner that the data directory has passed on stays, as in the image, unless root has closed its directory. The group
+	 * of such a directory has no rights of its own, and may come from a volume. */
+	if (top.st_uid && !like.st_uid && (like.st_mode & ACCESSPERMS) == PLAIN_MODE)
+		return 0;
+	if (is_plain(&like) && (is_plain(&top) || top.st_gid))
 		return 0;
 	fsd_owners_to_cluster(&fsd_node_owners, &like);
 	if (fchown(fs->top_fd, like.st_uid, like.st_gid) ||

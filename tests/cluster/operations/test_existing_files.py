@@ -229,6 +229,18 @@ def test_owner_of_the_data_directory_outlasts_an_interrupted_import(node, halfwa
     assert attributes(node.start().mnt) == (60001, 60002, 0o755)
 
 
+@pytest.mark.parametrize(
+    ("mode", "shown"), [(0o2555, (60001, 60002, 0o755)), (0o2750, (0, 60003, 0o2750))], ids=["public", "private"]
+)
+def test_owner_of_the_data_directory_gets_only_a_public_directory_of_root(workspace, mode, shown):
+    """The image passes its owner on that way, and a pod's fsGroup gives the mount point a group."""
+    node = Node(workspace, "n1")
+    os.chown(node.data, 60001, 60002)
+    os.chown(node.mnt, 0, 60003)
+    node.mnt.chmod(mode)
+    assert attributes(node.start().mnt) == shown
+
+
 def test_interrupted_import_whose_files_are_gone_starts_no_empty_cluster(node, halfway):
     halfway(node)
     node.kill9()
