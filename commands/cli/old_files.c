@@ -65,15 +65,21 @@ static void note_use(const struct fsd_use *use, void *users)
 	u->shown[u->count++] = use->pid;
 }
 
+static int is_any_xattr(void *unused, const char *name, const void *value, size_t size)
+{
+	return 1;
+}
+
 /* Every change of a file or its attributes sets its ctime. */
-static int add_to_state(void *state, struct fsd_entry *e)
+static int add_file(void *files, struct fsd_entry *e)
 {
 	const int64_t facts[] = {(int64_t)e->st.st_ino, e->st.st_size, e->st.st_ctim.tv_sec,
 				 e->st.st_ctim.tv_nsec};
-	uint64_t *hash = state;
+	struct fsd_bare_files *f = files;
 
-	*hash = XXH3_64bits_withSeed(facts, sizeof(facts),
-				     XXH3_64bits_withSeed(e->path, strlen(e->path), *hash));
+	f->state = XXH3_64bits_withSeed(facts, sizeof(facts),
+					XXH3_64bits_withSeed(e->path, strlen(e->path), f->state));
+	f->has_xattrs |= fsd_entry_each_xattr(e, is_any_xattr, NULL) > 0;
 	return 0;
 }
 
@@ -82,8 +88,15 @@ static void ignore_failure(void *ctx, const char *path, int error)
 {
 }
 
-static int survey(const char *mountpoint, int fd, bool is_forked, uint64_t *state,
-		  char errmsg[FSD_ERRMSG_SIZE])
+static struct fsd_bare_files survey(int fd)
+{
+	struct fsd_bare_files files = {0};
+
+	fsd_walk(&(struct fsd_walk){add_file, .fail = ignore_failure, .ctx = &files}, fd);
+	return files;
+}
+
+static int check_unused(const char *mountpoint, bool is_forked, char errmsg[FSD_ERRMSG_SIZE])
 {
 	struct users users = no_users(is_forked);
 	struct fsd_mountinfo mount;
@@ -99,8 +112,6 @@ static int survey(const char *mountpoint, int fd, bool is_forked, uint64_t *stat
 				"%s is in use: %s; stop those "
 				"programs, or in a shell type 'cd /', and mount again",
 				mountpoint, users.text);
-	*state = 0;
-	fsd_walk(&(struct fsd_walk){add_to_state, .fail = ignore_failure, .ctx = state}, fd);
 	return 0;
 }
 
@@ -145,6 +156,7 @@ static int clear(int dir_fd, const char *const *kept)
 }
 
 const struct fsd_bare_calls fsd_old_files_calls = {.is_of_system = fsd_directory_is_of_system,
+						   .check_unused = check_unused,
 						   .survey = survey,
 						   .attributes = attributes,
 						   .move_aside = move_aside,

@@ -21,6 +21,7 @@
 #include <unistd.h>
 #include "base/child.h"
 #include "base/escape.h"
+#include "base/mode_values.h"
 #include "base/owners.h"
 #include "base/paths.h"
 #include "base/stop.h"
@@ -56,7 +57,7 @@ static enum {
 } adopts;
 static struct stat attributes;
 static struct stat data_before; /* a new node's mount starts with its owner and mode */
-static uint64_t files_state; /* see fsd_bare_calls */
+static struct fsd_bare_files files; /* before their import */
 
 void fsd_bare_use(const struct fsd_bare_calls *given)
 {
@@ -145,7 +146,7 @@ int fsd_bare_discard_unfinished(struct fsd_start *st)
 		  : 0;
 }
 
-static int check_files(struct fsd_start *st, int fd)
+static int check_files(struct fsd_start *st)
 {
 	const struct fsd_options *options = st->options;
 	char config[PATH_MAX];
@@ -162,8 +163,18 @@ static int check_files(struct fsd_start *st, int fd)
 		 fsd_path_within(config, st->mountpoint))
 		why = "the configuration file is among them: move it to another directory";
 	return why ? fsd_fail(st->errmsg, -ENOTEMPTY, "%s has files, and %s", st->mountpoint, why)
-		   : calls->survey(st->mountpoint, fd, !options->foreground, &files_state,
-				   st->errmsg);
+		   : calls->check_unused(st->mountpoint, !options->foreground, st->errmsg);
+}
+
+/* Gives the new cluster --xattrs, unless the options have decided. */
+static void turn_xattrs_on(const struct fsd_options *options)
+{
+	if (json_object_get(options->shared, FSD_MODE_XATTRS))
+		return;
+	json_object_set_new(options->shared, FSD_MODE_XATTRS, json_string("on"));
+	fsd_words_add(options->lasting, "--", FSD_MODE_XATTRS);
+	if (options->tell) /* the daemon log is not open yet */
+		options->tell("the files have extended attributes, so the cluster gets --xattrs");
 }
 
 int fsd_bare_check(struct fsd_start *st)
@@ -171,7 +182,7 @@ int fsd_bare_check(struct fsd_start *st)
 	/* A member starts in any case, because the others may need its vote. */
 	AUTO_CLOSE const int fd = st->has_raft ? -1 : fsd_beneath_open(st->mountpoint);
 	const bool is_filled = has_files(fd);
-	int rv = is_filled ? check_files(st, fd) : 0;
+	int rv = is_filled ? check_files(st) : 0;
 
 	if (rv || fd < 0 || st->peer || st->options->member.role == FSD_ROLE_TIEBREAKER ||
 	    (st->options->is_of_setup && !is_filled))
@@ -183,6 +194,10 @@ int fsd_bare_check(struct fsd_start *st)
 	/* A mode such as 0555 only keeps programs from writing while nothing is mounted. */
 	attributes.st_mode |= S_IRWXU;
 	adopts = is_filled ? FILES : is_plain(&attributes) ? PLAIN : ATTRIBUTES;
+	if (is_filled)
+		files = calls->survey(fd);
+	if (files.has_xattrs)
+		turn_xattrs_on(st->options);
 	return 0;
 }
 
@@ -287,7 +302,6 @@ static int run_import(struct fsd_start *st, const char *aside)
 static int adopt_files(struct fsd_start *st, const char *aside)
 {
 	AUTO_CLOSE const int fd = fsd_beneath_open(st->mountpoint);
-	uint64_t state;
 	int rv;
 
 	fsd_revoked_start(st->fs->daemon->revoked, st->options);
@@ -297,9 +311,8 @@ static int adopt_files(struct fsd_start *st, const char *aside)
 		rv = fsd_fail(st->errmsg, -errno, "cannot sync the data directory %s: %s", st->data,
 			      strerror(errno));
 	if (!rv)
-		rv = calls->survey(st->mountpoint, fd, !st->options->foreground, &state,
-				   st->errmsg);
-	if (!rv && state != files_state)
+		rv = calls->check_unused(st->mountpoint, !st->options->foreground, st->errmsg);
+	if (!rv && calls->survey(fd).state != files.state)
 		rv = fsd_fail(
 			st->errmsg, -EBUSY,
 			"a program has changed the files of %s during their import, so nothing "

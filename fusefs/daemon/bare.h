@@ -12,7 +12,8 @@
 /* With the data directory locked, and before its identity is read: removes a node whose adoption was interrupted. */
 int fsd_bare_discard_unfinished(struct fsd_start *st);
 
-/* After the other checks: refuses a new node whose mount point has files that it must not take away. Changes nothing. */
+/* After the other checks: refuses a new node whose mount point has files that it must not take away. Changes nothing on
+ * disk. It may add --xattrs to the options, so it comes before the choice of the mode. */
 int fsd_bare_check(struct fsd_start *st);
 
 /* Does this start import files? */

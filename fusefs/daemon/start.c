@@ -602,7 +602,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	mallopt(M_MMAP_THRESHOLD, 256 << 10);
 	rlog_buf_recycle();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
-	    (rv = fsd_mode_choose(&st, true)) || (rv = fsd_bare_check(&st)) ||
+	    (rv = fsd_bare_check(&st)) || (rv = fsd_mode_choose(&st, true)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
 	    (rv = fsd_systemd_extend_during(migrate, &st)) || (rv = fsd_bare_begin(&st)) ||
 	    (rv = make_node(&st)) ||

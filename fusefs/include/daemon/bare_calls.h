@@ -7,13 +7,18 @@
 #include <sys/stat.h>
 #include "base/log.h"
 
+struct fsd_bare_files {
+	uint64_t state; /* changes with any of the files */
+	bool has_xattrs;
+};
+
 struct fsd_bare_calls {
 	/* Is it a directory such as /var/lib, whose files must stay? */
 	bool (*is_of_system)(const char *mountpoint);
-	/* Refuses while a program uses the unmounted directory. Otherwise `*state` gets a number that changes with any of its files.
-	 * `is_forked`: the parent is the command that waits for the mount. 0, or -errno with one line. */
-	int (*survey)(const char *mountpoint, int fd, bool is_forked, uint64_t *state,
-		      char errmsg[FSD_ERRMSG_SIZE]);
+	/* Refuses while a program uses the unmounted directory. `is_forked`: the parent is the command that waits for the mount.
+	 * 0, or -errno with one line. */
+	int (*check_unused)(const char *mountpoint, bool is_forked, char errmsg[FSD_ERRMSG_SIZE]);
+	struct fsd_bare_files (*survey)(int fd);
 	/* As fstat(2), with a mode that admits nobody whom the directory's access control list keeps out. 0 or -errno. */
 	int (*attributes)(int fd, struct stat *st);
 	/* Moves the files aside, and writes the outcome for the operator to `line`. 0 or -errno. */

@@ -104,6 +104,16 @@ def test_mode_of_roots_empty_directory_reaches_all_nodes(workspace, mode, shown)
     until("the other node has the mode", lambda: attributes(second.mnt) == (0, 0, shown))
 
 
+def test_extended_attributes_need_no_option(node):
+    os.setxattr(node.path("app.db"), "user.origin", b"download")
+    result = mount(node, "--listen", node.address, *node.election)
+    assert result.code == 0 and result.err.count("--xattrs") == 1, result
+    assert dqlitefs("umount", node.mnt).code == 0 and dqlitefs("mount", node.mnt).code == 0
+    other = Node(node.workspace, "n2").start(join=node.address)
+    until("the other node has the file", other.path("app.db").exists)
+    assert [os.getxattr(each.path("app.db"), "user.origin") for each in (node, other)] == [b"download"] * 2
+
+
 def test_program_with_an_open_database_is_named(node):
     with Connection(node, "app.db") as program:
         program.execute("SELECT * FROM t")
