@@ -439,9 +439,16 @@ void fsd_bare_settle(const struct fsd_start *st, int fd)
 		return;
 	}
 	if (is_filled) {
-		const int rv = calls->move_aside(st->mountpoint, bare_fd, adopts == FILES, line);
+		/* Only now does the mount keep programs from opening them. */
+		const bool is_imported = adopts == FILES && calls->survey(bare_fd).state == files.state;
+		const int rv = calls->move_aside(st->mountpoint, bare_fd, is_imported, line);
 
-		fsd_notice(st->options, rv || adopts != FILES ? 'W' : 'I', "%s", line);
+		if (adopts == FILES && !is_imported)
+			fsd_notice(st->options, 'W',
+				   "a program has changed the files of %s just after their import, and the "
+				   "mount lacks that change",
+				   st->mountpoint);
+		fsd_notice(st->options, rv || !is_imported ? 'W' : 'I', "%s", line);
 	}
 	if (st->options->protect != FSD_PROTECT_NO && !is_automount(bare_fd))
 		protect(st, bare_fd);

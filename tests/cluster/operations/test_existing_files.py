@@ -282,6 +282,18 @@ def test_commit_during_the_import_refuses_the_mount(node, halfway):
     assert rows(node.start()) == "old,later"
 
 
+def test_commit_just_before_the_mount_is_not_called_imported(node, tmp_path_factory):
+    stop = ["KILL_CALL=unlinkat", "KILL_SUFFIX=adopting", "KILL_WHEN=after", "KILL_N=1", "KILL_STOPS=1"]
+    node.prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'kill_at')}", *stop]
+    node.launch()
+    until("the import is complete", lambda: is_stopped(node.process.pid))
+    sql(node, "app.db", "INSERT INTO t VALUES('later')")
+    os.kill(node.process.pid, signal.SIGCONT)
+    until("the files have moved", lambda: "aside to" in node.log_text())
+    assert "has changed the files" in node.log_text() and not os.path.exists(f"{node.mnt}.before-import")
+    assert sql_file(f"{node.mnt}.not-imported/app.db", "SELECT group_concat(x) FROM t") == "old,later"
+
+
 def test_joining_node_moves_its_files_aside_unless_they_are_in_use(workspace):
     first, second = Node(workspace, "n1").start(), filled(workspace, "n2")
     with Connection(second, "app.db") as program:
