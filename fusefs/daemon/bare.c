@@ -45,6 +45,9 @@
 #define PLAIN_MODE 0755
 #define OWNER_PATIENCE_MS 3000 /* for a node that has joined to learn the cluster's */
 #define PAUSE_MS 20
+#define PROTECTED \
+	"%s is protected from now on: while nothing is mounted there, no program can create a " \
+	"file in it or remove it ('dqlitefs umount --unprotect' undoes that)"
 
 static const struct fsd_bare_calls *calls;
 
@@ -384,13 +387,11 @@ static void protect(const struct fsd_start *st, int fd)
 	const struct fsd_options *options = st->options;
 	const int rv = fd < 0 ? fd : fsd_beneath_protect(fd);
 
-	/* A tiebreaker need not have the capability for it. */
-	if (!rv)
-		fsd_log('I',
-			"%s is protected from now on: while nothing is mounted there, no program "
-			"can create a file in it or remove it ('dqlitefs umount --unprotect' "
-			"undoes that)",
-			st->mountpoint);
+	/* A person must learn why rm will fail, while a script's output stays as it is. A tiebreaker need not have the capability. */
+	if (!rv && options->tell && isatty(STDERR_FILENO))
+		fsd_notice(options, 'I', PROTECTED, st->mountpoint);
+	else if (!rv)
+		fsd_log('I', PROTECTED, st->mountpoint);
 	else if (rv != -EALREADY && (options->member.role != FSD_ROLE_TIEBREAKER ||
 				     options->protect == FSD_PROTECT_YES))
 		fsd_notice(

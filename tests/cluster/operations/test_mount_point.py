@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import shlex
 import signal
 import subprocess
 from pathlib import Path
@@ -93,6 +94,15 @@ def test_what_somebody_else_protected_stays(place):
     assert mount(place, "--protect") == ""
     umount(place, "--unprotect")
     assert is_immutable(place / "mnt")
+
+
+def test_person_at_a_terminal_learns_once_how_to_undo_the_protection(place):
+    (place / "mnt").mkdir()
+    words = shlex.join(map(str, [PROGRAM, "mount", place / "mnt", "--data", place / "data"]))
+    for is_first in True, False:
+        result = run(["script", "--quiet", "--return", "--command", words, "/dev/null"])
+        assert result.code == 0 and ("umount --unprotect" in result.out) == is_first, result
+        umount(place)
 
 
 def test_mount_point_is_left_as_it_is(place):
