@@ -213,7 +213,7 @@ def test_import_of_the_mount_point_after_the_first_mount_succeeds(workspace, sou
     shutil.copytree(source, node.mnt, dirs_exist_ok=True)
     (node.mnt / "notes.txt").write_text("no database")
     node.start()
-    until("the node leads", lambda: node.status()["role"] == "leader")
+    until("the originals have moved", lambda: "aside to" in node.log_text())
     result = carry("import", node.mnt, node.mnt)
     assert result.code == 0, result
     for i, db in enumerate(DATABASES):
