@@ -42,6 +42,7 @@
 #include "daemon/app/runs.h"
 #include "daemon/app/shared_options.h"
 #include "daemon/archivers.h"
+#include "daemon/bare.h"
 #include "daemon/control.h"
 #include "daemon/daemon.h"
 #include "daemon/disks.h"
@@ -163,7 +164,8 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_disks_start(fs);
 	fsd_self_check_start(fs);
 	fsd_shared_options_start(fs);
-	fsd_http_note_serving(&fs->daemon->monitor); /* whoever gets a status may ask HTTP next */
+	if (!fsd_bare_imports())
+		fsd_http_note_serving(&fs->daemon->monitor); /* whoever gets a status may ask HTTP next */
 	start_servers(fs, s);
 	fsd_own_files_start(fs, s->control, s->control_fd, fsd_control_listen);
 }
@@ -318,6 +320,7 @@ int fsd_serve(struct fsd *fs, int control_fd)
 	if (fs->daemon->identity.is_tiebreaker)
 		fsd_guard_log_crashes();
 	fsd_serve_early(fs, control_fd);
+	fsd_http_note_serving(&fs->daemon->monitor); /* after an import */
 	fsd_systemd_notify("READY=1");
 	while (!fsd_stop_is_asked(fs->stop)) {
 		fsd_wish_wake(fs->daemon->wish);

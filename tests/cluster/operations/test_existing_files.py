@@ -13,8 +13,22 @@ from pathlib import Path
 import former
 import pytest
 from copies import describe, dqlitefs, grow
-from harness import PROGRAM, Connection, LossyDisk, Node, Workspace, is_mounted, mounts_from, run, sql, sql_file, until
+from harness import (
+    PROGRAM,
+    Connection,
+    LossyDisk,
+    Node,
+    Workspace,
+    free_port,
+    is_mounted,
+    mounts_from,
+    run,
+    sql,
+    sql_file,
+    until,
+)
 from machines import Machine
+from monitoring import get
 from preloads import preloaded
 from small_disks import Disk
 
@@ -189,6 +203,14 @@ def halfway(tmp_path_factory):
         return pid
 
     return launch
+
+
+def test_node_is_ready_only_after_its_import(workspace, halfway):
+    port = free_port()
+    importer = halfway(filled(workspace, options=["--http", f"127.0.0.1:{port}"]))
+    assert [get(port, path)[0] for path in ("/livez", "/readyz", "/leader")] == [200, 503, 503]
+    os.kill(importer, signal.SIGCONT)
+    until("the node is ready", lambda: get(port, "/readyz")[0] == 200)
 
 
 def test_neither_program_nor_node_sees_half_an_import(node, halfway):
