@@ -14,6 +14,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 #include "backup/backup.h"
+#include "backup/point_in_time.h"
 #include "backup/repairs.h"
 #include "backup/replay.h"
 #include "backup/tree/destination.h"
@@ -49,7 +50,7 @@ struct transfer {
 	int entries_fd;	 /* the log so far: pieces, each after its size_t of bytes */
 	uint64_t next;	 /* the first entry that it lacks */
 	uint64_t begun_ms, looked_ms, read_bytes;
-	bool has_awaited_repair;
+	bool has_awaited_repair, has_all_entries;
 };
 
 bool fsd_node_copy_is_wanted(const struct fsd_node_copy *copy, const char *path)
@@ -195,7 +196,7 @@ static int look(struct transfer *t, unsigned wait_ms)
 
 static int look_if_due(struct transfer *t)
 {
-	return rlog_clock_ms() - t->looked_ms < LOOK_MS ? 0 : look(t, 0);
+	return t->has_all_entries || rlog_clock_ms() - t->looked_ms < LOOK_MS ? 0 : look(t, 0);
 }
 
 /* Pauses while the daemon repairs the file that comes next. Returns -EINPROGRESS, or another -errno. */
@@ -262,6 +263,11 @@ static int store_backlog(void *transfer, const char *name)
 	return fd >= 0 ? store(t, &e) : fd == -ESTALE ? 0 : fd;
 }
 
+static int store_item(struct transfer *t, const struct wrep_feed_item *item)
+{
+	return store(t, &(struct fsd_entry){item->path, item->st, .read = read_item, .source = t});
+}
+
 static int store_items(struct transfer *t)
 {
 	struct wrep_feed_item item;
@@ -272,17 +278,26 @@ static int store_items(struct transfer *t)
 		rv = rv == -EINPROGRESS ? await_repair(t) : note_feed(t, rv);
 		if (rv <= 0)
 			continue;
-		struct fsd_entry e = {item.path, item.st, .read = read_item, .source = t};
-
-		rv = store(t, &e);
+		rv = store_item(t, &item);
 		rv = rv ? rv : 1;
 	} while (rv > 0 || rv == -EINPROGRESS);
 	return rv;
 }
 
-static bool is_skipped(void *copy, const char *path)
+static bool is_skipped(void *node_copy, const char *path)
 {
-	return !fsd_node_copy_is_wanted(copy, path);
+	const struct fsd_node_copy *copy = node_copy;
+	const char *folder = copy->mount->folder;
+
+	if (fsd_node_copy_is_wanted(copy, path) || !strcmp(path, FSD_RESTORE_MARKER))
+		return false;
+	if (strncmp(path, folder, strlen(folder)) != 0)
+		return !fsd_leads_to(path, folder);
+	path += strlen(folder);
+	for (char **name = copy->wanted; *name; name++)
+		if (fsd_leads_to(path, *name) || fsd_is_side_of(*name, path))
+			return false;
+	return true;
 }
 
 /* Was nothing ever written to the mount? Then the node has no snapshot to give. */
@@ -299,6 +314,7 @@ static int receive(struct transfer *t)
 	AUTO_CLOSE const int state_fd = openat(t->data_fd, FSD_STATE_DIR, FSD_OPEN_DIRECTORY);
 	char errmsg[FSD_ERRMSG_SIZE];
 	struct fsd_identity identity = {0};
+	struct wrep_feed_item manifest;
 	int rv = fsd_identity_read(state_fd, &identity, errmsg);
 
 	wrep_feed_for_copy(t->feed, t->skips ? is_skipped : NULL, t->copy);
@@ -312,6 +328,9 @@ static int receive(struct transfer *t)
 		rv = store_items(t);
 	for (bool waits = false; !rv && (!waits || t->next <= t->base.until); waits = true)
 		rv = look(t, waits ? LOOK_MS : 0);
+	t->has_all_entries = true;
+	if (!rv && (rv = wrep_feed_narrow(t->feed, &manifest)) > 0)
+		rv = store_item(t, &manifest);
 	if (t->skips || t->base.omitted_count)
 		t->omitted = json_object();
 	return rv;
@@ -502,6 +521,7 @@ int fsd_node_copy_make(struct fsd_node_copy *copy)
 
 	if (!status)
 		return -EIO;
+	fsd_raise_descriptor_limit(); /* a skipped file may take one while the log is applied */
 	fsd_owners_of_status(status, &copy->owners);
 	copy->bytes = wanted_bytes(copy, status);
 	/* The node refuses while it catches up, renames a database, or serves too many others. */

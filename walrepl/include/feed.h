@@ -61,7 +61,8 @@ struct wrep_feed_base {
 
 /* Call it before wrep_feed_begin() if the base is applied at once, on this machine. The daemon then also serves it while a
  * database lags behind a reader, and the caller adds DATA/.dqlitefs/backlog-* to it right after the beginning. The base lacks each
- * file for which `skips` holds, as if it were omitted; `skips` may be NULL. */
+ * file for which `skips` holds, as if it were omitted; `skips` may be NULL. It must not hold for a directory above a file
+ * that it keeps, nor for that file's side names. */
 void wrep_feed_for_copy(struct wrep_feed *f, bool (*skips)(void *ctx, const char *path), void *ctx);
 
 /* Until the feed is freed the log lets go of nothing behind out->index. -EAGAIN: not now. */
@@ -77,6 +78,9 @@ struct wrep_feed_item {
 int wrep_feed_next(struct wrep_feed *f, struct wrep_feed_item *out);
 /* The next bytes of that file, good until the next call: st_size of them, in all. Fails as wrep_feed_next(). */
 int wrep_feed_read(struct wrep_feed *f, const void **bytes, size_t *len);
+/* Call it after the last item and the last wrep_feed_log(). 1: `*out` is a manifest without the skipped files, which replaces the
+ * first one, and is much cheaper to apply. 0: none was skipped, or the entries need them. -ENOMEM. */
+int wrep_feed_narrow(struct wrep_feed *f, struct wrep_feed_item *out);
 /* Would a base still omit the file `id`? 1, also during its repair; 0: it is sound, or removed; -errno. */
 int wrep_feed_would_omit(struct wrep_feed *f, uint64_t id);
 

@@ -19,6 +19,7 @@
 #include "base/attr.h"
 #include "bytes.h"
 #include "pages/pagesum.h"
+#include "record/entry.h"
 #include "record/manifest.h"
 #include "repair/wire.h"
 #include "sqlite/formats.h"
@@ -36,6 +37,9 @@ struct wrep_feed {
 	bool is_for_copy;
 	bool (*skips)(void *ctx, const char *path); /* or NULL */
 	void *ctx;
+	uint64_t *kept; /* with `skips`: the IDs of the other files and directories */
+	size_t kept_count;
+	bool needs_skipped; /* their names and versions may decide about a kept file */
 
 	/* The file that is read. */
 	struct wrep_manifest_db *d;
@@ -86,6 +90,7 @@ void wrep_feed_free(struct wrep_feed *f)
 	wrep_manifest_clear(&f->m);
 	rlog_buf_unref(f->manifest);
 	free(f->omitted);
+	free(f->kept);
 	free(f->theirs);
 	free(f->hash);
 	free(f->pages);
@@ -130,6 +135,98 @@ static int ask(struct wrep_feed *f, enum wrep_wire_type type, size_t len,
 	}
 }
 
+/* ---- skipped files ------------------------------------------------------------------------------- */
+
+static bool is_skipped(const struct wrep_feed *f, const char *path)
+{
+	return f->skips && f->skips(f->ctx, path);
+}
+
+static bool is_kept(const struct wrep_feed *f, uint64_t id)
+{
+	for (size_t i = 0; i < f->kept_count; i++)
+		if (f->kept[i] == id)
+			return true;
+	return false;
+}
+
+static int list_kept(struct wrep_feed *f)
+{
+	const struct wrep_manifest *m = &f->m;
+
+	f->kept = calloc(m->count + m->dir_count + 1, sizeof *f->kept);
+	if (!f->kept)
+		return -ENOMEM;
+	for (size_t i = 0; i < m->dir_count; i++)
+		if (!is_skipped(f, m->dirs[i].path))
+			f->kept[f->kept_count++] = m->dirs[i].id;
+	for (size_t i = 0; i < m->count; i++)
+		if (!is_skipped(f, m->dbs[i].name))
+			f->kept[f->kept_count++] = m->dbs[i].id;
+	for (size_t i = 0; i < m->count; i++)
+		if (m->dbs[i].is_hard_link)
+			f->needs_skipped |= is_kept(f, m->dbs[i].id) != is_kept(f, m->dbs[i].link_to);
+	return 0;
+}
+
+/* Does the entry change a kept name, or commit to kept and other databases at once? The effect of any other entry on a kept file
+ * depends only on kept files (state/state.c). */
+static bool ties_to_skipped(const struct wrep_feed *f, const struct rlog_buf *buf)
+{
+	struct wrep_entry e;
+	bool has[2] = {false, false};
+
+	if (wrep_entry_decode(buf, &e))
+		return true;
+	switch (e.type) {
+	case WREP_ENTRY_CREATE:
+	case WREP_ENTRY_MKDIR:
+		return !is_skipped(f, e.name) || is_kept(f, e.link_to);
+	case WREP_ENTRY_RENAME:
+		return !is_skipped(f, e.name) || is_kept(f, e.db_id);
+	case WREP_ENTRY_UNLINK:
+	case WREP_ENTRY_RMDIR:
+		return is_kept(f, e.db_id);
+	case WREP_ENTRY_GROUP:
+		for (size_t at = 0; wrep_entry_member(buf, &at, &e);)
+			has[is_kept(f, e.db_id)] = true;
+		return has[false] && has[true];
+	default:
+		return false;
+	}
+}
+
+static void watch_entries(struct wrep_feed *f, const struct wrep_feed_log *log)
+{
+	struct rlog_kept entry;
+	size_t at = 0;
+
+	while (!f->needs_skipped && wrep_feed_entry(log->entries, log->bytes, &at, &entry) > 0) {
+		struct rlog_buf *buf = rlog_buf_new(entry.len);
+
+		if (buf)
+			memcpy(buf->data, entry.bytes, entry.len);
+		f->needs_skipped = !buf || ties_to_skipped(f, buf);
+		rlog_buf_unref(buf);
+	}
+}
+
+/* Moves the kept ones of the `count` items to the front, in their order, and makes `count` their number. */
+#define KEEP(f, items, count)                                                 \
+	do {                                                                  \
+		size_t kept = 0;                                              \
+                                                                              \
+		for (size_t i = 0; i < (count); i++) {                        \
+			const typeof(*(items)) item = (items)[i];             \
+                                                                              \
+			if (item.id != WREP_SETTINGS_ID && !is_kept(f, item.id)) \
+				continue;                                     \
+			(items)[i] = (items)[kept];                           \
+			(items)[kept++] = item;                               \
+		}                                                             \
+		(count) = kept;                                               \
+	} while (0)
+
 /* ---- the log ------------------------------------------------------------------------------------- */
 
 int wrep_feed_log(struct wrep_feed *f, uint64_t first, unsigned wait_ms, struct wrep_feed_log *out)
@@ -151,6 +248,8 @@ int wrep_feed_log(struct wrep_feed *f, uint64_t first, unsigned wait_ms, struct 
 				      .after_ms = (int64_t)rlog_get64(b + 24),
 				      .entries = b + WREP_STREAM_LOG_HEAD,
 				      .bytes = f->stream.len - WREP_STREAM_LOG_HEAD};
+	if (f->kept)
+		watch_entries(f, out);
 	return 0;
 }
 
@@ -204,6 +303,8 @@ int wrep_feed_begin(struct wrep_feed *f, uint64_t cluster_id, struct wrep_feed_b
 		rc = wrep_manifest_decode(payload, &f->m);
 	if (!rc && !f->m.names_index)
 		f->m.names_index = out->index; /* of an earlier version */
+	if (!rc && f->skips)
+		rc = list_kept(f);
 	rlog_buf_unref(payload);
 	rlog_buf_unref(image);
 	return rc;
@@ -400,6 +501,30 @@ static int tell_content(struct wrep_feed *f, const void *content, size_t len,
 	return 1;
 }
 
+static int tell_manifest(struct wrep_feed *f, const struct wrep_manifest *m,
+			 struct wrep_feed_item *out)
+{
+	rlog_buf_unref(f->manifest);
+	f->manifest = wrep_manifest_encode(m);
+	if (!f->manifest)
+		return -ENOMEM;
+	snprintf(f->path, sizeof f->path, "%s", WREP_FEED_MANIFEST);
+	return tell_content(f, f->manifest->data, f->manifest->len, out);
+}
+
+int wrep_feed_narrow(struct wrep_feed *f, struct wrep_feed_item *out)
+{
+	struct wrep_manifest m = f->m; /* shares its arrays */
+
+	if (!f->kept || f->needs_skipped)
+		return 0;
+	KEEP(f, m.dbs, m.count);
+	KEEP(f, m.dirs, m.dir_count);
+	KEEP(f, m.links, m.link_count);
+	KEEP(f, m.xattrs, m.xattr_count);
+	return tell_manifest(f, &m, out);
+}
+
 static int finish(struct wrep_feed *f, struct wrep_feed_item *out)
 {
 	int rc;
@@ -411,11 +536,7 @@ static int finish(struct wrep_feed *f, struct wrep_feed_item *out)
 	if (rc)
 		return rc;
 	f->base->until = f->m.redo_until;
-	f->manifest = wrep_manifest_encode(&f->m);
-	if (!f->manifest)
-		return -ENOMEM;
-	snprintf(f->path, sizeof f->path, "%s", WREP_FEED_MANIFEST);
-	return tell_content(f, f->manifest->data, f->manifest->len, out);
+	return tell_manifest(f, &f->m, out);
 }
 
 static int next_file(struct wrep_feed *f, struct wrep_feed_item *out)
@@ -426,7 +547,7 @@ static int next_file(struct wrep_feed *f, struct wrep_feed_item *out)
 		f->d = &f->m.dbs[f->at];
 		f->d->wal_frames = 0;
 		f->d->without_sumfile = false;
-		if (!f->d->gone && !(f->skips && f->skips(f->ctx, f->d->name)))
+		if (!f->d->gone && !is_skipped(f, f->d->name))
 			rc = begin_file(f, out);
 		if (rc == -EINPROGRESS)
 			break;
@@ -447,6 +568,8 @@ int wrep_feed_next(struct wrep_feed *f, struct wrep_feed_item *out)
 	f->content = NULL;
 	switch (f->stage) {
 	case STAGE_DIRS:
+		while (f->at < f->m.dir_count && is_skipped(f, f->m.dirs[f->at].path))
+			f->at++;
 		if (f->at < f->m.dir_count) {
 			tell_directory(&f->m.dirs[f->at++], out);
 			return 1;

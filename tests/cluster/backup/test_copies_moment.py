@@ -1,14 +1,18 @@
 """`backup` and `export` get one moment of the whole tree from the daemon, whatever programs do meanwhile."""
 
 import os
+import shutil
+import signal
 import subprocess
 import sys
+from contextlib import contextmanager
 
 import pytest
 
+from attached import TURNS, both, make
 from backups import unpack
 from copies import dqlitefs, fails, succeeds
-from harness import Cluster, Connection, Node, sql, sql_file, until
+from harness import PROGRAM, Cluster, Connection, Node, run, sql, sql_file, until
 
 MESSAGES = 40
 MOVER = f"""import os
@@ -130,3 +134,75 @@ def test_folder_of_a_mount_is_refused_with_the_mount_point(node, workspace):
     for words in ("import", workspace.base, node.path("shop")), ("export", node.path("shop"), workspace.base / "out"):
         result = dqlitefs(*words)
         assert result.code == 1 and result.err.endswith(f"give its mount point, {node.mnt}\n"), result
+
+
+def calls(workspace, *words):
+    """The lines of a command's system calls on files."""
+    trace = workspace.base / "trace"
+    result = run(["strace", "-fyo", trace, "--trace=%file,fsync", PROGRAM, *words], 60)
+    assert result.code == 0, result
+    return trace.read_text().splitlines()
+
+
+def test_named_database_costs_no_call_for_another_file(workspace):
+    node = Node(workspace, "n1", options=["--xattrs"]).start()
+    until("it leads", lambda: node.status()["leads"])
+    for folder in "shop", "other":
+        node.path(folder).mkdir()
+        sql(node, f"{folder}/a.db", "CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+        os.setxattr(node.path(f"{folder}/a.db"), "user.folder", folder.encode())
+    node.path("other-file").write_text("text")
+    node.path("other-name").hardlink_to(node.path("other-file"))
+    node.path("other-link").symlink_to("other-file")
+    lines = calls(workspace, "backup", node.mnt, workspace.base / "a.tar", "shop/a.db")
+    assert not [line for line in lines if '"other' in line]
+    succeeds("restore", workspace.base / "a.tar", workspace.base / "out")
+    assert sql_file(workspace.base / "out/shop/a.db", "SELECT x FROM t") == "1"
+    assert os.getxattr(workspace.base / "out/shop/a.db", "user.folder") == b"shop"
+
+
+@contextmanager
+def stopped_backup(workspace, node, *words):
+    """The block runs after the backup has stored its first pages, and before it has its last entry."""
+    command = [PROGRAM, "backup", node.mnt, *words]
+    stop = ["strace", "-Do", workspace.base / "trace", "--trace=pwrite64", "--inject=pwrite64:signal=STOP:when=1"]
+    process = subprocess.Popen([*stop, *command], stderr=subprocess.PIPE, text=True)
+    workspace.children.append(process)
+    until("it has stopped", lambda: "stopped by" in run(["cat", workspace.base / "trace"]).out)
+    yield
+    process.send_signal(signal.SIGCONT)
+    errors = process.communicate(timeout=60)[1]
+    assert process.returncode == 0 and not errors, errors
+
+
+@pytest.mark.parametrize("names", [[], ["a.db"], ["a.db", "a_b.db"]], ids=["all", "one", "both"])
+def test_transaction_over_attached_databases_stays_whole(node, workspace, names):
+    *pair, attach = make(node, "a.db")
+    sql(node, "a.db", attach + both(0, "randomblob(1500000)"))
+    with stopped_backup(workspace, node, workspace.base / "a.tar", *names):
+        sql(node, "a.db", attach + both(1, "randomblob(1500000)") + both(2))
+    out = unpack(workspace.base / "a.tar", workspace.base / "out")
+    for name in names or pair:
+        assert sql_file(out / name, f"PRAGMA integrity_check; {TURNS}").split() == ["ok", "0", "1", "2"]
+
+
+@pytest.mark.parametrize("change", ["others", "file", "folder"])
+def test_named_database_is_the_one_that_has_the_name_at_the_end(node, workspace, change):
+    for folder in "shop", "next":
+        node.path(folder).mkdir()
+        sql(node, f"{folder}/a.db", f"CREATE TABLE t(x, y); INSERT INTO t VALUES('{folder}', randomblob(1500000))")
+    with stopped_backup(workspace, node, workspace.base / "a.tar", "shop/a.db"):
+        for folder in "shop", "next":
+            sql(node, f"{folder}/a.db", "INSERT INTO t VALUES('later', 0)")
+            node.path(f"{folder}/draft").write_text("text")
+            node.path(f"{folder}/draft").rename(node.path(f"{folder}/upload"))
+        if change == "others":
+            shutil.rmtree(node.path("next"))
+        elif change == "file":
+            node.path("next/a.db").rename(node.path("shop/a.db"))
+        else:
+            node.path("shop").rename(node.path("old"))
+            node.path("next").rename(node.path("shop"))
+    out = unpack(workspace.base / "a.tar", workspace.base / "out")
+    assert os.listdir(out / "shop") == ["a.db"]
+    assert sql_file(out / "shop/a.db", "SELECT x FROM t").split() == ["shop" if change == "others" else "next", "later"]
