@@ -34,6 +34,7 @@
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "deliver.h"
+#include "feed.h"
 #include "file/pair.h"
 #include "file/unqueried.h"
 #include "fresh/fresh.h"
@@ -540,6 +541,11 @@ void wrep_close(struct wrep *w)
 {
 	if (wrep_applier_runs(w))
 		wrep_stop(w);
+	end(w);
+}
+
+void wrep_feed_node_close(struct wrep *w)
+{
 	end(w);
 }
 

@@ -449,7 +449,7 @@ int fsd_replay(struct fsd_replay *r)
 		rv = fsd_walk(&(struct fsd_walk){complete, .ctx = &n, .root = r->staging->path},
 			      n.data_fd);
 	if (n.wrep)
-		wrep_close(n.wrep);
+		wrep_feed_node_close(n.wrep);
 	rv = apply_fixups(&n, rv);
 	close_all(&n);
 	if (!rv && (rv = fsd_tree_remove(r->staging->fd, FSD_STATE_DIR)))

@@ -84,6 +84,11 @@ int wrep_feed_narrow(struct wrep_feed *f, struct wrep_feed_item *out);
 /* Would a base still omit the file `id`? 1, also during its repair; 0: it is sound, or removed; -errno. */
 int wrep_feed_would_omit(struct wrep_feed *f, uint64_t id);
 
+struct wrep;
+
+/* As wrep_close(), for the node that has applied a log to a base, and never starts again. It takes no snapshot, so it syncs no file. */
+void wrep_feed_node_close(struct wrep *w);
+
 /* Among them: what rlog_compose() takes for the payload. */
 #define WREP_FEED_MANIFEST ".dqlitefs/manifest"
 

@@ -206,3 +206,11 @@ def test_named_database_is_the_one_that_has_the_name_at_the_end(node, workspace,
     out = unpack(workspace.base / "a.tar", workspace.base / "out")
     assert os.listdir(out / "shop") == ["a.db"]
     assert sql_file(out / "shop/a.db", "SELECT x FROM t").split() == ["shop" if change == "others" else "next", "later"]
+
+
+def test_temporary_copy_is_not_synced(node, workspace):
+    node.path("shop").mkdir()
+    sql(node, "shop/a.db", "CREATE TABLE t(x)")
+    lines = calls(workspace, "backup", node.mnt, workspace.base / "a.tar")
+    assert [line for line in lines if "/tree/shop" in line]
+    assert not [line for line in lines if "fsync(" in line and "/tree/shop" in line]
