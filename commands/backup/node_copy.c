@@ -7,11 +7,12 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/param.h>
 #include <sys/statvfs.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 #include "backup/backup.h"
 #include "backup/point_in_time.h"
@@ -31,11 +32,11 @@
 #include "whole.h"
 
 #define SPARE_BYTES (64U << 20) /* for the Raft log of the copy */
+#define SPARE_INODES 2048	/* more than a node reserves */
 #define LOOK_MS 200 /* at the node's log, which may be compacted; that also keeps the connection */
 #define PAUSE_US 20000
 #define AGAIN_US 500000
 #define REFUSALS_MS 30000
-#define BESIDE_DATA "copy" /* in FSD_STATE_DIR */
 #define BACKLOG_PREFIX "backlog-"
 
 /* The state of one attempt. */
@@ -93,57 +94,76 @@ static int add_holes(void *bytes, struct fsd_entry *e)
 	return strcmp(e->path, FSD_STATE_DIR) ? 0 : FSD_WALK_SKIP;
 }
 
-static bool has_room(int dir_fd, uint64_t bytes)
+static bool has_room(int dir_fd, uint64_t bytes, uint64_t inodes)
 {
 	struct statvfs fs;
 
 	return dir_fd >= 0 && !fstatvfs(dir_fd, &fs) && !faccessat(dir_fd, ".", W_OK, 0) &&
-	       !fsd_directory_is_in_a_mount(dir_fd) &&
+	       !fsd_directory_is_in_a_mount(dir_fd) && (!fs.f_files || fs.f_favail >= inodes) &&
 	       MIN((uint64_t)fs.f_bavail * fs.f_frsize,
 		   fsd_room_spare_bytes(dir_fd, FSD_RESERVE_COMMITS)) >= bytes;
 }
 
-static int remove_name(void *dir_fd, const char *name)
+static bool is_in_memory(int dir_fd)
 {
-	return fsd_tree_remove(*(const int *)dir_fd, name);
+	struct statfs fs;
+
+	return !fstatfs(dir_fd, &fs) && fs.f_type == TMPFS_MAGIC;
 }
 
-/* Opens and locks the place for a copy in the data directory. Nobody looks there for what a power cut has left, so that is removed. */
-static int open_beside_data(int data_fd)
+/* The room that a copy of `bytes` and the command's output need together on the file system of `dir_fd`. */
+static uint64_t with_output(const struct fsd_node_copy *copy, int dir_fd, uint64_t bytes)
 {
-	AUTO_CLOSE int fd = -1;
+	struct stat dir, output;
 
-	mkdirat(data_fd, FSD_STATE_DIR "/" BESIDE_DATA, 0700); /* or the open fails */
-	fd = openat(data_fd, FSD_STATE_DIR "/" BESIDE_DATA, FSD_OPEN_DIRECTORY);
-	if (fd >= 0 && !flock(fd, LOCK_EX | LOCK_NB))
-		fsd_each_name(fd, remove_name, &fd);
-	return fd < 0 || flock(fd, LOCK_SH) ? -1 : TAKE_FD(fd);
+	return !fstat(dir_fd, &dir) && !fstat(copy->spare_fd, &output) &&
+			       dir.st_dev == output.st_dev
+		       ? 2 * bytes
+		       : bytes;
 }
 
-/* Opens the first of three directories that has `bytes` free, and sets `*shown` to its name. -1: there is none. */
+/* Opens the first directory that has room for `bytes`, and sets `*shown` to its name. -1: there is none.
+ *
+ * The data directory precedes the system's temporary one, because it may be on an encrypted disk. Other programs need that temporary
+ * one, so the copy takes at most half of its room. Memory comes last, and only by the operator's choice.
+ */
 static int open_place(const struct fsd_node_copy *copy, int data_fd, uint64_t bytes,
 		      const char **shown)
 {
-	AUTO_CLOSE int temporary_fd = open(fsd_temporary_directory(), O_RDONLY | O_CLOEXEC);
+	const char *temporary = fsd_temporary_directory();
+	const bool is_chosen = getenv("TMPDIR") && *getenv("TMPDIR");
+	AUTO_CLOSE const int temporary_fd = open(temporary, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	AUTO_CLOSE const int state_fd = openat(data_fd, FSD_STATE_DIR, FSD_OPEN_DIRECTORY);
+	const bool is_outside =
+		temporary_fd >= 0 && !fsd_directory_is_within(temporary_fd, copy->mount->source);
+	const bool is_disk = is_outside && !is_in_memory(temporary_fd);
+	const struct {
+		int fd;
+		const char *shown;
+		uint64_t bytes;
+	} places[] = {
+		{is_disk && is_chosen ? temporary_fd : -1, temporary, bytes},
+		{state_fd, copy->mount->source, with_output(copy, state_fd, bytes)},
+		{is_disk ? temporary_fd : -1, temporary, 2 * bytes},
+		{copy->spare_fd, "the destination", bytes},
+		{is_outside && is_chosen ? temporary_fd : -1, temporary, bytes},
+	};
 
-	*shown = fsd_temporary_directory();
-	if (has_room(temporary_fd, bytes) &&
-	    !fsd_directory_is_within(temporary_fd, copy->mount->source))
-		return TAKE_FD(temporary_fd);
-	AUTO_CLOSE int beside_fd = open_beside_data(data_fd);
-
-	*shown = copy->mount->source;
-	if (has_room(beside_fd, bytes))
-		return TAKE_FD(beside_fd);
-	*shown = "the destination";
-	return has_room(copy->spare_fd, bytes) ? openat(copy->spare_fd, ".", FSD_OPEN_DIRECTORY)
-					       : -1;
+	fsd_staging_sweep(temporary_fd);
+	fsd_staging_sweep(state_fd);
+	fsd_staging_sweep(copy->spare_fd);
+	for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++) {
+		*shown = places[i].shown;
+		if (has_room(places[i].fd, places[i].bytes + SPARE_BYTES, copy->inodes))
+			return openat(places[i].fd, ".", FSD_OPEN_DIRECTORY);
+	}
+	return -1;
 }
 
 /* Begins copy->staging. 0, or -errno after an error message. */
 static int begin_staging(struct fsd_node_copy *copy, int data_fd)
 {
-	uint64_t bytes = copy->bytes + SPARE_BYTES, hole_bytes = 0;
+	uint64_t bytes = copy->bytes, hole_bytes = 0;
 	const char *shown;
 	int fd = open_place(copy, data_fd, bytes, &shown);
 
@@ -156,11 +176,10 @@ static int begin_staging(struct fsd_node_copy *copy, int data_fd)
 	}
 	if (fd >= 0)
 		return fsd_staging_begin_in(&copy->staging, fd, shown);
-	fsd_complain(
-		"a temporary copy needs %" PRIu64 " MiB in %s, in the data directory or at the "
-		"destination: set TMPDIR to a directory with that much room, beyond any reserve "
-		"for commits",
-		bytes >> 20, fsd_temporary_directory());
+	fsd_complain("a temporary copy needs %" PRIu64 " MiB and %" PRIu64
+		     " inodes: set TMPDIR to a "
+		     "directory with that much room, beyond any reserve for commits",
+		     (bytes + SPARE_BYTES) >> 20, copy->inodes);
 	return -ENOSPC;
 }
 
@@ -524,6 +543,10 @@ int fsd_node_copy_make(struct fsd_node_copy *copy)
 	fsd_raise_descriptor_limit(); /* a skipped file may take one while the log is applied */
 	fsd_owners_of_status(status, &copy->owners);
 	copy->bytes = wanted_bytes(copy, status);
+	copy->inodes = SPARE_INODES;
+	if (!copy->wanted) /* a second file may have the hashes */
+		copy->inodes += 2 * (fsd_number_at(status, "files.count") +
+				     json_array_size(json_object_get(status, "databases")));
 	/* The node refuses while it catches up, renames a database, or serves too many others. */
 	do {
 		rv = attempt(copy, data_fd, skips, !copy->is_stale && rlog_clock_ms() < until_ms);

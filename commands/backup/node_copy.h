@@ -31,6 +31,7 @@ struct fsd_node_copy {
 	struct fsd_owners owners; /* of the node */
 
 	/* private */
+	uint64_t inodes; /* that the copy may need */
 	struct fsd_staging staging;
 };
 

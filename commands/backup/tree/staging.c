@@ -19,6 +19,7 @@
 #include "scope.h"
 
 #define UNFINISHED ".dqlitefs-restore" /* no file of a mount has such a name */
+#define TEMPORARY "dqlitefs-temporary-"
 #define TREE "tree"
 
 const char *fsd_temporary_directory(void)
@@ -43,6 +44,27 @@ static int remove_result(void *staging, const char *name)
 	if (is_in_the_way(staging, name))
 		fsd_tree_remove(((const struct fsd_staging *)staging)->parent_fd, name);
 	return 0;
+}
+
+/* Removes `name` if it is a temporary private directory that nobody has locked. One without its tree may be about to be locked. */
+static int remove_abandoned(void *dir_fd, const char *name)
+{
+	struct stat st;
+
+	if (strncmp(name, TEMPORARY, strlen(TEMPORARY)) != 0)
+		return 0;
+	AUTO_CLOSE const int fd = openat(*(const int *)dir_fd, name, FSD_OPEN_DIRECTORY);
+
+	if (!fstat(fd, &st) && st.st_uid == geteuid() && (st.st_mode & ACCESSPERMS) == 0700 &&
+	    !faccessat(fd, TREE, F_OK, AT_SYMLINK_NOFOLLOW) && !flock(fd, LOCK_EX | LOCK_NB))
+		fsd_tree_remove(*(const int *)dir_fd, name);
+	return 0;
+}
+
+void fsd_staging_sweep(int dir_fd)
+{
+	if (dir_fd >= 0)
+		fsd_each_name(dir_fd, remove_abandoned, &dir_fd);
 }
 
 /* The remover process: waits until `fd` ends, and removes what the command has left. A byte says that the command moves its files
@@ -91,8 +113,10 @@ static void finish(const struct fsd_staging *s, bool keep)
 		close(s->remover_fd);
 		waitpid(s->remover, NULL, 0);
 	}
-	if (s->fd >= 0)
+	if (s->fd >= 0) {
 		close(s->fd);
+		close(s->private_fd);
+	}
 	if (s->parent_fd >= 0)
 		close(s->parent_fd);
 }
@@ -103,18 +127,20 @@ static void finish(const struct fsd_staging *s, bool keep)
  * 0 or -errno. */
 static int make_private(struct fsd_staging *s)
 {
-	AUTO_CLOSE const int fd = mkdirat(s->parent_fd, s->name, 0700)
-					  ? -1
-					  : openat(s->parent_fd, s->name, FSD_OPEN_DIRECTORY);
+	AUTO_CLOSE int fd = mkdirat(s->parent_fd, s->name, 0700)
+				    ? -1
+				    : openat(s->parent_fd, s->name, FSD_OPEN_DIRECTORY);
 	struct stat st;
 
 	if (fd < 0)
 		return -errno;
 	if (fstat(fd, &st) || st.st_uid != geteuid() || (st.st_mode & 022))
 		return -EPERM;
+	flock(fd, LOCK_EX); /* where that fails, no sweep gets the lock either */
 	s->fd = mkdirat(fd, TREE, 0700) ? -1 : openat(fd, TREE, FSD_OPEN_DIRECTORY);
 	if (s->fd < 0)
 		return -errno;
+	s->private_fd = TAKE_FD(fd);
 	snprintf(s->path, sizeof(s->path), "/proc/self/fd/%d/.", s->fd);
 	return 0;
 }
@@ -204,7 +230,7 @@ int fsd_staging_begin(struct fsd_staging *s, const char *dir)
 int fsd_staging_begin_in(struct fsd_staging *s, int dir_fd, const char *shown)
 {
 	*s = (struct fsd_staging){.fd = -1, .parent_fd = dir_fd};
-	snprintf(s->name, sizeof(s->name), "dqlitefs-restore-%016" PRIx64, fsd_identity_random64());
+	snprintf(s->name, sizeof(s->name), TEMPORARY "%016" PRIx64, fsd_identity_random64());
 	return begin(s, shown, 0);
 }
 
@@ -220,7 +246,10 @@ int fsd_staging_begin_temporary(struct fsd_staging *s)
 		rv = refuse_mount(fd, dir, "set TMPDIR to a directory outside");
 	if (!rv)
 		rv = fsd_destination_check(fd, dir, NULL);
-	return rv ? rv : fsd_staging_begin_in(s, TAKE_FD(fd), dir);
+	if (rv)
+		return rv;
+	fsd_staging_sweep(fd);
+	return fsd_staging_begin_in(s, TAKE_FD(fd), dir);
 }
 
 /* ---- the end ------------------------------------------------------------------------------------- */

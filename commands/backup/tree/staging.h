@@ -21,7 +21,8 @@ struct fsd_staging {
 
 	/* private */
 	int parent_fd;	    /* the destination, or the directory for temporary files */
-	char name[48];	    /* of the private directory in there */
+	int private_fd;	    /* locks the private directory */
+	char name[48];	    /* of the private directory */
 	bool is_for_parent; /* the destination was empty, and is locked */
 	bool is_new;	    /* the destination was missing */
 	pid_t remover;
@@ -38,6 +39,9 @@ int fsd_staging_begin_temporary(struct fsd_staging *s);
 
 /* The same in the directory `dir_fd`, which it takes over, and whose name in messages is `shown`. */
 int fsd_staging_begin_in(struct fsd_staging *s, int dir_fd, const char *shown);
+
+/* Removes the temporary trees that a power cut, or the kill of both processes, has left in `dir_fd`, unless that is negative. */
+void fsd_staging_sweep(int dir_fd);
 
 /* Ends a staging whose begin has returned 0. With `keep`, only after fsd_staging_begin(), the tree is moved into `dir` and
  * made durable. Without it, or when that fails, everything is removed. 0, or -errno after an error message. */

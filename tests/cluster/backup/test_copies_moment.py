@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -95,7 +96,7 @@ def test_copies_need_no_temporary_directory(node, workspace):
     node.path("file").write_text("text")
     for copy in copies(node, workspace.base / "copies", env={**os.environ, "TMPDIR": "/missing"}):
         assert (copy / "file").read_text() == "text"
-    assert not list(node.data.glob(".dqlitefs/copy/*"))
+    assert not list(node.data.glob(".dqlitefs/dqlitefs-temporary-*"))
 
 
 def test_named_database_is_copied_without_the_others(node, workspace):
@@ -162,17 +163,17 @@ def test_named_database_costs_no_call_for_another_file(workspace):
 
 
 @contextmanager
-def stopped_backup(workspace, node, *words):
+def stopped_backup(workspace, node, *words, code=0):
     """The block runs after the backup has stored its first pages, and before it has its last entry."""
     command = [PROGRAM, "backup", node.mnt, *words]
     stop = ["strace", "-Do", workspace.base / "trace", "--trace=pwrite64", "--inject=pwrite64:signal=STOP:when=1"]
     process = subprocess.Popen([*stop, *command], stderr=subprocess.PIPE, text=True)
     workspace.children.append(process)
     until("it has stopped", lambda: "stopped by" in run(["cat", workspace.base / "trace"]).out)
-    yield
+    yield process
     process.send_signal(signal.SIGCONT)
     errors = process.communicate(timeout=60)[1]
-    assert process.returncode == 0 and not errors, errors
+    assert process.returncode == code and not errors, errors
 
 
 @pytest.mark.parametrize("names", [[], ["a.db"], ["a.db", "a_b.db"]], ids=["all", "one", "both"])
@@ -214,3 +215,31 @@ def test_temporary_copy_is_not_synced(node, workspace):
     lines = calls(workspace, "backup", node.mnt, workspace.base / "a.tar")
     assert [line for line in lines if "/tree/shop" in line]
     assert not [line for line in lines if "fsync(" in line and "/tree/shop" in line]
+
+
+@pytest.mark.parametrize("command", ["backup", "export"])
+@pytest.mark.parametrize("temporary", ["", "/dev/shm"], ids=["unset", "memory"])
+def test_temporary_copy_stays_on_the_disk_of_the_data(node, workspace, monkeypatch, command, temporary):
+    """That disk may be the only encrypted one."""
+    monkeypatch.setenv("TMPDIR", temporary)
+    node.path("secret").write_text("text")
+    made = [line for line in calls(workspace, command, node.mnt, workspace.base / "out") if "/tree/secret>" in line]
+    assert made and all(f"<{node.data}/.dqlitefs/" in line for line in made)
+
+
+def test_next_backup_removes_an_abandoned_copy_but_none_in_use(node, workspace, monkeypatch):
+    monkeypatch.setenv("TMPDIR", str(workspace.base))
+    sql(node, "a.db", "CREATE TABLE t(x)")
+
+    def left():
+        return list(workspace.base.glob("dqlitefs-*/tree"))
+
+    with stopped_backup(workspace, node, workspace.base / "a.tar", code=-signal.SIGKILL) as process:
+        succeeds("backup", node.mnt, workspace.base / "b.tar")
+        assert len(left()) == 1
+        (remover,) = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text(encoding="ascii").split()
+        os.kill(int(remover), signal.SIGKILL)
+        process.kill()
+    assert len(left()) == 1
+    succeeds("backup", node.mnt, workspace.base / "b.tar")
+    assert not left()

@@ -87,3 +87,13 @@ def test_node_with_a_full_disk_gives_a_backup(workspace, small):
     succeeds("backup", small.mnt, workspace.base / "backup.tar")
     succeeds("restore", workspace.base / "backup.tar", workspace.base / "out")
     assert sql_file(workspace.base / "out/a.db", "SELECT count(*) FROM t") == "2"
+
+
+def test_temporary_copy_goes_where_there_are_inodes(workspace, small):
+    disk = small.data.parent
+    for i in range(120):
+        small.path(str(i)).write_text("text")
+    inodes = os.statvfs(disk)
+    assert run(["mount", "-o", f"remount,nr_inodes={inodes.f_files - inodes.f_ffree + 100}", disk]).code == 0
+    succeeds("backup", small.mnt, workspace.base / "backup.tar", env={**os.environ, "TMPDIR": "/missing"})
+    commit(small)
