@@ -96,7 +96,9 @@ def test_restore_names_a_bind_mount_that_keeps_the_previous_file(node, tmp_path)
 def test_failed_export_keeps_the_previous_link(node, tmp_path):
     out = put(tmp_path / "out", {"link": "old"})
     put(node.mnt, {"link": "new"})
-    assert traced(tmp_path, "symlinkat", "error=ENOSPC", "export", node.mnt, out).code == 1
+    # The first link is that of the temporary copy.
+    result = traced(tmp_path, "symlinkat", "error=ENOSPC:when=2+", "export", node.mnt, out)
+    assert result.code == 1 and "the link cannot be made" in result.err, result
     assert os.readlink(out / "link") == "old"
     succeeds("export", node.mnt, out)
     assert contents(out) == contents(node.mnt)
