@@ -110,6 +110,12 @@ static void join_request(struct rlog_conn *c, const struct rlog_message *m)
 	uint64_t leader;
 
 	c->join.reads_banner = m->reads >= RLOG_BANNER_LEVEL;
+	/* Also a question that changes nothing gets this answer, so that a check of the token is true. */
+	if (verdict != RLOG_ANSWER_OK && verdict != RLOG_ANSWER_NO_TOKEN) {
+		rlog_net_refuse(c->net, c->fd, m->join.id, "its token is used, expired or void");
+		answer(c, verdict, "");
+		return;
+	}
 	if (m->join.cluster_id != 0 && m->join.cluster_id != self->cluster_id) {
 		answer(c, RLOG_ANSWER_OTHER_CLUSTER, "");
 		return;
@@ -119,11 +125,8 @@ static void join_request(struct rlog_conn *c, const struct rlog_message *m)
 		answer(c, RLOG_ANSWER_TOO_OLD, "");
 		return;
 	}
-	if (verdict != RLOG_ANSWER_OK) {
-		rlog_net_refuse(c->net, c->fd, m->join.id,
-				verdict == RLOG_ANSWER_NO_TOKEN
-					? "it wants to join over plain TCP"
-					: "its token is used, expired or void");
+	if (verdict == RLOG_ANSWER_NO_TOKEN) {
+		rlog_net_refuse(c->net, c->fd, m->join.id, "it wants to join over plain TCP");
 		answer(c, verdict, "");
 		return;
 	}

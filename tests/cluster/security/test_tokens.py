@@ -42,9 +42,10 @@ def addresses(node):
 
 
 def is_refused(node, given, says, *words):
-    result = mount(node, "--token", "-", *words, stdin=given)
-    assert result.code and says in result.err and result.err.count("\n") == 1, result
-    assert not (given and given[:32] in result.err) and not (node.data / ".dqlitefs").exists()
+    for check in ["--check"], []:
+        result = mount(node, "--token", "-", *words, *check, stdin=given)
+        assert result.code and says in result.err and result.err.count("\n") == 1, result
+        assert not (given and given[:32] in result.err) and not (node.data / ".dqlitefs").exists()
 
 
 def test_three_machines_need_only_a_token_and_show_nothing_on_the_link(workspace, db):
