@@ -190,6 +190,8 @@ static bool add_node_option(struct fsd_fstab *line, const char *name, char *opti
 		option[i] = name[i];
 	if (!fstab_add(line, "--", without_quotes(option)))
 		return false;
+	if (!strncmp(option, "token=", strlen("token="))) /* every user can read the command line */
+		memset(option + strlen("token="), 'x', strlen(option) - strlen("token="));
 	line->has_node_options = true;
 	line->foreground |= !strcmp(name, "foreground");
 	if (!strncmp(option, "data=", strlen("data=")))

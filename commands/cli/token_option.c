@@ -68,7 +68,12 @@ bool fsd_token_option_parse(char *text, struct rlog_token *out)
 		rv = fsd_text_read_file(text, FILE_MAX, &content);
 	if (rv)
 		fsd_complain("--token %s: %s", text, fsd_text_strerror(rv));
-	return !rv && parse_word(content ? first_word(content) : fsd_text_trim(text), out);
+	if (rv || !parse_word(content ? first_word(content) : fsd_text_trim(text), out))
+		return false;
+	/* Every user can read the command line, and the token may stay unused. */
+	if (!content)
+		memset(text, 'x', strlen(text));
+	return true;
 }
 
 bool fsd_token_option_join(struct fsd_member_options *member)

@@ -1,6 +1,7 @@
 """Without an option, every link is encrypted and only a token admits a node (docs/security.md)."""
 
 import itertools
+import os
 import re
 import subprocess
 import sys
@@ -9,7 +10,7 @@ import pytest
 
 import former
 from credentials import issue
-from harness import PROGRAM, Cluster, Network, Node, free_port, run, sql, until
+from harness import PROGRAM, Cluster, Network, Node, command_lines, free_port, processes_since, run, sql, until
 from members import member, refused, wipe
 from preloads import preloaded
 
@@ -90,6 +91,19 @@ def test_secret_is_in_no_copy_and_not_in_the_mount(node, db):
     secret = node.secret_path.read_text().strip()
     assert run(["grep", "-rD", "skip", secret, node.dir / "backup", node.dir / "export", node.mnt]).code == 1
     assert run(["cat", node.mnt / ".dqlitefs" / "secret"]).code == 1
+
+
+@pytest.mark.parametrize("by_helper", [False, True])
+def test_token_leaves_the_command_line(node, by_helper):
+    given, new = token(node), Node(node.workspace, "new")
+    helper = new.dir / "mount.dqlitefs"
+    helper.symlink_to(os.path.abspath(PROGRAM))
+    options = f"no-protect,token={given}"
+    result = run([helper, new.data, new.mnt, "-o", options]) if by_helper else mount(new, "--token", given)
+    assert result.code == 0, result
+    lines = [line for line in command_lines(processes_since(node.workspace.made_at)).values() if bytes(new.mnt) in line]
+    assert lines and not any(given[32:96].encode() in line for line in lines)
+    assert run([PROGRAM, "umount", new.mnt]).code == 0
 
 
 def test_used_token_stays_used_after_a_removal_a_new_leader_and_restarts(workspace):
