@@ -9,6 +9,7 @@ import sys
 import pytest
 
 import former
+from archives import archive_of, files
 from credentials import issue
 from harness import PROGRAM, Cluster, Network, Node, command_lines, free_port, processes_since, run, sql, until
 from members import member, refused, wipe
@@ -84,12 +85,16 @@ def test_three_machines_need_only_a_token_and_show_nothing_on_the_link(workspace
     assert mount(others[1], "--token", "-", stdin=given).code == 0
 
 
-def test_secret_is_in_no_copy_and_not_in_the_mount(node, db):
-    sql(node, db, "CREATE TABLE t(a)")
-    for command in "backup", "export":
-        assert run([PROGRAM, command, node.mnt, node.dir / command]).code == 0
+def test_secret_is_in_no_copy_and_not_in_the_mount(node):
+    sql(node, "a.db", "CREATE TABLE t(a)")
+    for command, name in ("backup", "backup.tar"), ("export", "export"):
+        assert run([PROGRAM, command, node.mnt, node.dir / name]).code == 0
+    archive = archive_of(node.workspace, node)
+    assert files(archive, "base") and files(archive, "log")
+    assert run(["zstd", "-d", *archive.glob("*.zst")]).code == 0
     secret = node.secret_path.read_text().strip()
-    assert run(["grep", "-rD", "skip", secret, node.dir / "backup", node.dir / "export", node.mnt]).code == 1
+    for place in node.dir / "backup.tar", node.dir / "export", archive, node.mnt:
+        assert [run(["grep", "-rqD", "skip", word, place]).code for word in ("CREATE TABLE t", secret)] == [0, 1], place
     assert run(["cat", node.mnt / ".dqlitefs" / "secret"]).code == 1
 
 
