@@ -2,12 +2,14 @@
  *
  * A new node knows only the address of a member. So each node listens on an abstract Unix socket that is named after its
  * address, and sends the path of its data directory there. Such a name belongs to the network namespace, as the address does.
- * It gives no right: the token comes from the control socket, which only root can reach.
+ * It gives no right: the token comes from the control socket, which only root can reach. Any user can bind any free name,
+ * so the name ends with a random number. The new node finds it in /proc/net/unix, and checks the owner.
  */
 #include "daemon/tokens.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <netdb.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -66,20 +68,22 @@ json_t *fsd_tokens_answer(struct fsd *fs, const json_t *request)
 
 /* ---- the offer ---- */
 
-/* Sets the abstract name for the TCP address `tcp`, or for `host` with its port. Returns the length of the name, or 0. */
-static socklen_t name_of(const struct sockaddr *tcp, socklen_t len, const char *host,
-			 struct sockaddr_un *out)
+/* Returns the start of the abstract name for the TCP address `tcp`, or for `host` with its port. */
+static struct sockaddr_un name_of(const struct sockaddr *tcp, socklen_t len, const char *host)
 {
-	char number[INET6_ADDRSTRLEN + 16], port[8];
-	int length;
+	struct sockaddr_un name = {.sun_family = AF_UNIX};
+	char number[INET6_ADDRSTRLEN + 16] = "", port[8] = "";
 
-	if (getnameinfo(tcp, len, number, sizeof(number), port, sizeof(port),
-			NI_NUMERICHOST | NI_NUMERICSERV))
-		return 0;
-	*out = (struct sockaddr_un){.sun_family = AF_UNIX};
-	length = snprintf(out->sun_path + 1, sizeof(out->sun_path) - 1, "dqlitefs/%s/%s",
-			  host ? host : number, port);
-	return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)length);
+	(void)getnameinfo(tcp, len, number, sizeof(number), port, sizeof(port),
+			  NI_NUMERICHOST | NI_NUMERICSERV);
+	(void)snprintf(name.sun_path + 1, sizeof(name.sun_path) - 1, "dqlitefs/%s/%s/",
+		       host ? host : number, port);
+	return name;
+}
+
+static socklen_t length_of(const struct sockaddr_un *name)
+{
+	return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + strlen(name->sun_path + 1));
 }
 
 static struct {
@@ -110,10 +114,12 @@ void fsd_tokens_offer(int listen_fd, const char *data)
 	int error;
 
 	(void)snprintf(offer.data, sizeof(offer.data), "%s", data);
-	offer.fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-	if (offer.fd < 0 || getsockname(listen_fd, (struct sockaddr *)&tcp, &len) ||
-	    bind(offer.fd, (struct sockaddr *)&name,
-		 name_of((struct sockaddr *)&tcp, len, NULL, &name)) ||
+	error = getsockname(listen_fd, (struct sockaddr *)&tcp, &len);
+	name = name_of((struct sockaddr *)&tcp, len, NULL);
+	fsd_text_append(name.sun_path + 1, sizeof(name.sun_path) - 1, "%016" PRIx64,
+			fsd_identity_random64());
+	if (error || (offer.fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0)) < 0 ||
+	    bind(offer.fd, (struct sockaddr *)&name, length_of(&name)) ||
 	    listen(offer.fd, SOMAXCONN))
 		error = errno;
 	else
@@ -144,17 +150,37 @@ static int dial(int type, const struct sockaddr_un *name, socklen_t len, unsigne
 	return peer.uid == 0 || peer.uid == geteuid() ? TAKE_FD(fd) : -EPERM;
 }
 
+/* Returns a connection to an offer whose name begins like `start`, or -errno. Another user's socket cannot make it wait. */
+static int dial_listed(struct sockaddr_un start, unsigned timeout_ms)
+{
+	FILE *sockets = fopen("/proc/self/net/unix", "re");
+	struct sockaddr_un name = {.sun_family = AF_UNIX};
+	char line[256];
+	int fd = -ENOENT;
+
+	if (!sockets)
+		return -errno;
+	while (fd < 0 && fgets(line, sizeof(line), sockets))
+		if (sscanf(line, "%*[^@]@%106s", name.sun_path + 1) == 1 &&
+		    !memcmp(&name, &start, length_of(&start)))
+			fd = dial(SOCK_SEQPACKET | SOCK_NONBLOCK, &name, length_of(&name),
+				  timeout_ms);
+	(void)fclose(sockets);
+	if (fd >= 0)
+		fcntl(fd, F_SETFL, 0);
+	return fd;
+}
+
 /* Returns a connection to the offer of the node at `address`, or -ENOENT. That node may listen on all interfaces. */
 static int dial_offer(const struct addrinfo *address, unsigned timeout_ms)
 {
 	static const char *const hosts[] = {NULL, "0.0.0.0", "::"};
-	struct sockaddr_un name;
 
 	for (unsigned waited_ms = 0; waited_ms <= OFFER_PATIENCE_MS; waited_ms += PAUSE_MS) {
 		for (size_t i = 0; i < sizeof(hosts) / sizeof(*hosts); i++) {
-			const socklen_t len =
-				name_of(address->ai_addr, address->ai_addrlen, hosts[i], &name);
-			const int fd = dial(SOCK_SEQPACKET, &name, len, timeout_ms);
+			const int fd = dial_listed(name_of(address->ai_addr, address->ai_addrlen,
+							   hosts[i]),
+						   timeout_ms);
 
 			if (fd >= 0)
 				return fd;

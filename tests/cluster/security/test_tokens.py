@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +15,7 @@ from credentials import issue
 from harness import PROGRAM, Cluster, Network, Node, command_lines, free_port, processes_since, run, sql, until
 from members import member, refused, wipe
 from preloads import preloaded
+from users import user
 
 # Prints the first of its arguments that it sees on the link.
 TAP = """import socket, sys
@@ -25,6 +27,15 @@ while True:
     for word in sys.argv[1:]:
         if word.encode() in packet:
             sys.exit(print(word))
+"""
+# Holds the abstract names that it is given, and accepts no connection.
+HOLDER = """import socket, sys
+held = [socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in sys.argv[1:]]
+for one, name in zip(held, sys.argv[1:]):
+    one.bind("\\0" + name)
+    one.listen(0)
+print(flush=True)
+sys.stdin.read()
 """
 
 
@@ -109,6 +120,18 @@ def test_token_leaves_the_command_line(node, by_helper):
     lines = [line for line in command_lines(processes_since(node.workspace.made_at)).values() if bytes(new.mnt) in line]
     assert lines and not any(given[32:96].encode() in line for line in lines)
     assert run([PROGRAM, "umount", new.mnt]).code == 0
+
+
+def test_other_user_with_the_former_name_of_a_members_socket_does_not_hinder_a_local_join(node):
+    names = re.findall(rf"@(dqlitefs/{node.address.replace(':', '/')}\b\S*)", Path("/proc/net/unix").read_text())
+    node.stop()
+    command = [*user(65534), "/usr/bin/python3", "-c", HOLDER, *set(names)]
+    holder = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    node.workspace.children.append(holder)
+    assert names and holder.stdout.readline()
+    node.start()
+    second = Node(node.workspace, "second").start(join=node.address)
+    assert addresses(node) == sorted([node.address, second.address])
 
 
 def test_used_token_stays_used_after_a_removal_a_new_leader_and_restarts(workspace):
