@@ -288,7 +288,10 @@ static int accept_key(SSL *ssl, const unsigned char *name, size_t name_bytes, SS
 				       ? find_key(ring->keys, ring->count, name)
 				       : ring->count;
 
-	/* A handshake may name several keys. OpenSSL uses the last one for which it calls this function. */
+	/* OpenSSL does not tell which of several names it has used. So after a token, any other name ends the handshake. */
+	if (ring->has_ticket && (name_bytes != sizeof ring->ticket_name ||
+				 memcmp(name, ring->ticket_name, name_bytes) != 0))
+		return 0;
 	ring->has_ticket = ring->cluster_id != 0 && name_bytes == sizeof ring->ticket_name &&
 			   memcmp(name, ticket_prefix, sizeof ticket_prefix) == 0;
 	if (ring->has_ticket) {
