@@ -239,6 +239,21 @@ def test_cluster_without_a_secret_has_no_tokens(workspace, option):
     refused(Node(workspace, "n2"), node, "--insecure or --tls")
 
 
+def test_certificates_replace_a_generated_secret(workspace):
+    cluster = Cluster(workspace, 2).start()
+    given, authority = token(cluster.nodes[0]), issue(workspace, [node.name for node in cluster.nodes])
+    for is_last_round in False, True:
+        for node in cluster.nodes:
+            node.stop()
+            node.options = ["--tls", str(authority / node.name)]
+            if is_last_round:
+                node.secret_path.unlink()
+            node.start()
+            cluster.wait_follows()
+    assert not any(node.secret_path.exists() for node in cluster.nodes)
+    is_refused(Node(workspace, "new"), given, "does not know this token")
+
+
 def test_previous_release_runs_beside_used_tokens_and_reads_their_file(workspace):
     cluster = Cluster(workspace).start(hold=10)
     first, old, _ = cluster.nodes
