@@ -350,6 +350,16 @@ static int cluster_is_older(const char *peer, unsigned level, char errmsg[RLOG_E
 	return -EPROTO;
 }
 
+/* Does a node refuse the connections that `address` has closed? A port forwarder closes them too, while its node is down.
+ * `failures` is rlog_tls_failures() before them. Plain TCP cannot tell the two apart. */
+static bool is_refusal(const char *address, struct rlog_tls *tls, uint64_t failures)
+{
+	char errmsg[RLOG_ERRMSG_SIZE];
+
+	return tls == NULL || rlog_tls_failures(tls) != failures ||
+	       rlog_tls_try(NULL, address, GATHERING_MS, errmsg) == 0;
+}
+
 /* A node that was added to an older cluster could not follow its leader. So the first question names a wrong cluster, which
  * changes nothing and reveals the peer's level. A new node of the previous release is below RLOG_FORMAT_OLDEST until its
  * leader has raised it, so that question is repeated. */
@@ -358,6 +368,7 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 {
 	struct rlog_message question = {.type = RLOG_MSG_JOIN}, reply;
 	const uint64_t until_ms = rlog_clock_ms() + timeout_ms;
+	const uint64_t failures = rlog_tls_failures(self->tls);
 	char at[RLOG_ADDRESS_MAX];
 	bool reached = false, is_current = false;
 	unsigned older_level = 0, hang_ups = 0;
@@ -392,7 +403,7 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 			hang_ups++;
 		else if (rv != 0 || reply.joined.answer != RLOG_ANSWER_LEADER)
 			hang_ups = 0;
-		if (hang_ups == HANG_UPS_MAX) {
+		if (hang_ups >= HANG_UPS_MAX && is_refusal(at, self->tls, failures)) {
 			rlog_dial_hung_up(at, self->tls, errmsg);
 			return -ECONNRESET;
 		}

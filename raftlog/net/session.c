@@ -32,7 +32,7 @@ struct rlog_tls {
 	void *ctx;
 
 	struct rlog_allowance lines;
-	_Atomic uint64_t refused;
+	_Atomic uint64_t refused, failures;
 	atomic_bool also_plain;
 };
 
@@ -121,6 +121,11 @@ int rlog_tls_sign(struct rlog_tls *tls, uint64_t cluster_id, struct rlog_token *
 	return rlog_secrets_sign(tls->secrets, cluster_id, token) ? 0 : -EIO;
 }
 
+uint64_t rlog_tls_failures(const struct rlog_tls *tls)
+{
+	return tls != NULL ? atomic_load(&tls->failures) : 0;
+}
+
 uint64_t rlog_tls_refused(const struct rlog_tls *tls)
 {
 	return tls != NULL ? atomic_load(&tls->refused) : 0;
@@ -185,8 +190,10 @@ short rlog_session_awaits(const struct rlog_session *s, int result)
 
 void rlog_session_log_read_error(struct rlog_session *s, int result)
 {
-	if (SSL_get_error(s->ssl, result) == SSL_ERROR_SSL && !has_vanished(s, result))
-		log_failure(s, reason());
+	if (SSL_get_error(s->ssl, result) != SSL_ERROR_SSL || has_vanished(s, result))
+		return;
+	atomic_fetch_add(&s->tls->failures, 1);
+	log_failure(s, reason());
 }
 
 /* ---- the handshake ------------------------------------------------------------------------ */
@@ -318,6 +325,7 @@ static bool begin_dialled(struct rlog_session *s, uint64_t until_ms)
 	}
 	if (outcome == AUTHENTICATED || outcome == ABANDONED)
 		return outcome == AUTHENTICATED;
+	atomic_fetch_add(&s->tls->failures, outcome == REJECTED);
 	if (s->tls->also_plain)
 		return dial_again(s, until_ms);
 	/* A peer vanishes if it has no TLS, but also if it is just ending. The owner can tell by trying again, and

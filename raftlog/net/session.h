@@ -42,6 +42,8 @@ struct rlog_session {
 int rlog_tls_sign(struct rlog_tls *tls, uint64_t cluster_id, struct rlog_token *token);
 /* Does `tls` have a token in place of a secret? False for NULL. [any thread] */
 bool rlog_tls_has_token(const struct rlog_tls *tls);
+/* Counts dialled handshakes and reads that TLS itself has ended, unlike a peer that just closes. 0 for NULL. [any thread] */
+uint64_t rlog_tls_failures(const struct rlog_tls *tls);
 
 /* Creates a session on the connected socket `fd`, and takes that over. Returns NULL, with `fd` closed, when out of memory. */
 struct rlog_session *rlog_session_new(struct rlog_tls *tls, int fd, bool accepted);

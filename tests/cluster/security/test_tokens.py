@@ -3,8 +3,10 @@
 import itertools
 import os
 import re
+import socket
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -12,7 +14,8 @@ import pytest
 import former
 from archives import archive_of, files
 from credentials import issue
-from harness import PROGRAM, Cluster, Network, Node, command_lines, free_port, processes_since, run, sql, until
+from harness import PROGRAM, Cluster, Network, Node, free_port, is_mounted, run, sql, until
+from harness import command_lines, processes_since
 from members import member, refused, wipe
 from preloads import preloaded
 from users import user
@@ -68,7 +71,8 @@ def test_three_machines_need_only_a_token_and_show_nothing_on_the_link(workspace
     secret, row, last = first.secret_path.read_text().strip(), "a row of the first node", "the last packet"
     assert re.fullmatch("[0-9a-f]{64}", secret)
     sql(first, db, f"CREATE TABLE t(a); INSERT INTO t VALUES('{row}')")
-    tap = subprocess.Popen([*first.prefix, sys.executable, "-c", TAP, secret, row, last], stdout=subprocess.PIPE, text=True)
+    command = [*first.prefix, sys.executable, "-c", TAP, secret, row, last]
+    tap = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     workspace.children.append(tap)
     tap.stdout.readline()
     for words in ([], ["--check"]):
@@ -187,7 +191,8 @@ def test_expired_cut_foreign_and_voided_tokens_are_refused_with_the_cause(worksp
     is_refused(new, given, "voided by 'dqlitefs member close'")
     # An address that is taken does not cost the token.
     given = token(first)
-    assert "another member has" in mount(new, "--token", given, "--listen=127.0.0.1:0", "--advertise", first.address).err
+    result = mount(new, "--token", given, "--listen=127.0.0.1:0", "--advertise", first.address)
+    assert "another member has" in result.err, result
     assert mount(new, "--token", given, "--listen", new.address).code == 0
 
 
@@ -228,6 +233,35 @@ def test_join_that_would_leave_a_node_in_its_own_cluster_is_refused(workspace):
     for node, peer in (second, other), (other, second):
         node.start(join=peer.address).kill9()
     refused(second, alone, "belongs to one cluster")
+
+
+def test_port_forwarder_whose_node_is_down_is_no_other_cluster(workspace):
+    first, second = Cluster(workspace, 2).start().nodes
+    new = Node(workspace, "new", options=["--token", token(first)])
+    second.stop()
+    first.stop()
+    host, port = first.address.split(":")
+    with socket.create_server((host, int(port))) as forwarder:
+        forwarder.settimeout(0.05)
+
+        def hangs_up():
+            with suppress(TimeoutError):
+                return not forwarder.accept()[0].close()
+
+        def has_decided(node):
+            hangs_up()
+            return is_mounted(node.mnt) or not node.running
+
+        second.launch(join=first.address)
+        until("the member has decided", lambda: has_decided(second))
+        assert second.running, second.log_text()
+        second.kill9()
+        new.launch(join=first.address)
+        for _ in range(12):
+            until("the new node asks", lambda: hangs_up() or not new.running)
+    first.start()
+    second.start()
+    new.wait_mounted()
 
 
 @pytest.mark.parametrize("option", ["--insecure", "--tls"])
