@@ -98,7 +98,7 @@ static const char *const public_keys[] = {
 static const char *const public_topics[] = {
 	"address", "address-taken", "application", "calls",  "claim",  FSD_CONDITIONS_TOPIC,
 	"drain",   "exec",	    "machine",	   "missed", "notify", "notify-test",
-	"options", "start",	    "tour",	   "url",    NULL,
+	"options", "settings",	    "start",	   "tour",   "url",    NULL,
 };
 
 /* The kinds of events whose text names no file and no process, except for the event's "database". */
