@@ -451,6 +451,8 @@ static int read_joined(struct reader *r, struct rlog_message *m)
 		return 0;
 	if (m->joined.answer == RLOG_ANSWER_OTHER_CLUSTER)
 		return read_banner(r, m->joined.banner);
+	if (m->joined.answer != RLOG_ANSWER_OK)
+		return -EPROTO;
 	m->joined.secrets = rlog_buf_new(r->left);
 	if (m->joined.secrets == NULL)
 		return -ENOMEM;

@@ -160,6 +160,7 @@ void fuzz_seeds(void)
 		{RLOG_MSG_WELCOME, .welcome = {.from = 2, .answer = RLOG_ANSWER_TOO_OLD}},
 		{RLOG_MSG_JOIN, .join = {.id = 2, .address = ADDRESS, .claim = 1000}},
 		{RLOG_MSG_JOINED, .joined = {.answer = RLOG_ANSWER_LEADER, .address = ADDRESS}},
+		{RLOG_MSG_JOINED, .joined = {.answer = RLOG_ANSWER_OTHER_CLUSTER, .banner = "{}"}},
 		{RLOG_MSG_APPEND_RESULT, .missing = 3, .append_result = {.term = 2}},
 		{RLOG_MSG_VOTE, .vote = {.term = 2, .candidate_id = 1}},
 		{RLOG_MSG_VOTE_RESULT, .vote_result = {.term = 2, .vote_granted = true}},

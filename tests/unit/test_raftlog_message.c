@@ -233,6 +233,41 @@ static void answer_says_what_files_lack_only_if_told_to(void **state)
 	free(without.at);
 }
 
+static void banner_is_optional_and_arrives_whole_or_is_refused(void **state)
+{
+	struct rlog_message m, back;
+	struct bytes without, with;
+	uint8_t *length;
+
+	(void)state;
+	make(&m, RLOG_MSG_JOINED);
+	m.joined.answer = RLOG_ANSWER_OTHER_CLUSTER;
+	without = encode(&m);
+	memset(m.joined.banner, 'x', RLOG_BANNER_SIZE - 1);
+	with = encode(&m);
+	assert_int_equal(with.len, without.len + RLOG_BANNER_SIZE);
+	assert_int_equal(decode(with.at, with.len, &back), 0);
+	assert_string_equal(back.joined.banner, m.joined.banner);
+	assert_int_equal(decode(without.at, without.len, &back), 0);
+	assert_string_equal(back.joined.banner, "");
+
+	length = with.at + without.len;
+	for (struct bytes cut = {.at = with.at, .len = without.len + 1}; cut.len < with.len;
+	     cut.len++) {
+		seal(&cut);
+		assert_int_equal(decode(cut.at, cut.len, &back), -EPROTO);
+	}
+	--*length; /* a byte is left over */
+	seal(&with);
+	assert_int_equal(decode(with.at, with.len, &back), -EPROTO);
+	++*length;
+	length[7] = '\0';
+	seal(&with);
+	assert_int_equal(decode(with.at, with.len, &back), -EPROTO);
+	free(with.at);
+	free(without.at);
+}
+
 static void append_round_trip_fields_same(void **state)
 {
 	struct rlog_message m, back;
@@ -440,6 +475,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(every_message_round_trip_same),
 		cmocka_unit_test(answer_says_what_files_lack_only_if_told_to),
+		cmocka_unit_test(banner_is_optional_and_arrives_whole_or_is_refused),
 		cmocka_unit_test(append_round_trip_fields_same),
 		cmocka_unit_test(any_flipped_bit_refused),
 		cmocka_unit_test(cut_body_with_right_checksums_refused),
