@@ -185,14 +185,14 @@ static void apply(struct fsd *fs, const json_t *own)
 				   fsd_at(fs->daemon->mode.copy, "record.values"));
 }
 
-int fsd_mode_choose(struct fsd_start *st, bool asks)
+int fsd_mode_choose(struct fsd_start *st, bool may_join)
 {
 	const bool is_tiebreaker = st->options->member.role == FSD_ROLE_TIEBREAKER;
 	struct fsd_mode_choice *choice = &st->fs->daemon->mode;
 	json_auto_t *wanted = defaults(st);
 	json_auto_t *ignored = json_object();
 	json_auto_t *refused = json_object();
-	json_auto_t *banner = asks && !st->has_raft && st->peer ? ask_peer(st) : NULL;
+	json_auto_t *banner = may_join && !st->has_raft && st->peer ? ask_peer(st) : NULL;
 	struct choosing c = {st, choice, .wanted = wanted, .ignored = ignored, .refused = refused};
 	const char *why;
 
@@ -205,7 +205,7 @@ int fsd_mode_choose(struct fsd_start *st, bool asks)
 		json_object_set_new(choice->copy, "peers", json_pack("[s]", st->peer));
 	if (banner)
 		json_object_set_new(choice->copy, "record", fsd_mode_record(banner));
-	else if (asks && fsd_at(choice->copy, "record"))
+	else if (fsd_at(choice->copy, "record"))
 		c.has_leader = ask_members(st, choice->copy);
 	c.is_alone = !json_array_size(fsd_at(choice->copy, "peers"));
 	c.cluster = fsd_at(choice->copy, "record.values");

@@ -29,9 +29,9 @@ struct fsd_mode_choice {
 	json_t *copy;		/* the file, with the newest record */
 };
 
-/* Sets the daemon's choice, and the fields of struct fsd that follow from it. Asks other nodes only with `asks`. Changes nothing on
- * disk. Returns 0, or -EINVAL with one line. [main thread] */
-int fsd_mode_choose(struct fsd_start *st, bool asks);
+/* Sets the daemon's choice, and the fields of struct fsd that follow from it. A new node asks the one that it joins only with
+ * `may_join`. Changes nothing on disk. Returns 0, or -EINVAL with one line. [main thread] */
+int fsd_mode_choose(struct fsd_start *st, bool may_join);
 
 /* The valid parts of a record from a disk or a peer, as a new object; NULL if it is none. */
 json_t *fsd_mode_record(const json_t *any);

@@ -70,16 +70,19 @@ def test_contradicting_joiner_is_refused_before_it_is_a_member(workspace, option
     assert len(first.status()["members"]) == 1 and not list(joiner.data.iterdir())
 
 
-def test_member_with_a_new_contradicting_option_is_refused_with_a_remedy_that_works(workspace):
+@pytest.mark.parametrize("name, value, other", [("xattrs", "on", "off"), ("election-timeout", "1700", "3000")])
+def test_member_with_a_new_contradicting_option_is_refused_with_a_remedy_that_works(workspace, name, value, other):
     cluster = start(workspace)
     first, _, last = cluster.nodes
+    cluster.have_lead(first)
     last.stop()
-    last.options = ["--xattrs"]
+    last.options = ["--xattrs" if name == "xattrs" else f"--{name}={value}"]
+    refusal = f"--{name}={value} contradicts the cluster, which has --{name}={other}"
     for check in ["--check"], []:
         result = run([*last.command(), *check])
-        assert result.code == 1 and "--xattrs=on contradicts the cluster, which has --xattrs=off" in result.err, result
+        assert result.code == 1 and refusal in result.err, result
     succeeds("settings", first.mnt, result.err.split()[-1])
-    assert in_use(last.start())["xattrs"] == "on"
+    assert in_use(last.start())[name] == value
 
 
 def test_node_that_missed_a_change_adopts_it_despite_its_previous_option(workspace):
