@@ -51,6 +51,13 @@ static json_t *in_effect(const json_t *record)
 	return fsd_at(record, fsd_at(record, "previous") ? "previous" : "values");
 }
 
+/* A part that one of them lacks counts too: until it is stored, each node has its own. */
+static bool is_same_mode(const json_t *a, const json_t *b)
+{
+	return fsd_says_at(a, FSD_MODE_FOLLOW, fsd_text_at(b, FSD_MODE_FOLLOW)) &&
+	       fsd_says_at(a, FSD_MODE_LOCKS, fsd_text_at(b, FSD_MODE_LOCKS));
+}
+
 /* Stores `values` in place of those in the record. Returns 0 or -errno. */
 static int store(struct fsd *fs, json_t *values)
 {
@@ -67,7 +74,7 @@ static int store(struct fsd *fs, json_t *values)
 	next = json_pack("{s:i, s:I, s:O, s:O*}", "id", (int)(id & INT_MAX), "revision",
 			 (json_int_t)fsd_number_at(record, "revision") + 1, "values", merged,
 			 "previous",
-			 fsd_mode_conflicts(merged, in_effect(record)) ? in_effect(record) : NULL);
+			 is_same_mode(merged, in_effect(record)) ? NULL : in_effect(record));
 	text = json_dumps(next, JSON_COMPACT);
 	return text ? fsd_setting_set(fs, RECORD, text) : -ENOMEM;
 }
@@ -117,6 +124,19 @@ static json_t *unanimous_values(const struct rlog_status *status)
 	return fsd_mode_valid(values);
 }
 
+/* Can no member serve in another mode? A silent one may be cut off. One whose daemon has ended catches up before it serves again. */
+static bool is_only_mode(const struct rlog_status *status, const json_t *values)
+{
+	for (unsigned i = 0; i < status->member_count; i++) {
+		json_auto_t *topic = topic_of(&status->members[i]);
+
+		if (topic ? fsd_mode_conflicts(fsd_at(topic, "own"), values)
+			  : !status->members[i].is_gone)
+			return false;
+	}
+	return true;
+}
+
 json_t *fsd_mode_other_locks(const struct fsd *fs)
 {
 	json_t *addresses = json_array();
@@ -141,30 +161,26 @@ static struct {
 	bool has_wishes; /* that are not stored yet */
 } kept;
 
-/* Stores the values that are missing, and ends the previous mode. After a failure the next look tries again. */
+/* Ends the previous mode, or stores the values that are missing. After a failure the next look tries again. */
 static void lead(struct fsd *fs, const struct rlog_status *status)
 {
 	json_auto_t *record = read_record(fs->wrep);
-	json_auto_t *agreed = NULL;
 	const json_t *values = fsd_at(record, "values");
-	bool is_reached = fsd_at(record, "previous");
 	char revision[24];
 
-	if (!is_reached && json_object_size(values) == FSD_MODE_NAMES)
-		return;
-	agreed = unanimous_values(status);
-	for (const char *const *name = fsd_mode_names; *name; name++) {
-		if (!fsd_at(values, *name))
-			continue;
-		if (fsd_mode_is_part(*name))
-			is_reached &= json_equal(fsd_at(agreed, *name), fsd_at(values, *name));
-		json_object_del(agreed, *name);
+	if (fsd_at(record, "previous")) {
+		snprintf(revision, sizeof(revision), "%" PRIu64, fsd_number_at(record, "revision"));
+		if (is_only_mode(status, values))
+			(void)fsd_setting_set(fs, DONE, revision);
+	} else if (json_object_size(values) < FSD_MODE_NAMES) {
+		json_auto_t *agreed = unanimous_values(status);
+
+		for (const char *const *name = fsd_mode_names; *name; name++)
+			if (fsd_at(values, *name))
+				json_object_del(agreed, *name);
+		if (json_object_size(agreed))
+			(void)store(fs, agreed);
 	}
-	snprintf(revision, sizeof(revision), "%" PRIu64, fsd_number_at(record, "revision"));
-	if (is_reached)
-		(void)fsd_setting_set(fs, DONE, revision);
-	else if (json_object_size(agreed))
-		(void)store(fs, agreed);
 }
 
 /* The newest record that this node knows; or NULL. Until the node has caught up, its Raft log may have an older one. */

@@ -4,11 +4,11 @@
  * founder's, and an upgrade changes no node. While a value is not stored, each node uses its own option.
  *
  * A node's values are fixed while it runs, so a change needs a restart of each. Nodes of two modes never serve at the same time:
- * the previous mode stays in effect until every member has reported the new one, and a node with another mode than the one in
- * effect lets its applications wait (`awaits_mode` of struct fsd).
+ * the previous mode stays in effect until every member has reported the new one or has stopped, and a node with another mode
+ * than the one in effect lets its applications wait (`awaits_mode` of struct fsd).
  *
  *   setting "mode"        {"id": N, "revision": N, "values": VALUES, "previous": VALUES}; "previous" only after a change of the mode
- *   setting "mode.done"   the last revision whose mode all members have reported
+ *   setting "mode.done"   the last revision whose mode has come into effect
  *
  * "id" is random, and tells this cluster's record from that of a stranger at a member's address.
  */

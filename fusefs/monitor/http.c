@@ -81,7 +81,7 @@ static bool is_ready(const struct fsd_monitor *m, const struct rlog_status *stat
 	struct fsd_trouble trouble;
 	struct wrep_health health;
 
-	if (fsd_monitor_trouble(m, &trouble) || m->fs->removed)
+	if (fsd_monitor_trouble(m, &trouble) || m->fs->removed || m->fs->awaits_mode)
 		return false;
 	wrep_health(m->fs->wrep, &health);
 	return health.state == WREP_SERVING && has_leader(status);

@@ -1,13 +1,15 @@
 """The cluster has one mode: the Raft log stores it, nodes adopt it, and `settings` changes it."""
 
 import json
+import signal
 
 import pytest
 from conditions import provokes, seen_everywhere
 from copies import dqlitefs, fails, succeeds
-from harness import LEVEL, Cluster, Node, run, sql, until
+from harness import LEVEL, Cluster, Node, free_port, run, sql, until
 from lock_agents import DONE, Agent
 from machines import Machine
+from monitoring import get
 from releases import OLDEST, levels
 from tiebreakers import Trio
 
@@ -113,13 +115,59 @@ def test_nodes_of_two_modes_never_serve_together(workspace):
     seen_everywhere([first], "mode-changing")
     assert holder("os.write(fd, b'old'), os.fsync(fd)") == "(3, None)"
     holder.end()
-    last.stop()
-    assert "Input/output error" in run(["cat", first.path("LOCK")]).err  # it might be cut off, and still serve
-    last.start()
+    restart(last)
     until("all serve", lambda: not any(has(n, "mode-changing") or has(n, "settings-differ") for n in cluster.nodes))
     one, other = Agent(first, "LOCK"), Agent(last, "LOCK")
     assert [one(LOCK), other(LOCK)] == [DONE, "EAGAIN"]
     assert "restart" not in succeeds("settings", last.mnt).out
+
+
+def test_member_that_is_stopped_does_not_prolong_the_previous_mode(workspace):
+    cluster = start(workspace, "--mode=single")
+    first, second, last = cluster.nodes
+    succeeds("settings", first.mnt, "--mode=all")
+    last.kill9()
+    for node in first, second:
+        restart(node)
+    sql(first, "a.db", "CREATE TABLE t(x)", busy_ms=20000)
+    assert sql(last.start(), "a.db", "SELECT count(*) FROM t", busy_ms=20000) == "0"
+    assert last.status()["mode"] == "all"
+
+
+def test_choice_between_differing_members_revokes_nothing(workspace):
+    cluster = Cluster(workspace, 2)
+    first, last = cluster.nodes
+    last.options.append("--locks=cluster")
+    cluster.start(hold=OLDEST)
+    succeeds("upgrade", "finalize", first.mnt)
+    until("the rest is stored", lambda: len(stored(first)) == 3)
+    holder = Agent(first, "file")
+    assert f"restart {first.address}" in succeeds("settings", first.mnt, "--mode=all").out
+    until("it has the choice", lambda: len(stored(first)) == 4)
+    assert not has(first, "mode-changing") and holder("os.write(fd, b'old'), os.fsync(fd)") == "(3, None)"
+    holder.end()
+    assert restart(first).status()["mode"] == "all"
+    until("the change has ended", lambda: "previous mode" not in succeeds("settings", first.mnt).out)
+
+
+def test_silent_member_prolongs_the_previous_mode_and_the_others_are_not_ready(workspace):
+    cluster = start(workspace)
+    first, second, last = cluster.nodes
+    cluster.have_lead(first)
+    succeeds("settings", first.mnt, "--mode=all")
+    until("it has the change", lambda: stored(second)["locks"] == "cluster")
+    port = free_port()
+    last.process.send_signal(signal.SIGSTOP)  # it might be cut off, and still serve
+    try:
+        restart(second)
+        restart(first, "--commit-timeout=1", f"--http=127.0.0.1:{port}")
+        assert "Input/output error" in run(["touch", first.path("file")]).err
+        until("it is fresh", lambda: first.status()["reads"]["fresh"])
+        assert get(port, "/readyz")[0] == 503 and has(first, "mode-changing")
+    finally:
+        last.process.send_signal(signal.SIGCONT)
+    last.kill9()
+    until("it is ready", lambda: get(port, "/readyz")[0] == 200)
 
 
 def test_change_can_be_taken_back_before_all_have_restarted(workspace):
