@@ -265,7 +265,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .severity = FSD_NOTICE,
 	 .summary =
 		 "lock tracing is unavailable, so the node does not notice that an application wants to write",
-	 .remedy = "allow what the daemon log names, or mount all nodes with --mode=all"},
+	 .remedy = "allow what the daemon log names, or set --mode=all with 'dqlitefs settings'"},
 	{.name = "commit-unconfirmed",
 	 .find = fsd_find_commit_unconfirmed,
 	 .scope = FSD_OF_NODE,
@@ -381,7 +381,7 @@ const struct fsd_condition fsd_conditions[] = {
 	 .severity = FSD_CRITICAL,
 	 .warns_every_check = true,
 	 .summary = "the node serves no files until all members run with the cluster's mode",
-	 .remedy = "start or restart the members that have another mode"},
+	 .remedy = "restart the members that have another mode, and remove those that are lost"},
 	{.name = "settings-differ",
 	 .find = fsd_find_settings_differ,
 	 .scope = FSD_OF_CLUSTER,

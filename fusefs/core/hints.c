@@ -7,7 +7,7 @@
 #include "base/process.h"
 
 #define THIS_NODE_ONLY ", which excludes no program on another node: "
-#define REMEDY "mount all nodes with --locks=cluster"
+#define REMEDY "set --locks=cluster with 'dqlitefs settings'"
 
 static struct fsd_hint hints[FSD_HINT_KINDS] = {
 	[FSD_HINT_WRITER] = {"refused-writer",

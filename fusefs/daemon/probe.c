@@ -396,7 +396,7 @@ static json_t *probe_locks(struct fsd_findings *f)
 			f, "locks",
 			limited("with --locks=node, a program on a follower gets \"database is locked\" "
 				"for a database that another node had open first",
-				"mount all nodes with --locks=cluster, which needs no tracing, or allow "
+				"give the cluster --locks=cluster, which needs no tracing, or allow "
 				"perf_event_open() and tracefs (CAP_SYS_ADMIN outside of a user "
 				"namespace)"),
 			"the tracepoint filelock:posix_lock_inode is unavailable (%s)",

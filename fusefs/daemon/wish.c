@@ -263,7 +263,7 @@ static bool switch_on(struct fsd_wish *w)
 		fsd_log('W',
 			"the kernel does not report file locks error=\"%s\": unless this node is "
 			"the leader, a program here can write only a database that no other node "
-			"had open when the program opened it; mount all nodes with "
+			"had open when the program opened it; use 'dqlitefs settings' for "
 			"--locks=cluster, which needs no tracing, or allow perf_event_open() of "
 			"filelock:posix_lock_inode (CAP_SYS_ADMIN, and tracefs)",
 			strerror(-rv));

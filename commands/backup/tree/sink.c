@@ -451,8 +451,9 @@ void fsd_sink_lost_xattrs(const char *path, int result)
 		fsd_complain("%s has lost its extended attributes: %s", path, strerror(-result));
 	else if (!is_told)
 		fsd_complain(
-			"extended attributes are lost, such as those of %s: mount with --xattrs, or use a "
-			"file system that has them, and repeat the command",
+			"extended attributes are lost, such as those of %s: set --xattrs with "
+			"'dqlitefs settings' and restart the node, or use a file system that has "
+			"them, and repeat the command",
 			path);
 	is_told |= result == -EOPNOTSUPP;
 }
