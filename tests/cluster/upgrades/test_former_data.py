@@ -62,7 +62,8 @@ def test_former_data_is_all_there(former):
     cluster, expected = former
     node = start(cluster.nodes[0])
     check(node, expected)
-    assert level_of(node) == LEVEL and node.status()["follow_writer"]["on"]
+    until("the log has the newest level", lambda: level_of(node) == LEVEL)
+    assert node.status()["follow_writer"]["on"]
     succeeds("verify", node.mnt)
     # what was read changed nothing, so another start finds the same
     node.stop()
@@ -139,7 +140,7 @@ def test_former_members_with_unequal_logs_agree(workspace, fixture, last):
         expected["entries"]["doubtful"] = [stat.S_IFDIR | 0o755, 0, 0]
     for node in cluster.nodes:
         check(node, expected)
-        assert level_of(node) == LEVEL
+        until("the log has the newest level", lambda node=node: level_of(node) == LEVEL)
     for node in cluster.nodes:
         sql(node, "wal.db", f"INSERT INTO log(what) VALUES('{node}')", busy_ms=20000)
     assert cluster.wait_same("wal.db", "SELECT group_concat(what) FROM log").endswith(",n1,n2,n3")

@@ -84,7 +84,7 @@ def test_held_cluster_that_was_killed_under_load_migrates_without_a_loss(workspa
     for db in MODES:
         cluster.check_rows(db, writers[db])
     for node in cluster.nodes:
-        assert node.status()["format"]["needed"] == LEVEL
+        until("the log has the newest level", lambda node=node: node.status()["format"]["needed"] == LEVEL)
         assert set(names) <= set(os.listdir(node.mnt))
         for folder in map(node.path, names if level >= FIRST_WITH_FILES else ()):
             assert (folder / "file").read_bytes() == content(folder)
