@@ -208,15 +208,18 @@ void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_
 		size->padded_from = 0;
 	if (size->state == UNKNOWN)
 		return;
+	/* During a cached write that extends the file, the kernel accepts no attributes. But until the write returns, reads end at
+	 * the previous size, which only SQLite's locks hide. */
+	const bool is_safe = is_cached && !wrep_file_is_ordinary(inode->file);
 	LOCK_SCOPE(lock);
+
 	if (end <= size->bytes)
 		return;
 	size->bytes = end;
 	size->mover = tid;
-	/* During a cached write that extends the file, the kernel accepts no attributes. During a direct one it does. */
 	if (is_tracked(size) && !size->openings)
-		size->state = is_cached ? KNOWN : EXPECTED;
-	else if (size->openings || !is_cached)
+		size->state = is_safe ? KNOWN : EXPECTED;
+	else if (size->openings || !is_safe)
 		size->state = UNKNOWN;
 }
 

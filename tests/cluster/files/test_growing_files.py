@@ -2,6 +2,8 @@
 
 import os
 
+import pytest
+
 from harness import run, until
 from interpreters import Program
 
@@ -21,6 +23,12 @@ FOLLOW = """
         fcntl.flock(fd, fcntl.LOCK_UN)
         size += 1
 """
+READ_LAST_BYTES = """
+    result, size = [], 0
+    while size < end:
+        if (size := fstat(fd).st_size) and not pread(fd, 1, size - 1):
+            result.append(size)
+"""
 
 
 def test_read_under_a_lock_has_all_earlier_commits_beside_a_later_one(shared_cluster, soak):
@@ -32,6 +40,20 @@ def test_read_under_a_lock_has_all_earlier_commits_beside_a_later_one(shared_clu
     reader.send(FOLLOW)
     writer.do(APPEND)
     assert reader.receive() == []
+
+
+@pytest.mark.parametrize("writes", [1, 300], ids=["first", "later"])
+def test_read_finds_the_size_that_stat_has_shown_beside_a_cached_write(node, writes):
+    """SQLite takes an empty read of a file that has a size for "not a database"."""
+    writer, reader = Program(node), Program(node)
+    for number in range(600 // (writes + 5)):
+        writer.do(f"fd = open('{number}', O_CREAT | O_RDWR)")
+        reader.do(f"fd, end = open('{number}', O_RDONLY), {writes * 1000}")
+        reader.send(READ_LAST_BYTES)
+        writer.do(f"for _ in range({writes}): write(fd, bytes(1000)); sched_yield()")
+        assert reader.receive() == []
+        for program in writer, reader:
+            program.do("close(fd)")
 
 
 def wait_cached_size(descriptor, size):

@@ -206,6 +206,10 @@ int inode_stat(struct inode *inode, bool force, struct stat *st)
 	rv = force ? 0 : strict_admit_read(inode); /* forced ones come with another answer */
 	if (!rv)
 		rv = request_getattr(inode, st, &is_cacheable);
+	/* As fusefs/core/size.c, which raises the kernel's size before the reply, except for SQLite's files. */
+	if (!rv && st->st_size > inode->st.st_size && (uint64_t)st->st_size <= inode->taken_end &&
+	    !inode->is_kept && wrep_file_kind(inode->file) != WREP_JOURNAL)
+		inode->st.st_size = st->st_size;
 	/* While a cached write that extends the file waits for its delegation, reads end at the previous size. */
 	if (!rv && inode->size_is_unstable && st->st_size > inode->st.st_size)
 		freshness_excuse();
@@ -470,6 +474,7 @@ ssize_t cache_write(struct open_file *f, const void *buf, size_t len, uint64_t o
 	if (done)
 		inode->st.st_size = (off_t)MAX(size_of(inode), off + done);
 	inode->size_is_unstable = false;
+	inode->taken_end = 0;
 	inode_forget_stat(inode);
 	return done ? (ssize_t)done : rv;
 }

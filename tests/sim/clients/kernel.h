@@ -61,6 +61,7 @@ struct inode {
 	bool st_is_valid;
 	bool size_is_unstable; /* a write or truncation that changes the size is under way */
 	bool is_cut_by_name;   /* that is a call of truncate(2) */
+	uint64_t taken_end;    /* of that write's bytes that the daemon takes without a wait */
 	uint64_t st_version;
 	bool was_lengthened; /* by the daemon, after the last write */
 

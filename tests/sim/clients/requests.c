@@ -749,8 +749,13 @@ int request_write(struct open_file *f, struct write_request *w)
 		if (!rv && is_overloaded(f->inode))
 			rv = -ENOMEM;
 		wait_for_right_if(&r, prepare_write(f, w, &r.op));
-		rv = end(&r, rv ? wrep_file_refuse_bytes(file, w->len, rv, &r.op)
-				: wrep_file_write(file, w->buf, w->len, w->off, &r.op));
+		if (!rv && f->inode->size_is_unstable)
+			f->inode->taken_end = w->off + w->len;
+		rv = rv ? wrep_file_refuse_bytes(file, w->len, rv, &r.op)
+			: wrep_file_write(file, w->buf, w->len, w->off, &r.op);
+		if (rv)
+			f->inode->taken_end = 0;
+		rv = end(&r, rv);
 	} while (rv == WREP_AGAIN);
 	f->inode->was_lengthened = r.op.longer;
 	w->longer = r.op.longer;
