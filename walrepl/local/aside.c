@@ -77,8 +77,8 @@ static void move_file(void *removal, int dir_fd, const char *path, const struct 
 	AUTO_CLOSE const int to_fd =
 		wrep_local_enter_parent(l->w->config.state_fd, l->aside, path, true);
 
-	if (to_fd < 0 || renameat2(dir_fd, name, to_fd, name, RENAME_NOREPLACE) < 0 ||
-	    fsync(to_fd) < 0)
+	if (to_fd < 0 || !wrep_label_copy(dir_fd, to_fd) ||
+	    renameat2(dir_fd, name, to_fd, name, RENAME_NOREPLACE) < 0 || fsync(to_fd) < 0)
 		wrep_logf(l->w, 'W',
 			  "cannot set aside a file that is on this node only; the next start tries "
 			  "again name=%s error=\"%s\"",
@@ -112,6 +112,8 @@ static int publish(const struct replication *r, int dir_fd, const char *path)
 
 	if (rc)
 		return rc;
+	if (!wrep_label_fits(r->w, dir_fd, path)) /* another directory has that path now */
+		return -ENOENT;
 	if (linkat(dir_fd, name, r->w->locals->fd, unnamed, 0) < 0)
 		return -errno;
 	/* An unnamed regular file lasts only while it is open, and the daemon may repeat the rename. A symbolic link lasts. */

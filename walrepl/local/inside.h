@@ -176,6 +176,13 @@ bool wrep_local_is_database(int dir_fd, const char *path);
 /* Moves the files that no option keeps local out of the mount, and logs what earlier starts have set aside. [wrep_open()] */
 void wrep_local_set_aside(struct wrep_locals *l);
 
+/* ---- label.c --------------------------------------------------------------------------------- */
+
+/* Gives a directory the label of another, if that has one. False sets errno. */
+bool wrep_label_copy(int from_fd, int to_fd);
+/* Has `dir_fd` no label, or that of the directory in which the path `file` lies now? Takes w->lock. */
+bool wrep_label_fits(struct wrep *w, int dir_fd, const char *file);
+
 /* ---- file.c ---------------------------------------------------------------------------------- */
 
 /* Writes to the open backing file at byte `off`, or at its end if `op->check_append` says so. 0, -errno or

@@ -1,6 +1,8 @@
 /* The labels of trees (tree.h). The attribute's value is the ID as a little-endian u64. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 #include "base/wrep.h"
@@ -34,6 +36,26 @@ int wrep_label_read(struct wrep *w, const char *path, uint64_t *id)
 	if (fd < 0)
 		return errno == ENOENT || errno == ENOTDIR || errno == ELOOP ? 0 : -errno;
 	return read_label(fd, id);
+}
+
+bool wrep_label_copy(int from_fd, int to_fd)
+{
+	uint8_t value[sizeof(uint64_t)];
+
+	return fgetxattr(from_fd, ATTRIBUTE, value, sizeof value) != (ssize_t)sizeof value ||
+	       fsetxattr(to_fd, ATTRIBUTE, value, sizeof value, 0) == 0;
+}
+
+bool wrep_label_fits(struct wrep *w, int dir_fd, const char *file)
+{
+	const char *slash = strrchr(file, '/');
+	char path[WREP_PATH_MAX + 1];
+	uint64_t id;
+
+	if (!slash)
+		return true;
+	(void)snprintf(path, sizeof path, "%.*s", (int)(slash - file), file);
+	return !read_label(dir_fd, &id) && (!id || id == wrep_dir_id_at(w, path));
 }
 
 /* Labels the tree at `path` with the directory ID `id`. False: it has to be tried again. */

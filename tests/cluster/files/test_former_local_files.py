@@ -71,6 +71,19 @@ def test_file_outlasts_what_other_nodes_have_done_to_its_name_meanwhile(workspac
     assert files_below(node.mnt) == {"replaced.log": b"theirs"}
 
 
+def test_file_does_not_enter_another_directory_that_has_got_the_name_of_its_own(workspace):
+    cluster = Cluster(workspace, options=[LOCAL]).start()
+    leader, (node, _) = cluster.wait_follows(), cluster.followers()
+    node.path("logs").mkdir(0o700)
+    node.path("logs/a.log").write_text("private")
+    node.stop()
+    leader.path("logs").rename(leader.path("previous"))
+    leader.path("logs").mkdir(0o755)
+    restart(node, logs="name=logs/a.log")
+    assert not os.listdir(node.path("logs"))
+    assert aside(node) == {"logs/a.log": b"private"}
+
+
 def test_follower_that_cannot_write_sets_its_files_aside(workspace):
     cluster = Cluster(workspace, options=["--mode=single", LOCAL]).start()
     node = cluster.followers()[0]
