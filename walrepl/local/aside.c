@@ -12,6 +12,7 @@
  * would let an application start without its rows. migrate.c reports those.
  */
 #include <errno.h>
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -27,6 +28,7 @@
 #include "unnamed.h"
 
 #define PREFIX "aside-"
+#define PID_FILE_BYTES_MAX 4096
 #define REMAINDER                                                                                  \
 	"files that were local to this node are set aside, and not in the mount: copy those that " \
 	"you need into the mount on a node that writes, and then remove " WREP_STATE_DIR           \
@@ -133,6 +135,16 @@ static bool concerns_one_file(int rc)
 	       rc == -EPERM || rc == -ESTALE;
 }
 
+/* May it be the lock of a program that a crash has ended? On all nodes it would keep that program down. A large *.pid is a
+ * document. */
+static bool is_stale_lock(const struct wrep_locals *l, const char *name, const struct stat *st)
+{
+	return l->has_crashed &&
+	       (!fnmatch("*.lock", name, 0) || !fnmatch("*.lck", name, 0) ||
+		!fnmatch(".~lock.*", name, 0) ||
+		(!fnmatch("*.pid", name, 0) && st->st_size <= PID_FILE_BYTES_MAX));
+}
+
 static void replicate_file(void *replication, int dir_fd, const char *path, const struct stat *st)
 {
 	struct replication *r = replication;
@@ -142,6 +154,8 @@ static void replicate_file(void *replication, int dir_fd, const char *path, cons
 		(void)unlinkat(dir_fd, name, AT_REMOVEDIR); /* if it is empty */
 		return;
 	}
+	if (is_stale_lock(r->w->locals, name, st))
+		return;
 	const int rc = r->error ? r->error : publish(r, dir_fd, path);
 
 	if (!rc) {

@@ -61,6 +61,7 @@ struct wrep_locals {
 	struct wrep *w;
 	int fd;			     /* .dqlitefs/local */
 	char aside[NOTE_NAME_SIZE];  /* the aside-K that this start has filled, or "" */
+	bool has_crashed;	     /* the previous run: abandoned.h */
 	struct rlog_allowance lines; /* about what applications cause at will */
 	pthread_mutex_t lock;
 	struct wrep_local *by_path GUARDED_BY(lock);

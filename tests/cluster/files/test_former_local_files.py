@@ -84,6 +84,16 @@ def test_file_does_not_enter_another_directory_that_has_got_the_name_of_its_own(
     assert aside(node) == {"logs/a.log": b"private"}
 
 
+def test_locks_that_a_crash_has_left_do_not_spread_to_the_cluster(workspace):
+    node = Node(workspace, "n1", options=["--local=*"]).start()
+    locks, documents = {"index.lock": bytes(5000), "app.pid": b"123"}, {"plant.pid": bytes(5000), "a.log": b"line"}
+    for name, content in (locks | documents).items():
+        node.path(name).write_bytes(content)
+    node.kill9()
+    restart(node)
+    assert (aside(node), files_below(node.mnt)) == (locks, documents)
+
+
 def test_follower_that_cannot_write_sets_its_files_aside(workspace):
     cluster = Cluster(workspace, options=["--mode=single", LOCAL]).start()
     node = cluster.followers()[0]
