@@ -205,11 +205,14 @@ static bool may_have_uring(void)
 	return fd >= 0 || fsd_kernel_uring_is_on();
 }
 
-/* Each network namespace has a sysfs of its own, with its own locks. The whole machine has only one fusectl. */
+/* Each network namespace has a sysfs of its own, with its own locks. The whole machine has only one tracefs, whose top only root
+ * can open. Any user could keep a lock on the other two. */
 int fsd_kernel_open_uring_lock(void)
 {
-	int fd = fsd_kernel_open_in("fusectl", ".", O_RDONLY | O_DIRECTORY);
+	int fd = fsd_kernel_open_in("tracefs", ".", O_RDONLY | O_DIRECTORY);
 
+	if (fd < 0)
+		fd = fsd_kernel_open_in("fusectl", ".", O_RDONLY | O_DIRECTORY);
 	if (fd < 0)
 		fd = open(ENABLE_URING, O_RDONLY | O_CLOEXEC);
 	return fd < 0 ? -errno : fd;

@@ -66,8 +66,7 @@ int fsd_transport_prepare(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 	if (!rv)
 		return 0;
 	fsd_transport_restore(fs);
-	const char *cause =
-		rv == -EWOULDBLOCK ? "another process keeps a lock on " FSD_FUSECTL : strerror(-rv);
+	const char *cause = rv == -EWOULDBLOCK ? "another mount does not finish" : strerror(-rv);
 
 	if (fs->needs_uring)
 		return fsd_fail(

@@ -1,12 +1,13 @@
 """A mount leaves the fuse module's parameter enable_uring as it was. Each node sees a regular file in its place."""
 
+import contextlib
 import os
 import signal
 from pathlib import Path
 
 import pytest
 
-from harness import Node, over_io_uring, run, until
+from harness import Node, over_io_uring, until
 
 PARAMETER = "/sys/module/fuse/parameters/enable_uring"
 
@@ -47,6 +48,30 @@ def wait_stopped_in_mount(node, parameter):
     trace = node.dir / "trace"
     until("it stops", lambda: trace.exists() and "stopped by SIGSTOP" in trace.read_text())
     assert parameter.read_text() == "Y\n"
+
+
+def open_files(node):
+    found = {}
+    for path in Path(f"/proc/{node.process.pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            found[path.name] = path.stat()
+    return found
+
+
+def locked_directory(node):
+    """The status of the directory that the stopped daemon has locked outside of its workspace."""
+    infos, disk = Path(f"/proc/{node.process.pid}/fdinfo"), node.dir.stat().st_dev
+    files = open_files(node).items()
+    [lock] = [file for fd, file in files if file.st_dev != disk and "FLOCK" in (infos / fd).read_text()]
+    return lock
+
+
+def test_other_users_cannot_hold_the_lock(workspace, parameter):
+    node = launch(workspace, "n1", parameter, "signal=STOP:when=1")
+    wait_stopped_in_mount(node, parameter)
+    lock = locked_directory(node)
+    node.process.kill()
+    assert (lock.st_uid, lock.st_mode & 0o007) == (0, 0)
 
 
 def test_parameter_is_off_again_after_the_mount(workspace, parameter):
@@ -93,13 +118,8 @@ def test_daemon_of_another_container_takes_no_mount_for_the_operator(workspace, 
     first = launch(workspace, "n1", parameter, "signal=STOP:when=1")
     wait_stopped_in_mount(first, parameter)
     second = launch(workspace, "n2", parameter, "signal=STOP:when=1", ["--net"])
-
-    def waits_for_the_lock():
-        """The lock is on fusectl, which all namespaces share."""
-        files = Path(f"/proc/{second.process.pid}/fd").iterdir()
-        return "fusectl" in run(["stat", "-f", "-c", "%T", *files]).out
-
-    until("the second waits", waits_for_the_lock)
+    lock = locked_directory(first)
+    until("the second waits", lambda: any(os.path.samestat(lock, file) for file in open_files(second).values()))
     first.process.send_signal(signal.SIGCONT)
     wait_mounted(first)
     wait_stopped_in_mount(second, parameter)
