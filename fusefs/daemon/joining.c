@@ -146,12 +146,12 @@ static int find_peers_in_entry(void *found, const struct rlog_dump_entry *entry)
 	return 0;
 }
 
-/* A node that has joined has a claim, unless an earlier release has set it up. */
+/* A node that has joined has a claim, unless an earlier release has set it up. `setup` writes --join only after a join. */
 static bool has_had_peers(const struct fsd_start *st)
 {
 	static const struct rlog_dump_ops ops = {.node = find_peers_in_snapshot,
 						 .entry = find_peers_in_entry};
-	bool found = st->fs->daemon->identity.claim ||
+	bool found = st->fs->daemon->identity.claim || st->options->is_of_setup ||
 		     !faccessat(st->fs->daemon->state_fd, FSD_RECOVERED_FILE, F_OK, 0);
 	char errmsg[RLOG_ERRMSG_SIZE];
 	struct rlog_dump_end end;
