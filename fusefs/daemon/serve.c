@@ -165,7 +165,8 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_self_check_start(fs);
 	fsd_shared_options_start(fs);
 	if (!fsd_bare_imports())
-		fsd_http_note_serving(&fs->daemon->monitor); /* whoever gets a status may ask HTTP next */
+		fsd_http_note_serving(
+			&fs->daemon->monitor); /* whoever gets a status may ask HTTP next */
 	start_servers(fs, s);
 	fsd_own_files_start(fs, s->control, s->control_fd, fsd_control_listen);
 }

@@ -222,7 +222,8 @@ static int begin_cluster(struct fsd_start *st)
 	st->made_cluster = !rv;
 	if (rv)
 		return rv;
-	fsd_notice(st->options, 'I', "started a new%s cluster", fsd_bare_imports() ? "" : ", empty");
+	fsd_notice(st->options, 'I', "started a new%s cluster",
+		   fsd_bare_imports() ? "" : ", empty");
 	if (!fsd_at(st->options->shared, FSD_MODE_FOLLOW) &&
 	    !fsd_at(st->options->shared, FSD_MODE_LOCKS) && !identity->is_tiebreaker)
 		fsd_notice(
@@ -576,8 +577,9 @@ static int start_serving(struct fsd_start *st, char errmsg[FSD_ERRMSG_SIZE])
 	int rv = fsd_tasks_start();
 
 	if (!rv)
-		return fs->daemon->identity.is_tiebreaker ? 0
-							  : fsd_place_mount(fs, fsd_bare_adopt, st, errmsg);
+		return fs->daemon->identity.is_tiebreaker
+			       ? 0
+			       : fsd_place_mount(fs, fsd_bare_adopt, st, errmsg);
 	return fsd_fail(errmsg, rv,
 			"the kernel did not start the file system: see its log (dmesg)");
 }
@@ -605,8 +607,7 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	    (rv = fsd_bare_check(&st)) || (rv = fsd_mode_choose(&st, true)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
 	    (rv = fsd_systemd_extend_during(migrate, &st)) || (rv = fsd_bare_begin(&st)) ||
-	    (rv = make_node(&st)) ||
-	    (rv = top_open(fs, errmsg)) ||
+	    (rv = make_node(&st)) || (rv = top_open(fs, errmsg)) ||
 	    (fs->daemon->identity.is_tiebreaker && (rv = open_own_shm(&st))))
 		return rv;
 	rv = fsd_lost_commits_open(fs->daemon->state_fd);
