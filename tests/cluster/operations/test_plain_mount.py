@@ -151,8 +151,6 @@ def test_new_cluster_without_a_mode_says_what_to_choose(machine):
         assert f"--mode=any contradicts {opposite}" in machine.mount("--mode=any", opposite, code=2)
 
 
-
-
 def shown(node):
     st = node.mnt.stat()
     return st.st_uid, st.st_gid, stat.S_IMODE(st.st_mode)

@@ -304,7 +304,8 @@ def test_node_that_also_accepts_plain_tcp_admits_no_new_node_over_it(workspace):
     first = Node(workspace, "first", network.hosts[0], [*secret, "--tls-also-plain"], network.prefixes()[0]).start()
     until("the node leads", lambda: first.status()["role"] == "leader")
     check_notice(first, "plain-tcp")
-    second = Node(workspace, "second", network.hosts[1], ["--insecure"], network.prefixes()[1]).launch(join=first.address)
+    second = Node(workspace, "second", network.hosts[1], ["--insecure"], network.prefixes()[1])
+    second.launch(join=first.address)
     assert second.wait_ended(30) == 1 and "admits no new node over plain TCP" in second.log_text()
     second.options = secret
     second.start(join=first.address)
