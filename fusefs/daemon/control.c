@@ -1054,7 +1054,7 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	else if (!strcmp(command, "token"))
 		reply = fsd_tokens_answer(fs, request);
 	else if (!strcmp(command, "conversion"))
-		reply = fsd_plain_answer();
+		reply = fsd_plain_answer(fs);
 	else if (!strcmp(command, "remove"))
 		reply = answer_remove(fs, to);
 	else if (!strcmp(command, "feed"))

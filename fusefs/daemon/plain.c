@@ -114,16 +114,31 @@ bool fsd_plain_may_meet_previous(void)
 
 /* ---- steps 2 and 3 ---- */
 
-json_t *fsd_plain_answer(void)
+json_t *fsd_plain_answer(const struct fsd *fs)
 {
 	struct rlog_secret_list list;
-	json_t *answer = load(&list) ? json_pack("{s:s, s:b}", "secret",
+	json_t *answer = load(&list) ? json_pack("{s:I, s:s, s:b}", "node",
+						 (json_int_t)fs->daemon->identity.node, "secret",
 						 list.texts[list.count > 1 && is_marked(&list)],
 						 "done", !is_marked(&list))
 				     : json_object();
 
 	explicit_bzero(&list, sizeof(list));
 	return answer;
+}
+
+/* In another PID namespace, the path of a member's data directory may name this node's own. */
+static void warn_of_hidden_member(const char *address)
+{
+	static bool has_warned;
+
+	if (!has_warned)
+		fsd_log('W',
+			"the cluster stays with plain TCP, because this node cannot reach a member's data "
+			"directory: restart each node with --secret FILE --tls-also-plain, and then with "
+			"--secret FILE address=%s",
+			address);
+	has_warned = true;
 }
 
 /* Replaces `secret` by that of a member that is done, or else by the smallest of all. Returns whether all had it before. */
@@ -146,6 +161,10 @@ static bool ask_members(struct fsd *fs, char secret[DIGITS + 1])
 			(void)fsd_tokens_request(m->address, "{\"command\": \"conversion\"}\n",
 						 LOOK_MS, &answer);
 		other = fsd_text_at(answer, "secret");
+		if (other[0] && fsd_number_at(answer, "node") != m->id) {
+			warn_of_hidden_member(m->address);
+			other = "";
+		}
 		is_done = fsd_flag_at(answer, "done");
 		all_agree &= !strcmp(other, secret);
 		if (strlen(other) == DIGITS && !is_final &&

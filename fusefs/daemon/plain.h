@@ -37,6 +37,6 @@ void fsd_plain_stop(void);
 
 /* Answers the control request "conversion" with {"secret": TEXT, "done": BOOL}. The object is empty if an option decides the
  * node's encryption. [any thread that may wait] */
-json_t *fsd_plain_answer(void);
+json_t *fsd_plain_answer(const struct fsd *fs);
 
 #endif
