@@ -50,10 +50,12 @@ static json_t *read_copy(const struct fsd_start *st)
 static json_t *ask_peer(const struct fsd_start *st)
 {
 	const uint64_t until_ms = rlog_clock_ms() + JOINING_MS;
+	const uint64_t claim =
+		st->token_tls && st->has_identity ? st->fs->daemon->identity.claim : 0;
 	char text[RLOG_BANNER_SIZE];
 
 	while (!rlog_banner_read(st->peer, st->token_tls ? st->token_tls : st->fs->daemon->tls,
-				 JOINING_MS, text)) {
+				 claim, JOINING_MS, text)) {
 		if (text[0] || rlog_clock_ms() >= until_ms)
 			return json_loads(text, 0, NULL);
 		usleep(RETRY_US);
@@ -69,7 +71,7 @@ static bool ask_members(const struct fsd_start *st, json_t *copy)
 
 	for (size_t i = 0; i < json_array_size(peers) && rlog_clock_ms() < until_ms; i++) {
 		char text[RLOG_BANNER_SIZE];
-		const int rv = rlog_banner_read(fsd_array_text(peers, i), st->fs->daemon->tls,
+		const int rv = rlog_banner_read(fsd_array_text(peers, i), st->fs->daemon->tls, 0,
 						MEMBER_MS, text);
 		json_auto_t *banner = rv ? NULL : json_loads(text, 0, NULL);
 

@@ -14,8 +14,9 @@
 void rlog_banner_set(struct rlog *log, const char *text);
 
 /* Reads the banner of the node at `address`, which may belong to any cluster. Blocks. Returns 0, -ENOTSUP if that node's release
- * has no banners, or -errno. [any thread but the loop] */
-int rlog_banner_read(const char *address, struct rlog_tls *tls, unsigned timeout_ms,
+ * has no banners, or -errno. `claim` is that of struct rlog_joiner, with which a node repeats a join by its used token; or 0.
+ * [any thread but the loop] */
+int rlog_banner_read(const char *address, struct rlog_tls *tls, uint64_t claim, unsigned timeout_ms,
 		     char out[RLOG_BANNER_SIZE]);
 
 #endif

@@ -96,13 +96,16 @@ static int ask(const char *address, struct rlog_tls *tls, const struct rlog_mess
 	return rv;
 }
 
-int rlog_banner_read(const char *address, struct rlog_tls *tls, unsigned timeout_ms,
-		     char out[RLOG_BANNER_SIZE])
+int rlog_banner_read(const char *address, struct rlog_tls *tls, uint64_t claim,
+		     unsigned timeout_ms, char out[RLOG_BANNER_SIZE])
 {
 	const struct rlog_message question = {
 		.type = RLOG_MSG_JOIN,
 		.reads = RLOG_FORMAT_LEVEL,
-		.join = {.cluster_id = UINT64_MAX, .id = UINT32_MAX, .address = "check:0"}};
+		.join = {.cluster_id = UINT64_MAX,
+			 .id = UINT32_MAX,
+			 .address = "check:0",
+			 .claim = claim}};
 	struct rlog_message reply = {};
 	const int rv = ask(address, tls, &question, &reply, rlog_clock_ms() + timeout_ms);
 

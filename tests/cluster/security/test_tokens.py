@@ -213,6 +213,19 @@ def test_killed_joiner_repeats_its_command(node, tmp_path_factory):
     assert addresses(node) == sorted([node.address, joiner.address])
 
 
+def test_joiner_that_repeats_a_used_token_adopts_the_mode(workspace, tmp_path_factory):
+    node = Node(workspace, "n1", options=["--mode=all"]).start()
+    joiner = Node(workspace, "joiner", options=["--token", token(node)])
+    kill = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'kill_at')}", "KILL_CALL=state", "KILL_WHEN=before"]
+    for count in itertools.count(1):
+        joiner.prefix = [*kill, f"KILL_N={count}"]
+        assert joiner.launch().wait_ended() == -9, joiner.log_text()
+        if len(addresses(node)) == 2:
+            break
+    joiner.prefix = []
+    assert not joiner.secret_path.exists() and joiner.start().status()["mode"] == "all"
+
+
 def test_join_that_would_leave_a_node_in_its_own_cluster_is_refused(workspace):
     alone, other = Node(workspace, "alone").start(), Node(workspace, "other").start()
     alone.stop()
