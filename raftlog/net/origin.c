@@ -35,8 +35,8 @@ static void put(const union address *a, __be32 ip[4], __be16 *port)
 		memcpy(ip, &a->v6.sin6_addr, sizeof a->v6.sin6_addr);
 }
 
-/* Looks up the socket of this network namespace that is connected from `from` to `to`. */
-static bool find(const union address *from, const union address *to, struct inet_diag_msg *out)
+/* Looks up the socket of this network namespace that would get a packet from `to` to `from`. */
+static bool look_up(const union address *from, const union address *to, struct inet_diag_msg *out)
 {
 	struct {
 		struct nlmsghdr header;
@@ -61,7 +61,18 @@ static bool find(const union address *from, const union address *to, struct inet
 	    recv(fd, &reply, sizeof reply, 0) != sizeof reply)
 		return false;
 	*out = reply.body;
-	return reply.header.nlmsg_type == SOCK_DIAG_BY_FAMILY && out->idiag_state != TCP_LISTEN;
+	return reply.header.nlmsg_type == SOCK_DIAG_BY_FAMILY;
+}
+
+/* The same, if it is connected. */
+static bool find(const union address *from, const union address *to, struct inet_diag_msg *out)
+{
+	return look_up(from, to, out) && out->idiag_state != TCP_LISTEN;
+}
+
+static bool is_of_other_user(const struct inet_diag_msg *socket)
+{
+	return socket->idiag_uid != 0 && socket->idiag_uid != geteuid();
 }
 
 static bool read_ends(int fd, union address *own, union address *other)
@@ -79,8 +90,23 @@ bool rlog_origin_may_be_other_user(int fd)
 		return true;
 	/* A closed socket has no inode, and may show root as its owner. */
 	if (find(&other, &own, &found))
-		return found.idiag_inode == 0 ||
-		       (found.idiag_uid != 0 && found.idiag_uid != geteuid());
+		return found.idiag_inode == 0 || is_of_other_user(&found);
 	/* A socket is not found either if it is bound to a device, or has just been reset. */
 	return (is_loopback(&own) && find(&own, &other, &found)) || !read_ends(fd, &own, &other);
+}
+
+bool rlog_origin_dialled_other_user(int fd)
+{
+	union address own = {}, other = {};
+	struct inet_diag_msg found;
+
+	if (!read_ends(fd, &own, &other))
+		return true;
+	if (!find(&other, &own, &found))
+		return false;
+	/* A connection that is not accepted yet has no inode and no owner, but its listener has. */
+	if (found.idiag_inode == 0 &&
+	    !look_up(&other, &(union address){.any.sa_family = other.any.sa_family}, &found))
+		return true;
+	return is_of_other_user(&found);
 }

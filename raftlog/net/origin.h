@@ -10,4 +10,7 @@
  * its maker has closed it. False if it comes from another machine, or if the kernel has no sock_diag. [any thread] */
 bool rlog_origin_may_be_other_user(int fd);
 
+/* Does the dialled connection `fd` end at a socket of such a user, who may have bound the port of a stopped member? [any thread] */
+bool rlog_origin_dialled_other_user(int fd);
+
 #endif

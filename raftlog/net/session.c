@@ -327,7 +327,7 @@ static bool begin_dialled(struct rlog_session *s, uint64_t until_ms)
 		return outcome == AUTHENTICATED;
 	atomic_fetch_add(&s->tls->failures, outcome == REJECTED);
 	if (s->tls->also_plain)
-		return dial_again(s, until_ms);
+		return dial_again(s, until_ms) && !rlog_origin_dialled_other_user(s->fd);
 	/* A peer vanishes if it has no TLS, but also if it is just ending. The owner can tell by trying again, and
 	 * reports it. Only the refusal of a certificate has more to say. */
 	if (outcome == REJECTED && s->tls->credentials != NULL)

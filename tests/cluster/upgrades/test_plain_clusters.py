@@ -8,7 +8,7 @@ import pytest
 import releases
 from copies import succeeds
 from credentials import make_secret
-from harness import LEVEL, PROGRAM, TOP, Cluster, Network, Node, Writer, run, sql, tree, until
+from harness import LEVEL, PROGRAM, PYTHON, TOP, Cluster, Network, Node, Writer, run, sql, tree, until
 from peer import Peer, identity
 from releases import OLDEST, change, levels
 from tiebreakers import Trio
@@ -178,6 +178,28 @@ def test_held_cluster_has_a_random_secret_and_keeps_other_users_out(workspace, r
     cluster.nodes.append(joiner)
     succeeds("upgrade", "finalize", first.mnt)
     check_converted(cluster)
+
+
+SQUATTER = """
+import os, socket, sys
+os.setuid(65534)
+with socket.create_server(("127.0.0.1", int(sys.argv[1]))) as listener:
+    while True:
+        with listener.accept()[0] as connection:
+            first = connection.recv(1)
+        if first != b"\\x16":  # which begins a handshake of TLS
+            sys.exit(bool(first))
+"""
+
+
+def test_user_who_binds_a_stopped_members_port_is_sent_no_plain_text(workspace, release):
+    cluster = start_plain(Cluster(workspace, 2), release)
+    first, second = cluster.nodes
+    succeeds("upgrade", "hold", first.mnt)
+    second.stop()
+    change(first, PROGRAM)
+    result = run([PYTHON, "-c", SQUATTER, second.address.rpartition(":")[2]])
+    assert result.code == 0, result
 
 
 def test_end_of_the_conversion_closes_plain_connections(workspace, release):
