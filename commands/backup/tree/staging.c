@@ -12,6 +12,7 @@
 #include <sys/file.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
+#include <xxhash.h>
 #include "backup/tree/destination.h"
 #include "backup/tree/sink.h"
 #include "base/identity.h"
@@ -46,12 +47,24 @@ static int remove_result(void *staging, const char *name)
 	return 0;
 }
 
+/* The beginning of this machine's temporary directories. On NFS, the lock of a directory is not seen by other machines. */
+static const char *own_prefix(void)
+{
+	static char prefix[sizeof(TEMPORARY) + 8];
+	char host[HOST_NAME_MAX + 1] = "";
+
+	gethostname(host, sizeof(host) - 1);
+	(void)snprintf(prefix, sizeof(prefix), TEMPORARY "%08" PRIx32,
+		       XXH32(host, strlen(host), 0));
+	return prefix;
+}
+
 /* Removes `name` if it is a temporary private directory that nobody has locked. One without its tree may be about to be locked. */
 static int remove_abandoned(void *dir_fd, const char *name)
 {
 	struct stat st;
 
-	if (strncmp(name, TEMPORARY, strlen(TEMPORARY)) != 0)
+	if (strncmp(name, own_prefix(), strlen(own_prefix())) != 0)
 		return 0;
 	AUTO_CLOSE const int fd = openat(*(const int *)dir_fd, name, FSD_OPEN_DIRECTORY);
 
@@ -230,7 +243,7 @@ int fsd_staging_begin(struct fsd_staging *s, const char *dir)
 int fsd_staging_begin_in(struct fsd_staging *s, int dir_fd, const char *shown)
 {
 	*s = (struct fsd_staging){.fd = -1, .parent_fd = dir_fd};
-	snprintf(s->name, sizeof(s->name), TEMPORARY "%016" PRIx64, fsd_identity_random64());
+	snprintf(s->name, sizeof(s->name), "%s%016" PRIx64, own_prefix(), fsd_identity_random64());
 	return begin(s, shown, 0);
 }
 

@@ -241,5 +241,8 @@ def test_next_backup_removes_an_abandoned_copy_but_none_in_use(node, workspace, 
         os.kill(int(remover), signal.SIGKILL)
         process.kill()
     assert len(left()) == 1
+    # Another machine that shares the directory could not see a lock.
+    elsewhere = ["unshare", "--uts", "sh", "-c", 'hostname elsewhere && exec "$@"', "-", PROGRAM]
+    assert run([*elsewhere, "backup", node.mnt, workspace.base / "b.tar"]).code == 0 and len(left()) == 1
     succeeds("backup", node.mnt, workspace.base / "b.tar")
     assert not left()
