@@ -183,6 +183,12 @@ static void import_image(struct fsd_copy *c, const struct fsd_entry *e, struct w
 
 		if (failure)
 			fsd_copy_leave_out(c, e->path, FSD_NO_METADATA, strerror(-failure));
+		else if (rv > 0 && !c->part.is_for_setup && (there.st_mode & ~source.st_mode & 044))
+			fsd_copy_leave_out(
+				c, e->path,
+				"the mount has an equal file that more users can read: run 'chmod %o' "
+				"on it, and import again",
+				source.st_mode & ALLPERMS);
 		else if (rv > 0)
 			c->present++;
 		else if (rv || c->part.is_for_setup)

@@ -86,3 +86,15 @@ def test_import_into_a_public_mount_keeps_others_out(workspace, public):
     os.chown(node.path("a"), 0, 0)
     succeeds("import", source, node.mnt)
     assert node.path("a/secret").exists() and not bob_reads(node.path("a/secret"))
+
+
+def test_import_fails_beside_an_equal_file_that_is_more_public(node, workspace):
+    source = workspace.base / "source"
+    source.mkdir()
+    for path, bits in (source / "key", 0o600), (node.path("key"), 0o644):
+        path.write_text("secret")
+        path.chmod(bits)
+    result = dqlitefs("import", source, node.mnt)
+    assert result.code == 1 and "chmod 600" in result.err, result
+    node.path("key").chmod(0o600)
+    succeeds("import", source, node.mnt)
