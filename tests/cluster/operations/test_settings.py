@@ -113,6 +113,7 @@ def test_nodes_of_two_modes_never_serve_together(workspace):
     assert "Input/output error" in run(["sh", "-c", ': <> "$0"', first.path("LOCK")]).err
     assert not first.status()["can_write"] and first.status()["locks"]["differs_on"] == [last.address]
     seen_everywhere([first], "mode-changing")
+    assert dqlitefs("wait", first.mnt, "--timeout=0.2").code and dqlitefs("status", first.mnt, "--check").code
     assert holder("os.write(fd, b'old'), os.fsync(fd)") == "(3, None)"
     holder.end()
     restart(last)
