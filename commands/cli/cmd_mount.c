@@ -857,6 +857,9 @@ static int start_node(int argc, char **argv, enum fsd_starter starter)
 	}
 	if (only_checks)
 		return check(&options);
+	/* A joiner gets its files from the cluster, so a mistyped path hides nothing. The start reports a failure. */
+	if (options.starter == FSD_BY_HAND && options.member.join[0] && !options.is_repeated)
+		mkdir(options.mountpoint, 0755);
 	if (options.foreground)
 		return run(&options, -1);
 	if (pipe2(pipe_fds, O_CLOEXEC) || (child = fork()) < 0) {

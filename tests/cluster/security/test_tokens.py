@@ -83,6 +83,8 @@ def test_three_machines_need_only_a_token_and_show_nothing_on_the_link(workspace
     for node, giver in zip(others, [first, others[0]], strict=True):
         given = token(giver)
         for words in (["--check"], []):
+            if node is others[1] and not words:
+                node.mnt.rmdir()
             result = mount(node, "--token", "-", *words, stdin=given + "\n")
             assert result.code == 0, result
         assert run([PROGRAM, "wait", node.mnt]).code == 0
