@@ -286,6 +286,7 @@ def test_data_directory_in_use_by_a_running_daemon_is_refused(node):
     refused(
         node.dir,
         "mount",
+        "--forget=all",
         other,
         "--data",
         node.data,
@@ -311,6 +312,7 @@ def test_data_directory_of_a_node_with_another_address_is_refused(workspace):
     refused(
         other,
         "mount",
+        "--forget=all",
         other / "mnt",
         "--data",
         other / "data",
@@ -330,6 +332,7 @@ def test_data_directory_of_another_cluster_is_refused_by_join(workspace):
     refused(
         two.dir,
         "mount",
+        "--forget=all",
         two.mnt,
         "--data",
         two.data,
