@@ -14,6 +14,7 @@
 #include "daemon/daemon.h"
 #include "daemon/last_mount.h"
 #include "daemon/notice.h"
+#include "migrate/migration.h"
 
 #define MEMBER_MS 500	/* for one member's banner */
 #define MEMBERS_MS 1000 /* after which no further member is asked */
@@ -98,7 +99,9 @@ struct choosing {
 
 static json_t *defaults(const struct fsd_start *st)
 {
-	const bool follows = !st->has_identity || st->fs->daemon->identity.lead_follows;
+	/* A migration, which comes later in the start, lets followers write. */
+	const bool follows = !st->has_identity || st->fs->daemon->identity.lead_follows ||
+			     fsd_migration_is_due(st->data);
 
 	return json_pack("{s:s, s:s, s:s, s:o}", FSD_MODE_FOLLOW, follows ? "on" : "off",
 			 FSD_MODE_LOCKS, "node", FSD_MODE_XATTRS, "off", FSD_MODE_ELECTION,
