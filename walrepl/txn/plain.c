@@ -600,7 +600,8 @@ bool wrep_plain_settle(struct wrep_db *db)
 	return is_written;
 }
 
-/* Each commit stops the writer, so an upload that has gathered this much gets a longer interval. */
+/* Each commit stops the writer, so an upload that has gathered this much gets a longer interval. So does the beginning
+ * of a database, which SQLite would take for damaged once it is committed. */
 #define BULK_BYTES (16U << 20)
 #define BULK_INTERVAL_MS 5000U
 
@@ -610,7 +611,8 @@ static bool is_late(struct wrep_db *db, uint64_t now_ms) REQUIRES(db->lock)
 	uint64_t interval_ms = db->w->config.commit_interval_ms;
 
 	if (interval_ms < BULK_INTERVAL_MS && db->overlay &&
-	    wrep_overlay_bytes_with(db->overlay, 0, 0) > BULK_BYTES)
+	    (wrep_overlay_bytes_with(db->overlay, 0, 0) > BULK_BYTES ||
+	     (db->txn.has_header && !wrep_overlay_is_image(db))))
 		interval_ms = BULK_INTERVAL_MS;
 	return db->txn.since_ms + interval_ms <= now_ms && !awaits_piece(db) &&
 	       !wrep_retry_must_wait(db);
