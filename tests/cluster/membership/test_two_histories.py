@@ -156,7 +156,7 @@ def test_mistaken_recovery_stops_nothing_also_over_restarts(three, workspace):
 def test_other_cluster_at_the_address_of_a_member_is_no_split(three, workspace):
     gone, *rest = three.nodes
     crash(*three.nodes)
-    stranger = Node(workspace, "stranger")
+    stranger = Node(workspace, "stranger", options=["--secret", str(gone.secret_path)])
     stranger.address = gone.address
     stranger.start()
     for node in rest:

@@ -75,8 +75,9 @@ def test_client_that_takes_no_answer_does_not_delay_a_command(node):
 # --- descriptors ----------------------------------------------------------------------------------
 
 
-def test_node_out_of_descriptors_does_not_spin_and_recovers(workspace):
-    node = Node(workspace, "n1").start()
+@pytest.mark.parametrize("options", [[], ["--insecure"]], ids=["default", "insecure"])
+def test_node_out_of_descriptors_does_not_spin_and_recovers(workspace, options):
+    node = Node(workspace, "n1", options=options).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     former = resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE)
     taken = len(os.listdir(f"/proc/{node.process.pid}/fd"))
@@ -85,7 +86,8 @@ def test_node_out_of_descriptors_does_not_spin_and_recovers(workspace):
     host, port = node.address.split(":")
     others = [socket.create_connection((host, int(port))) for _ in range(highest + 1 - taken + 8)]
     others += [connect(node) for _ in range(8)]
-    until("it says so", lambda: "raise the limit on descriptors" in node.log_text())
+    if options:  # with TLS, a handshake that lacks descriptors gives back its own
+        until("it says so", lambda: "raise the limit on descriptors" in node.log_text())
     begun, used = time.monotonic(), cpu_s(node)
     time.sleep(3)
     share = (cpu_s(node) - used) / (time.monotonic() - begun)
@@ -96,7 +98,7 @@ def test_node_out_of_descriptors_does_not_spin_and_recovers(workspace):
     for other in others:
         other.close()
     assert node.status()["role"] == "leader"
-    second = Node(workspace, "n2").start(join=node.address)
+    second = Node(workspace, "n2", options=options).start(join=node.address)
     until("the other is a voter", lambda: [m["role"] for m in node.status()["members"]] == ["voter"] * 2)
     sql(node, "a.db", "CREATE TABLE t(a)", busy_ms=5000)
     until("it has it", lambda: second.database("a.db"))
