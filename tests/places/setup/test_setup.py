@@ -89,7 +89,9 @@ def test_dry_run_and_refusals_change_nothing(app):
     assert "health-start-period = 600" in app.must(f"{service} --dry-run --health-start-period 600")
     assert "up to 32 full copies" in app.must(f"{service} --dry-run --archive /srv/archive --archive-keep 30")
     assert "had files before setup" in app.must(f"{service} --dry-run --archive /srv/used")
-    assert "found none in /srv/used" in m.sh(f"dqlitefs setup /srv/used {service} --dry-run")
+    elsewhere = f"dqlitefs setup /srv/used {service} --dry-run"
+    refused(m.run(elsewhere), "would leave data behind")
+    assert "found none in /srv/used" in m.sh(f"{elsewhere} --leave {app.quoted}/app.db")
     for options, words, code in [
         ("", "--service, --container or --compose", 2),
         (f"{service} --container x", "only one of", 2),
