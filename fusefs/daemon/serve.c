@@ -42,7 +42,6 @@
 #include "daemon/app/runs.h"
 #include "daemon/app/shared_options.h"
 #include "daemon/archivers.h"
-#include "daemon/bare.h"
 #include "daemon/control.h"
 #include "daemon/daemon.h"
 #include "daemon/disks.h"
@@ -117,6 +116,7 @@ static void deadline_met(void)
 struct serving {
 	int control_fd;
 	struct fsd_server *control, *status;
+	bool is_ready; /* the start is over, and so is its import */
 };
 
 static struct serving serving = {.control_fd = -1}; /* until the threads have started */
@@ -164,9 +164,8 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_disks_start(fs);
 	fsd_self_check_start(fs);
 	fsd_shared_options_start(fs);
-	if (!fsd_bare_imports())
-		fsd_http_note_serving(
-			&fs->daemon->monitor); /* whoever gets a status may ask HTTP next */
+	if (s->is_ready) /* whoever gets a status may ask HTTP next */
+		fsd_http_note_serving(&fs->daemon->monitor);
 	start_servers(fs, s);
 	fsd_own_files_start(fs, s->control, s->control_fd, fsd_control_listen);
 }
@@ -320,6 +319,7 @@ int fsd_serve(struct fsd *fs, int control_fd)
 
 	if (fs->daemon->identity.is_tiebreaker)
 		fsd_guard_log_crashes();
+	serving.is_ready = true;
 	fsd_serve_early(fs, control_fd);
 	fsd_http_note_serving(&fs->daemon->monitor); /* after an import */
 	fsd_systemd_notify("READY=1");

@@ -363,6 +363,16 @@ static bool is_refusal(const char *address, struct rlog_tls *tls, uint64_t failu
 	       rlog_tls_try(NULL, address, GATHERING_MS, errmsg) == 0;
 }
 
+static int refuse_address(const char *at, int error, char errmsg[RLOG_ERRMSG_SIZE])
+{
+	snprintf(errmsg, RLOG_ERRMSG_SIZE,
+		 error == -EINVAL ? "%.128s is not an address: write HOST:PORT"
+				  : "the program at %.128s is not a dqlitefs node, or runs another "
+				    "version: check the address",
+		 at);
+	return -EPROTO;
+}
+
 /* A node that was added to an older cluster could not follow its leader. So the first question names a wrong cluster, which
  * changes nothing and reveals the peer's level. A new node of the previous release is below RLOG_FORMAT_OLDEST until its
  * leader has raised it, so that question is repeated. */
@@ -393,15 +403,8 @@ int rlog_join(const char *peer, struct rlog_joiner *self, unsigned timeout_ms,
 		/* One attempt must not eat all the time: its member may have died under way. */
 		rv = ask(at, self->tls, &question, &reply,
 			 sooner(until_ms, rlog_clock_ms() + ATTEMPT_MS));
-		if (rv == -EINVAL || rv == -EPROTO) {
-			snprintf(errmsg, RLOG_ERRMSG_SIZE,
-				 rv == -EINVAL
-					 ? "%.128s is not an address: write HOST:PORT"
-					 : "the program at %.128s is not a dqlitefs node, or runs "
-					   "another version: check the address",
-				 at);
-			return -EPROTO;
-		}
+		if (rv == -EINVAL || rv == -EPROTO)
+			return refuse_address(at, rv, errmsg);
 		if (rv == -ECONNRESET || rv == -EPIPE)
 			hang_ups++;
 		else if (rv != 0 || reply.joined.answer != RLOG_ANSWER_LEADER)
