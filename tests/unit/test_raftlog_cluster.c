@@ -253,9 +253,11 @@ static void node_init(struct node *n, uint64_t id)
 {
 	memset(n, 0, sizeof *n);
 	n->id = id;
-	strcpy(n->base, "/var/tmp/raftlog-cluster-XXXXXX");
-	assert_non_null(mkdtemp(n->base));
-	snprintf(n->dir, sizeof n->dir, "%s/log", n->base);
+	char base[] = "/var/tmp/raftlog-cluster-XXXXXX";
+
+	assert_non_null(mkdtemp(base));
+	strcpy(n->base, base);
+	snprintf(n->dir, sizeof n->dir, "%s/log", base);
 	pthread_mutex_init(&n->mutex, NULL);
 	pthread_cond_init(&n->changed, NULL);
 	node_listen(n);
