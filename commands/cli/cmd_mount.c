@@ -858,8 +858,9 @@ static int start_node(int argc, char **argv, enum fsd_starter starter)
 	if (only_checks)
 		return check(&options);
 	/* A joiner gets its files from the cluster, so a mistyped path hides nothing. The start reports a failure. */
-	if (options.starter == FSD_BY_HAND && options.member.join[0] && !options.is_repeated)
-		mkdir(options.mountpoint, 0755);
+	const bool is_made = options.starter == FSD_BY_HAND && options.member.join[0] &&
+			     !options.is_repeated && !mkdir(options.mountpoint, 0755);
+
 	if (options.foreground)
 		return run(&options, -1);
 	if (pipe2(pipe_fds, O_CLOEXEC) || (child = fork()) < 0) {
@@ -876,6 +877,8 @@ static int start_node(int argc, char **argv, enum fsd_starter starter)
 	rv = wait_until_ready(child, pipe_fds[0]);
 	if (!rv)
 		bind_directories(options.mountpoint);
+	else if (is_made)
+		rmdir(options.mountpoint);
 	return rv;
 }
 

@@ -8,7 +8,7 @@ from harness import PROGRAM, Cluster, Node, run, until
 
 def mount_nowhere(tmp_path, *words):
     """Runs `mount` for a missing directory, which it reports only after it has accepted every option."""
-    return run([PROGRAM, "mount", str(tmp_path / "missing"), "--data", str(tmp_path / "data"), *words])
+    return run([PROGRAM, "mount", str(tmp_path / "missing/mnt"), "--data", str(tmp_path / "data"), *words])
 
 
 @pytest.mark.parametrize(
