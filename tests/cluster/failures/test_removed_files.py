@@ -16,7 +16,7 @@ SEGMENTS = ".dqlitefs/raft/segment-*"
 # The running node writes these again.
 RENEWED = [SEGMENTS, ".dqlitefs/raft/meta", ".dqlitefs/raft/snapshot", ".dqlitefs/raft"] + [
     f".dqlitefs/{name}"
-    for name in ["node", "policy", "secret", "lock", "control", "last-mount", "mounts", "top", "local"]
+    for name in ["node", "policy", "settings", "secret", "lock", "control", "last-mount", "mounts", "top", "local"]
 ]
 # The node does without these, or creates them when it needs them.
 DISPENSABLE = [
