@@ -102,8 +102,9 @@ bool rlog_origin_dialled_other_user(int fd)
 
 	if (!read_ends(fd, &own, &other))
 		return true;
+	/* A socket is not found either if it is bound to a device. */
 	if (!find(&other, &own, &found))
-		return false;
+		return is_loopback(&own) && find(&own, &other, &found);
 	/* A connection that is not accepted yet has no inode and no owner, but its listener has. */
 	if (found.idiag_inode == 0 &&
 	    !look_up(&other, &(union address){.any.sa_family = other.any.sa_family}, &found))

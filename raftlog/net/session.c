@@ -312,6 +312,16 @@ static bool dial_again(struct rlog_session *s, uint64_t until_ms)
 	       getsockopt(fd, SOL_SOCKET, SO_ERROR, &error, &len) == 0 && error == 0;
 }
 
+static bool dial_plain(struct rlog_session *s, uint64_t until_ms)
+{
+	if (!dial_again(s, until_ms))
+		return false;
+	if (!rlog_origin_dialled_other_user(s->fd))
+		return true;
+	log_failure(s, "within this machine, only root may use plain TCP");
+	return false;
+}
+
 /* Authenticates a connection that this node has dialled, and returns whether it can be used. A handshake offers one secret,
  * so each older secret takes a new connection. Plain TCP comes last. */
 static bool begin_dialled(struct rlog_session *s, uint64_t until_ms)
@@ -327,7 +337,7 @@ static bool begin_dialled(struct rlog_session *s, uint64_t until_ms)
 		return outcome == AUTHENTICATED;
 	atomic_fetch_add(&s->tls->failures, outcome == REJECTED);
 	if (s->tls->also_plain)
-		return dial_again(s, until_ms) && !rlog_origin_dialled_other_user(s->fd);
+		return dial_plain(s, until_ms);
 	/* A peer vanishes if it has no TLS, but also if it is just ending. The owner can tell by trying again, and
 	 * reports it. Only the refusal of a certificate has more to say. */
 	if (outcome == REJECTED && s->tls->credentials != NULL)

@@ -183,7 +183,11 @@ def test_held_cluster_has_a_random_secret_and_keeps_other_users_out(workspace, r
 SQUATTER = """
 import os, socket, sys
 os.setuid(65534)
-with socket.create_server(("127.0.0.1", int(sys.argv[1]))) as listener:
+with socket.socket() as listener:
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    listener.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, sys.argv[2].encode())
+    listener.bind(("127.0.0.1", int(sys.argv[1])))
+    listener.listen()
     while True:
         with listener.accept()[0] as connection:
             first = connection.recv(1)
@@ -192,13 +196,14 @@ with socket.create_server(("127.0.0.1", int(sys.argv[1]))) as listener:
 """
 
 
-def test_user_who_binds_a_stopped_members_port_is_sent_no_plain_text(workspace, release):
+@pytest.mark.parametrize("device", ["", "lo"])
+def test_user_who_binds_a_stopped_members_port_is_sent_no_plain_text(workspace, release, device):
     cluster = start_plain(Cluster(workspace, 2), release)
     first, second = cluster.nodes
     succeeds("upgrade", "hold", first.mnt)
     second.stop()
     change(first, PROGRAM)
-    result = run([PYTHON, "-c", SQUATTER, second.address.rpartition(":")[2]])
+    result = run([PYTHON, "-c", SQUATTER, second.address.rpartition(":")[2], device])
     assert result.code == 0, result
 
 
