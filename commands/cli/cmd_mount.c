@@ -857,9 +857,11 @@ static int start_node(int argc, char **argv, enum fsd_starter starter)
 	}
 	if (only_checks)
 		return check(&options);
-	/* A joiner gets its files from the cluster, so a mistyped path hides nothing. The start reports a failure. */
-	const bool is_made = options.starter == FSD_BY_HAND && options.member.join[0] &&
-			     !options.is_repeated && !mkdir(options.mountpoint, 0755);
+	/* A joiner gets its files from the cluster, so a mistyped path hides nothing. A list of nodes may found a cluster. */
+	const bool joins = options.member.token.address_count ||
+			   (options.member.join[0] && !options.member.join[1]);
+	const bool is_made = joins && options.starter == FSD_BY_HAND && !options.is_repeated &&
+			     !mkdir(options.mountpoint, 0755); /* the start reports a failure */
 
 	if (options.foreground)
 		return run(&options, -1);
