@@ -149,9 +149,9 @@ static int open_place(const struct fsd_node_copy *copy, int data_fd, uint64_t by
 		{is_outside && is_chosen ? temporary_fd : -1, temporary, bytes},
 	};
 
-	fsd_staging_sweep(temporary_fd);
-	fsd_staging_sweep(state_fd);
-	fsd_staging_sweep(copy->spare_fd);
+	fsd_staging_sweep(temporary_fd, true);
+	fsd_staging_sweep(state_fd, false);
+	fsd_staging_sweep(copy->spare_fd, true);
 	for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++) {
 		*shown = places[i].shown;
 		if (has_room(places[i].fd, places[i].bytes + SPARE_BYTES, copy->inodes))

@@ -178,8 +178,8 @@ static void import_image(struct fsd_copy *c, const struct fsd_entry *e, struct w
 		const int failure =
 			rv > 0 && c->part.is_for_setup ? finish_in_place(c, e, image, &there) : 0;
 
-		if (rv > 0 && !c->part.is_for_setup && fsd_acl_is_needed(e, NULL))
-			fsd_copy_narrow(c, e, &source); /* for its report */
+		if (rv > 0 && !c->part.is_for_setup)
+			fsd_copy_narrow(c, e, &source);
 
 		if (failure)
 			fsd_copy_leave_out(c, e->path, FSD_NO_METADATA, strerror(-failure));

@@ -59,25 +59,32 @@ static const char *own_prefix(void)
 	return prefix;
 }
 
+struct sweep {
+	int dir_fd;
+	const char *prefix;
+};
+
 /* Removes `name` if it is a temporary private directory that nobody has locked. One without its tree may be about to be locked. */
-static int remove_abandoned(void *dir_fd, const char *name)
+static int remove_abandoned(void *arg, const char *name)
 {
+	const struct sweep *sweep = arg;
 	struct stat st;
 
-	if (strncmp(name, own_prefix(), strlen(own_prefix())) != 0)
+	if (strncmp(name, sweep->prefix, strlen(sweep->prefix)) != 0)
 		return 0;
-	AUTO_CLOSE const int fd = openat(*(const int *)dir_fd, name, FSD_OPEN_DIRECTORY);
+	AUTO_CLOSE const int fd = openat(sweep->dir_fd, name, FSD_OPEN_DIRECTORY);
 
 	if (!fstat(fd, &st) && st.st_uid == geteuid() && (st.st_mode & ACCESSPERMS) == 0700 &&
 	    !faccessat(fd, TREE, F_OK, AT_SYMLINK_NOFOLLOW) && !flock(fd, LOCK_EX | LOCK_NB))
-		fsd_tree_remove(*(const int *)dir_fd, name);
+		fsd_tree_remove(sweep->dir_fd, name);
 	return 0;
 }
 
-void fsd_staging_sweep(int dir_fd)
+void fsd_staging_sweep(int dir_fd, bool may_be_shared)
 {
 	if (dir_fd >= 0)
-		fsd_each_name(dir_fd, remove_abandoned, &dir_fd);
+		fsd_each_name(dir_fd, remove_abandoned,
+			      &(struct sweep){dir_fd, may_be_shared ? own_prefix() : TEMPORARY});
 }
 
 /* The remover process: waits until `fd` ends, and removes what the command has left. A byte says that the command moves its files
@@ -261,7 +268,7 @@ int fsd_staging_begin_temporary(struct fsd_staging *s)
 		rv = fsd_destination_check(fd, dir, NULL);
 	if (rv)
 		return rv;
-	fsd_staging_sweep(fd);
+	fsd_staging_sweep(fd, true);
 	return fsd_staging_begin_in(s, TAKE_FD(fd), dir);
 }
 

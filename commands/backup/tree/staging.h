@@ -40,8 +40,9 @@ int fsd_staging_begin_temporary(struct fsd_staging *s);
 /* The same in the directory `dir_fd`, which it takes over, and whose name in messages is `shown`. */
 int fsd_staging_begin_in(struct fsd_staging *s, int dir_fd, const char *shown);
 
-/* Removes the temporary trees that a power cut, or the kill of both processes, has left in `dir_fd`, unless that is negative. */
-void fsd_staging_sweep(int dir_fd);
+/* Removes the temporary trees that a power cut, or the kill of both processes, has left in `dir_fd`, unless that is negative. Where
+ * other machines may use the directory too, only those of this host name go. */
+void fsd_staging_sweep(int dir_fd, bool may_be_shared);
 
 /* Ends a staging whose begin has returned 0. With `keep`, only after fsd_staging_begin(), the tree is moved into `dir` and
  * made durable. Without it, or when that fails, everything is removed. 0, or -errno after an error message. */
