@@ -34,6 +34,8 @@ SETTINGS = {
     "settings-replayed-aloud": [*BRIEF, "--set=settings=1"],
     "settings-not-announced": [*BRIEF, "--set=settings=1"],
 }
+# The seed at which a search begins. This only saves time: if the histories change, the search goes on from there.
+FIRST = {"ack-before-majority": 69, "lost-journal": 86, "touch-drops-pages": 68}
 
 
 def simulate(*words):
@@ -57,7 +59,7 @@ def test_plants_are_listed():
 
 def test_planted_fault_is_found_by_a_seed_that_passes_without_it(plant):
     settings = SETTINGS.get(plant, [])
-    status, output = simulate("--plant", plant, "--seeds", SEEDS, *settings)
+    status, output = simulate("--plant", plant, "--first", FIRST.get(plant, 1), "--seeds", SEEDS, *settings)
     assert status == 1, output
     print(output)
     status, output = simulate("--seed", re.search(r"^seed (\d+):", output, re.M)[1], *settings)
