@@ -53,7 +53,7 @@ def wait_stopped_in_mount(node, parameter):
 def open_files(node):
     found = {}
     for path in Path(f"/proc/{node.process.pid}/fd").iterdir():
-        with contextlib.suppress(FileNotFoundError):
+        with contextlib.suppress(FileNotFoundError, ConnectionAbortedError):  # the latter: the start's probe of FUSE
             found[path.name] = path.stat()
     return found
 
