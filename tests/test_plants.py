@@ -58,8 +58,8 @@ def test_plants_are_listed():
 
 
 def test_planted_fault_is_found_by_a_seed_that_passes_without_it(plant):
-    settings = SETTINGS.get(plant, [])
-    status, output = simulate("--plant", plant, "--first", FIRST.get(plant, 1), "--seeds", SEEDS, *settings)
+    settings, first = SETTINGS.get(plant, []), FIRST.get(plant, 1)
+    status, output = simulate("--plant", plant, "--first", first, "--seeds", SEEDS + 1 - first, *settings)
     assert status == 1, output
     print(output)
     status, output = simulate("--seed", re.search(r"^seed (\d+):", output, re.M)[1], *settings)
