@@ -42,10 +42,12 @@ class Borrowed:
 
     def copy_to(self, root):
         make_root(root)
-        for name in ("root", "etc/alternatives", "var/lib/dpkg/info", "var/lib/dpkg/updates"):
+        for name in ("root", "etc/alternatives", "etc/tmpfiles.d", "var/lib/dpkg/info", "var/lib/dpkg/updates"):
             (root / name).mkdir(parents=True)
         (root / "etc/dqlitefs").rmdir()
         (root / "etc/alternatives/awk").symlink_to(Path(shutil.which("awk")).resolve())
+        # A Podman in the borrowed /usr would create /var/lib/containers, by which setup knows an engine.
+        (root / "etc/tmpfiles.d/podman.conf").symlink_to("/dev/null")
         # dpkg needs to know only the libraries, on which the package depends.
         records = Path("/var/lib/dpkg/status").read_text().split("\n\n")
         libraries = [record + "\n" for record in records if record.startswith("Package: lib")]
