@@ -77,7 +77,7 @@ def check_copies(arena, tree):
     succeed([], "restore", arena.archive, base / "restored")
     succeed(arena.nodes, "backup", arena.nodes[-1].mnt, base / "backup.tar")
     unpack(base / "backup.tar", base / "unpacked")
-    new = Node(arena.workspace, "new").start(timeout=PATIENCE_SECONDS)
+    new = Node(arena.workspace, "new", options=("--xattrs",)).start(timeout=PATIENCE_SECONDS)
     succeed([new], "restore", base / "backup.tar", new.mnt, "--force")
     copies = {"the restored archive": base / "restored", "the backup": base / "unpacked", "the new cluster": new.mnt}
     for name, root in copies.items():
