@@ -299,7 +299,8 @@ static int check_ready(struct wrep_request *r, struct round *round)
 		return WREP_AGAIN;
 	if (!is_stalled(w, r, last_progress_ms(w)))
 		return WREP_PENDING;
-	give_up(w->waits, r, WREP_UNTIL_READY);
+	if (!r->reads_names) /* a known name is served then, and the open that follows has yet to wait */
+		give_up(w->waits, r, WREP_UNTIL_READY);
 	return -ETIMEDOUT;
 }
 
