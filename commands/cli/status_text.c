@@ -175,7 +175,7 @@ static void print_reads(json_t *reads)
 	if (fsd_flag_at(reads, "fresh"))
 		printf("reads    fresh\n");
 	else if (fsd_says_at(reads, "mode", "strict"))
-		printf("reads    refused on this node, which is stale: %s\n",
+		printf("reads    wait on this node, which is stale: %s\n",
 		       fsd_client_text(reads, "stale_because", text));
 	else
 		printf("reads    may be stale on this node: %s\n",
@@ -187,6 +187,18 @@ static void print_reads(json_t *reads)
 	json_array_foreach(json_object_get(reads, "late_nodes"), i, node)
 		printf("reads    may be stale on %.16s: it does not confirm this node's commits\n",
 		       json_is_string(node) ? json_string_value(node) : "?");
+}
+
+static void print_waiting_reads(json_t *waiting)
+{
+	char name[FSD_SHOWN_SIZE], call[FSD_SHOWN_SIZE];
+
+	FSD_EACH(read, waiting)
+		printf("waits    process %" PRIu64
+		       " (%s): its %s has waited %.1f s for this node to be fresh\n",
+		       fsd_number_at(read, "pid"), fsd_client_text(read, "name", name),
+		       fsd_client_text(read, "call", call),
+		       (double)fsd_number_at(read, "waited_ms") / 1000);
 }
 
 /* Prints the lock mode and the hints. */
@@ -310,6 +322,7 @@ static void print_access(json_t *status)
 	print_follow(json_object_get(status, "follow_writer"));
 	print_delegations(status);
 	print_reads(json_object_get(status, "reads"));
+	print_waiting_reads(json_object_get(status, "waiting_reads"));
 	print_locks(json_object_get(status, "locks"));
 }
 

@@ -258,6 +258,32 @@ bool fsd_process_may_be_renaming(pid_t tid)
 	return number < 0 || is_rename(number);
 }
 
+enum fsd_intent fsd_process_intent(pid_t tid)
+{
+	char text[CALL_SIZE], second[20] = "", third[20] = "";
+	const long number = read_call(tid, 500, text);
+	const char *open_flags = third;
+
+	if (number >= 0)
+		sscanf(text, "%*s %*s %19s %19s", second, third);
+	switch (number) {
+#ifdef SYS_open /* newer architectures have only the calls that take a directory */
+	case SYS_open:
+		open_flags = second;
+		[[fallthrough]];
+#endif
+	case SYS_openat:
+		return strtoul(open_flags, NULL, 16) & O_CREAT ? FSD_MAY_CREATE_NAME : FSD_READS_NAME;
+#ifdef SYS_open
+	case SYS_creat: case SYS_link: case SYS_mkdir: case SYS_mknod: case SYS_rmdir: case SYS_symlink: case SYS_unlink:
+#endif
+	case SYS_linkat: case SYS_mkdirat: case SYS_mknodat: case SYS_symlinkat: case SYS_unlinkat:
+		return FSD_CHANGES_NAME;
+	default:
+		return is_rename(number) ? FSD_CHANGES_NAME : FSD_READS_NAME;
+	}
+}
+
 bool fsd_process_seeks_end(pid_t tid)
 {
 	char text[CALL_SIZE], whence[20];

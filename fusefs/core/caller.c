@@ -6,6 +6,7 @@
 #include <signal.h>
 #include <stdbool.h>
 #include <stdlib.h>
+#include "clock.h"
 #include "scope.h"
 
 #define CHAINS 1024
@@ -47,6 +48,7 @@ static bool take_over(struct entry *entry, pid_t tid)
 	}
 	caller->lookup.name_hash = caller->lookup.found = caller->lookup.found_before = 0;
 	caller->walk.found = 0;
+	caller->wait.sent_back = caller->wait.retry_until_ms = 0;
 	entry->tid = tid;
 	return true;
 }
@@ -85,4 +87,17 @@ void fsd_callers_visit(void (*visit)(struct fsd_caller *caller, uint64_t id), ui
 	for (size_t i = 0; i < CHAINS; i++)
 		for (struct entry *entry = chains[i]; entry; entry = entry->next)
 			visit(&entry->caller, id);
+}
+
+void fsd_callers_waiting(void (*visit)(void *arg, pid_t tid, const char *call, uint64_t waited_ms),
+			 void *arg)
+{
+	for (size_t i = 0; i < CHAINS; i++)
+		for (struct entry *entry = chains[i]; entry; entry = entry->next) {
+			const char *call = entry->caller.wait.call;
+			const uint64_t began_ms = entry->caller.wait.began_ms;
+
+			if (call)
+				visit(arg, entry->tid, call, rlog_clock_ms() - began_ms);
+		}
 }

@@ -24,9 +24,20 @@ struct fsd_last_walk {
 	_Atomic uint32_t moves; /* at the first of them */
 };
 
+/* ops/strict.c's alone: its waits on a stale node. Times are by rlog_clock_ms(). */
+struct fsd_last_wait {
+	_Atomic(const char *) call; /* the one that waits now, as a constant; or NULL */
+	_Atomic uint64_t began_ms,
+		ended_ms;	    /* of its last waits that followed each other at once */
+	_Atomic uint64_t sent_back; /* the hash of the name whose lookup the kernel is to repeat */
+	_Atomic uint64_t retry_until_ms; /* how long its next GETATTR waits; 0: as usual */
+	_Atomic bool is_unconfirmed;	 /* it may have come by a path that only a stale node had */
+};
+
 struct fsd_caller {
 	struct fsd_last_lookup lookup;
 	struct fsd_last_walk walk;
+	struct fsd_last_wait wait;
 };
 
 /* The record of thread `tid`, which has no names and inodes at first. It is never freed. NULL: out of memory. */
@@ -34,5 +45,9 @@ struct fsd_caller *fsd_caller_of(pid_t tid);
 
 /* Calls `visit` with each record and `id`. */
 void fsd_callers_visit(void (*visit)(struct fsd_caller *caller, uint64_t id), uint64_t id);
+
+/* Calls `visit` for each thread that waits for a fresh node, with its call and the time of its wait so far. */
+void fsd_callers_waiting(void (*visit)(void *arg, pid_t tid, const char *call, uint64_t waited_ms),
+			 void *arg);
 
 #endif

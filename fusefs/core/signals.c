@@ -34,8 +34,7 @@ void fsd_signals_init(struct fuse_conn_info *conn)
 #endif
 }
 
-/* Would the kernel soon abort the whole connection for this request? */
-static bool is_overdue(const struct fsd_pend *pend)
+bool fsd_signals_is_overdue(const struct fsd_pend *pend)
 {
 	return request_timeout_s && rlog_clock_ms() - pend->request.arrived_ms >=
 					    1000ULL * (request_timeout_s - LAST_ATTEMPT_S);
@@ -94,7 +93,7 @@ int fsd_signals_end(struct fsd_pend *pend, int result)
 	}
 	if (pend->flock.has_ended_wait && (result == -EROFS || result == -ESTALE))
 		result = -EINTR; /* those are the results of a last attempt */
-	if (result == -EINTR && is_overdue(pend)) {
+	if (result == -EINTR && fsd_signals_is_overdue(pend)) {
 		result = -ENOLCK;
 		fsd_log_limited(
 			&limit, 'W',
@@ -124,7 +123,7 @@ bool fsd_signals_has(struct fsd_pend *pend)
 	if (!pend->flock.listens ||
 	    rlog_clock_ms() < pend->request.arrived_ms + pend->handle->lock_patience_ms)
 		return fsd_process_has_fatal_signal(pend->tid);
-	if (is_interrupted(pend) || is_overdue(pend))
+	if (is_interrupted(pend) || fsd_signals_is_overdue(pend))
 		pend->flock.has_ended_wait = true;
 	return pend->flock.has_ended_wait;
 }

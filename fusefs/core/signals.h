@@ -17,5 +17,7 @@ void fsd_signals_interrupt(uint64_t unique);
 
 /* Is it certain that the calling thread has a signal that ends this wait, or does the request timeout end it? */
 bool fsd_signals_has(struct fsd_pend *pend);
+/* Would the kernel soon abort the whole connection for this request? */
+bool fsd_signals_is_overdue(const struct fsd_pend *pend);
 
 #endif

@@ -9,6 +9,7 @@
 #include "base/split.h"
 #include "base/values.h"
 #include "base/version.h"
+#include "core/caller.h"
 #include "locks.h"
 #include "monitor/internal.h"
 #include "monitor/verdict.h"
@@ -28,6 +29,18 @@ static json_t *reads_json(const struct fsd *fs, const struct fsd_readings *r)
 			 fsd_number_json(r->reads.stale_ms), "late_nodes", late, "waits",
 			 fsd_number_json(r->reads.waits), "timeouts",
 			 fsd_number_json(r->reads.timeouts));
+}
+
+/* Adds a thread to the value of "waiting_reads". */
+static void add_waiting_read(void *list, pid_t tid, const char *call, uint64_t waited_ms)
+{
+	const pid_t pid = fsd_process_of(tid);
+	char name[32];
+
+	fsd_process_name(pid, name, sizeof(name));
+	json_array_append_new(list, json_pack("{s:i, s:o, s:s, s:o}", "pid", (int)pid, "name",
+					      fsd_bytes_json(name), "call", call, "waited_ms",
+					      fsd_number_json(waited_ms)));
 }
 
 /* The value of "delegations". */
@@ -430,6 +443,8 @@ static json_t *whole_json(const struct fsd_monitor *m, const struct fsd_readings
 	json_object_set_new(status, "lost_own_file", text_or_null_json(r->lost_own_file));
 	json_object_set_new(status, "paths", json_incref(r->paths));
 	json_object_set_new(status, "reads", reads_json(m->fs, r));
+	json_object_set_new(status, "waiting_reads", json_array());
+	fsd_callers_waiting(add_waiting_read, json_object_get(status, "waiting_reads"));
 	json_object_set_new(status, "locks", json_incref(r->locks));
 	json_object_set_new(status, "mode",
 			    !m->fs->follow_writer  ? json_string("single")

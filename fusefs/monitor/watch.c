@@ -512,8 +512,7 @@ static void look_at_reads(struct fsd_watch *w)
 		w->is_stale = true;
 		fsd_events_add(w->m->events, &(struct fsd_event){.kind = "stale"},
 			       "this node has become stale, so its reads %s: %s",
-			       w->m->fs->strict_reads ? "wait and then fail"
-						      : "may return old data",
+			       w->m->fs->strict_reads ? "wait" : "may return old data",
 			       fsd_freshness_reason(reads.staleness ? reads.staleness
 								    : reads.last_cause));
 	}

@@ -109,13 +109,14 @@ static void answer_root(struct fsd *fs, fuse_req_t req)
 	const bool inside = fsd_enter_as(fs, req, false);
 	struct stat st;
 	const int rv = root_attr(fs, inside, &st);
+	/* On a stale node, a strict read may have to wait in this request (strict.c). */
+	const bool is_kept = !fsd_name_cache_is_barred(FUSE_ROOT_ID) && !(inside && fs->strict_reads && fsd_moved_may_be_late(fs));
 
 	fsd_session_note_uring(fs->session, fuse_req_is_uring(req));
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else
-		fuse_reply_attr(req, &st,
-				fsd_name_cache_is_barred(FUSE_ROOT_ID) ? 0 : ROOT_TIMEOUT_S);
+		fuse_reply_attr(req, &st, is_kept ? ROOT_TIMEOUT_S : 0);
 	if (inside)
 		fsd_leave(fs);
 }

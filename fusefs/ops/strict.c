@@ -2,10 +2,20 @@
  *
  *	arrives ──→ waits until the node is fresh ──→ catches up ──→ the same wait ──→ the usual handler
  *	                           │                                       │
- *	                           └───────────────→ ETIMEDOUT ←───────────┘
+ *	                           └──────────→ the commit timeout ←───────┘
  *
  * One fresh moment during a call is enough: what the node shows afterwards is no older. Only changes that no writer waits for
  * need the catching up (reads.h). If that gives up, the node is stale, and the second wait lasts until it has caught up after all.
+ *
+ * Programs take any error of a lookup or stat for "no such file", and then overwrite the file. So after the commit timeout:
+ *
+ *  - A known directory or database is confirmed. An open that follows on a fresh node makes the kernel walk the path again.
+ *  - A request about a regular file or an unknown name *lingers*: it waits on until the node is fresh, or its caller is killed.
+ *  - Any other fails with ETIMEDOUT. The open of a database first lingers until its own thread has waited for that long.
+ *
+ * The kernel locks the directory during a lookup. One creation would queue behind a lingering lookup, and all other calls behind
+ * that. So the lookup is *sent back* with ESTALE. The kernel walks the path again, and asks for the attributes of a directory on
+ * the way, without a lock. That request lingers instead.
  *
  * A paused daemon cannot empty the kernel's caches. So with this option the kernel keeps no shared name, and of attributes only
  * those of databases. Regular files bypass the page cache (open.c). Each of SQLite's read transactions begins with a lock call.
@@ -32,14 +42,20 @@
 #include "base/log.h"
 #include "base/process.h"
 #include "core/admission.h"
+#include "core/caller.h"
 #include "core/inode.h"
+#include "core/moved.h"
 #include "core/request.h"
+#include "core/signals.h"
 #include "locks.h"
 #include "mount/status_socket.h"
 #include "reads.h"
 #include "strict_reads.h"
 
 #define LOCKED_FILES_MAX 256 /* of one process, as far as they are examined */
+#define LOOK_MS 100	     /* how often a lingering request looks at the node and for signals */
+#define SAME_CALL_MS 1000    /* SQLite and the kernel repeat a refused request sooner than this */
+#define FOREVER UINT64_MAX
 
 static const struct fuse_lowlevel_ops *usual;
 
@@ -50,13 +66,21 @@ enum subject {
 	ABOUT_DATABASE,
 	ABOUT_EMPTY_FILE, /* which SQLite may be making a database of */
 	ABOUT_SHM_LOCK,
-	ABOUT_OTHER, /* a regular file, a name that does not exist, a listing, another lock */
+	ABOUT_REGULAR_FILE,
+	ABOUT_UNKNOWN_NAME,
+	ABOUT_OTHER, /* a listing, another lock */
 };
 
 /* The arguments that a struct fsd_pend has no place for. Its `kept` owns a copy. */
 struct call {
-	enum { LOOKUP, GETATTR, OPEN, READDIR, READ, SETLK } op;
+	enum { LOOKUP, GETATTR, OPEN, OPENDIR, READDIR, READ, SETLK } op;
 	enum subject subject;
+	bool has_database_name;
+	bool is_retry; /* of a lookup that was sent back, which the kernel would not repeat again */
+	bool has_waited;
+	uint64_t until_ms;     /* it lingers until then; 0: it does not */
+	uint64_t unblocked_ms; /* when it last was in no expiry's way */
+	struct fsd_last_wait *thread;
 	bool has_fi;
 	struct fuse_file_info fi;
 	struct flock lock;
@@ -81,6 +105,9 @@ static void handle(fuse_req_t req, const struct fsd_pend *args, struct call *cal
 		break;
 	case OPEN:
 		usual->open(req, args->ino, fi);
+		break;
+	case OPENDIR:
+		usual->opendir(req, args->ino, fi);
 		break;
 	case READDIR:
 		usual->readdir(req, args->ino, args->size, (off_t)args->off, fi);
@@ -134,10 +161,11 @@ static bool is_within_transaction(const struct fsd_pend *pend)
 	pid_t process;
 	bool is;
 
-	if ((call->op != LOOKUP && call->op != GETATTR) || call->subject == ABOUT_OTHER)
+	if ((call->op != LOOKUP && call->op != GETATTR && call->op != OPENDIR) ||
+	    call->subject == ABOUT_REGULAR_FILE || call->subject == ABOUT_UNKNOWN_NAME)
 		return false;
 	process = pend->tid ? fsd_process_of(pend->tid) : 0;
-	inode = call->op == GETATTR ? fsd_inode_find(fs, pend->ino) : NULL;
+	inode = call->op != LOOKUP ? fsd_inode_find(fs, pend->ino) : NULL;
 	wrep_paths_hold(fs->wrep);
 	if (inode)
 		path = inode->dir ? wrep_dir_path(inode->dir) : wrep_file_name(inode->file);
@@ -148,7 +176,48 @@ static bool is_within_transaction(const struct fsd_pend *pend)
 	return is;
 }
 
-/* Parks the request while the node is stale. Returns as wrep_wait_fresh(), or -EAGAIN for a lock of a -shm. */
+static void note_wait(const struct fsd_pend *pend)
+{
+	static const char *const names[] = {
+		[LOOKUP] = "lookup",   [GETATTR] = "lookup", [OPEN] = "open", [OPENDIR] = "listing",
+		[READDIR] = "listing", [READ] = "read",	     [SETLK] = "lock"};
+	struct call *call = call_of(pend);
+
+	if (!call->has_waited && pend->request.arrived_ms > call->thread->ended_ms + SAME_CALL_MS)
+		call->thread->began_ms = pend->request.arrived_ms;
+	call->has_waited = true;
+	call->thread->call = names[call->op];
+}
+
+static void note_end(struct fsd_pend *pend)
+{
+	const struct call *call = call_of(pend);
+
+	if (!call->has_waited)
+		return;
+	call->thread->ended_ms = rlog_clock_ms();
+	call->thread->call = NULL;
+}
+
+/* Parks a lingering request for a moment. WREP_AGAIN, -EINTR or -ETIMEDOUT. A lookup that could not be sent back may hold the
+ * directory's lock. It gives up for an expiry that does not end, because the node may need that to become fresh. */
+static int linger(struct fsd_pend *pend)
+{
+	struct call *call = call_of(pend);
+	const uint64_t now_ms = rlog_clock_ms();
+
+	if (call->op != LOOKUP || !call->unblocked_ms || !fsd_moved_is_busy())
+		call->unblocked_ms = now_ms;
+	if (fsd_signals_has(pend))
+		return -EINTR;
+	if (now_ms >= call->until_ms ||
+	    now_ms >= call->unblocked_ms + pend->fs->commit_timeout_ms ||
+	    fsd_signals_is_overdue(pend))
+		return -ETIMEDOUT;
+	return wrep_wait_change(&pend->op, NULL, 0, LOOK_MS);
+}
+
+/* Parks the request while the node is stale. Returns as wrep_wait_fresh() or linger(), or -EAGAIN for a lock of a -shm. */
 static int await_fresh(struct fsd_pend *pend)
 {
 	const struct call *call = call_of(pend);
@@ -158,38 +227,149 @@ static int await_fresh(struct fsd_pend *pend)
 		return rv;
 	if (call->subject == ABOUT_SHM_LOCK)
 		return -EAGAIN;
-	if (is_within_transaction(pend))
+	if (!call->until_ms && is_within_transaction(pend))
 		return 0;
+	note_wait(pend);
 	fsd_pend_count(pend, false);
-	return rv;
+	return call->until_ms ? linger(pend) : rv;
 }
 
-/* Passes a request that has waited for a fresh node on to its usual handler, or answers it with the error `result`. When the
- * lookup of a known name fails, the kernel detaches all mounts beneath it. So a directory is always found, and the request
- * for its attributes fails instead. */
+/* ---- after the commit timeout ------------------------------------------------------------------- */
+
+static void begin(fuse_req_t req, struct fsd_pend *args, const struct call *call);
+
+/* Is the request about what SQLite would take for a database, although the node knows no such content? */
+static bool may_be_database(const struct call *call)
+{
+	return call->has_database_name &&
+	       (call->subject == ABOUT_EMPTY_FILE || call->subject == ABOUT_UNKNOWN_NAME);
+}
+
+/* Our commands look at the mount to find faults, so they must get an answer. */
+static bool is_own_command(pid_t tid)
+{
+	char name[32];
+
+	fsd_process_name(fsd_process_of(tid), name, sizeof(name));
+	return !strcmp(name, "dqlitefs");
+}
+
+/* Until when the request may linger; 0: not at all. */
+static uint64_t patience_of(const struct fsd_pend *pend)
+{
+	const struct call *call = call_of(pend);
+	const bool is_database = call->subject == ABOUT_DATABASE || may_be_database(call);
+
+	if (!pend->tid) /* nothing would tell that it is killed */
+		return 0;
+	if (is_database && (call->op == OPEN || call->subject == ABOUT_UNKNOWN_NAME))
+		return call->thread->began_ms + pend->fs->commit_timeout_ms;
+	if (is_database || call->subject == ABOUT_DIRECTORY || call->subject == ABOUT_OTHER)
+		return 0;
+	if (call->op == LOOKUP && fsd_process_intent(pend->tid) != FSD_READS_NAME)
+		return 0; /* a write keeps its timeout, and the kernel's lock for it excludes all others */
+	return is_own_command(pend->tid) ? 0 : FOREVER;
+}
+
+/* Has the kernel the file at `path`? Then it checks the name without a lock, and would drop it after an error. */
+static bool kernel_has_file(struct fsd *fs, fuse_req_t req, const char *path)
+{
+	struct fsd_inode *inode = NULL;
+	struct wrep_file *file;
+	bool has = false;
+
+	if (!fsd_enter_as(fs, req, false))
+		return false;
+	wrep_paths_hold(fs->wrep);
+	if (!wrep_lookup(fs->wrep, path, &file))
+		inode = fsd_inode_of(fs, file);
+	wrep_paths_let_go(fs->wrep);
+	if (inode) {
+		has = fsd_inode_is_looked_up(fs, inode);
+		fsd_inode_unref(fs, inode);
+	}
+	fsd_leave(fs);
+	return has;
+}
+
+/* Lets a request that has timed out linger, or sends it back. False: it may not, and is still to be answered. */
+static bool waits_on(struct fsd_pend *pend)
+{
+	struct call call = *call_of(pend);
+
+	call.until_ms = patience_of(pend);
+	if (call.until_ms <= rlog_clock_ms())
+		return false;
+	if (call.op == LOOKUP && !call.is_retry &&
+	    !kernel_has_file(pend->fs, pend->req, pend->new_name)) {
+		call.thread->sent_back = fsd_moved_name_hash(pend->parent, pend->name);
+		call.thread->retry_until_ms = call.until_ms;
+		fuse_reply_err(pend->req, ESTALE);
+		return true;
+	}
+	begin(pend->req,
+	      &(struct fsd_pend){.ino = pend->ino,
+				 .parent = pend->parent,
+				 .name = pend->name,
+				 .new_name = pend->new_name,
+				 .size = pend->size,
+				 .off = pend->off,
+				 .request.arrived_ms = pend->request.arrived_ms},
+	      &call);
+	return true;
+}
+
+/* Does a stale node answer the request with what it knows? When the lookup of a known name fails, the kernel also detaches all
+ * mounts beneath it. */
+static bool is_confirmed(const struct fsd_pend *pend)
+{
+	const struct call *call = call_of(pend);
+
+	if ((call->op != LOOKUP && call->op != GETATTR) || call->subject == ABOUT_UNKNOWN_NAME)
+		return false;
+	if (call->subject == ABOUT_DATABASE || may_be_database(call))
+		return fsd_process_intent(pend->tid) != FSD_CHANGES_NAME;
+	return call->subject == ABOUT_DIRECTORY;
+}
+
+/* Passes a request that has waited for a fresh node on to its usual handler, or answers it with the error `result`. */
 static void reply(struct fsd_pend *pend, int result)
 {
 	static struct fsd_log_limit limit;
 	struct call *call = call_of(pend);
 
-	if (!result || (call->op == LOOKUP && call->subject == ABOUT_DIRECTORY)) {
-		handle(pend->req, pend, call);
+	if (result == -ETIMEDOUT && !call->until_ms && waits_on(pend))
 		return;
+	if (result && is_confirmed(pend)) {
+		call->thread->is_unconfirmed = true;
+		result = 0;
+	} else if (!result && call->until_ms && call->subject == ABOUT_DIRECTORY) {
+		call->thread->is_unconfirmed =
+			false; /* the kernel is already walking the path again */
+	} else if (!result && (call->op == OPEN || call->op == OPENDIR) &&
+		   atomic_exchange(&call->thread->is_unconfirmed, false)) {
+		result = -ESTALE;
 	}
 	if (result == -ETIMEDOUT)
 		fsd_log_limited(&limit, 'W',
 				"refused a read: this node is stale, and is mounted with "
 				"--reads=strict; dqlitefs status gives the reason tid=%d",
 				(int)pend->tid);
-	fuse_reply_err(pend->req, -result);
+	if (result)
+		fuse_reply_err(pend->req, -result);
+	else
+		handle(pend->req, pend, call);
 }
+
+/* ---- catching up -------------------------------------------------------------------------------- */
 
 /* Queues the request for a task: raftlog's thread may be the caller, and must not wait for the disk. */
 static void caught_up(struct wrep_op *op, int result)
 {
 	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_TO_READ,
 						     .start = await_fresh,
-						     .reply = reply};
+						     .reply = reply,
+						     .ends = note_end};
 	struct fsd_pend *pend = fsd_pend_of(op);
 
 	pend->kind = &kind;
@@ -236,7 +416,7 @@ static enum subject subject_of_file(struct wrep_file *file)
 		return ABOUT_NOTHING_SHARED;
 	if (wrep_file_is_database(file))
 		return ABOUT_DATABASE;
-	return wrep_file_is_regular(file) ? ABOUT_OTHER : ABOUT_EMPTY_FILE;
+	return wrep_file_is_regular(file) ? ABOUT_REGULAR_FILE : ABOUT_EMPTY_FILE;
 }
 
 static enum subject subject_of_path(struct wrep *w, const char *path)
@@ -252,7 +432,7 @@ static enum subject subject_of_path(struct wrep *w, const char *path)
 	if (!wrep_name_is_shared(w, path))
 		return ABOUT_NOTHING_SHARED;
 	if (wrep_lookup(w, path, &file))
-		return ABOUT_OTHER;
+		return ABOUT_UNKNOWN_NAME;
 	subject = subject_of_file(file);
 	wrep_file_unref(file);
 	/* Another node may have given the name of an undecided file to a replicated one. */
@@ -262,7 +442,7 @@ static enum subject subject_of_path(struct wrep *w, const char *path)
 static enum subject subject_of_name(struct fsd *fs, fuse_ino_t parent, const char *name,
 				    char path[FSD_PATH_SIZE])
 {
-	enum subject subject = ABOUT_OTHER;
+	enum subject subject = ABOUT_UNKNOWN_NAME;
 
 	if (!strcmp(name, ".") || fsd_is_hidden(parent, name) ||
 	    (parent == FUSE_ROOT_ID && !strcmp(name, FSD_STATUS_SOCKET)))
@@ -281,7 +461,7 @@ static enum subject subject_of_inode(const struct fsd_inode *inode, const struct
 	enum subject subject;
 
 	if (!inode->file)
-		return call->op == GETATTR ? ABOUT_DIRECTORY : ABOUT_NOTHING_SHARED;
+		return ABOUT_DIRECTORY;
 	if (call->op == SETLK && !wrep_lock_begins_read(inode->file, (uint64_t)call->lock.l_start))
 		return ABOUT_NOTHING_SHARED;
 	if (call->op == SETLK)
@@ -291,20 +471,31 @@ static enum subject subject_of_inode(const struct fsd_inode *inode, const struct
 	return subject == ABOUT_DATABASE && call->op != OPEN ? ABOUT_NOTHING_SHARED : subject;
 }
 
-static enum subject subject_of(struct fsd *fs, const struct fsd_pend *args, const struct call *call,
+static enum subject subject_of(struct fsd *fs, const struct fsd_pend *args, struct call *call,
 			       char path[FSD_PATH_SIZE])
 {
 	struct fsd_inode *inode;
 	enum subject subject;
 
-	if (call->op == LOOKUP)
-		return subject_of_name(fs, args->parent, args->name, path);
+	if (call->op == LOOKUP) {
+		subject = subject_of_name(fs, args->parent, args->name, path);
+		call->has_database_name =
+			(subject == ABOUT_EMPTY_FILE || subject == ABOUT_UNKNOWN_NAME) &&
+			wrep_name_suits_database(fs->wrep, path);
+		return subject;
+	}
 	if (call->op == READDIR)
 		return ABOUT_OTHER;
 	inode = fsd_inode_find(fs, args->ino);
 	if (!inode)
 		return ABOUT_NOTHING_SHARED;
 	subject = subject_of_inode(inode, call);
+	if (subject == ABOUT_EMPTY_FILE) {
+		wrep_paths_hold(fs->wrep);
+		call->has_database_name =
+			wrep_name_suits_database(fs->wrep, wrep_file_name(inode->file));
+		wrep_paths_let_go(fs->wrep);
+	}
 	fsd_inode_unref(fs, inode);
 	return subject;
 }
@@ -314,16 +505,50 @@ static bool is_own_thread(pid_t tid)
 	return tid && !tgkill(getpid(), tid, 0);
 }
 
-static void admit(fuse_req_t req, struct fsd_pend *args, struct call *call,
-		  const struct fuse_file_info *fi)
+static void begin(fuse_req_t req, struct fsd_pend *args, const struct call *call)
 {
 	static const struct fsd_request_kind kind = {.enters = FSD_ENTERS_TO_READ,
 						     .start = start,
-						     .reply = reply};
+						     .reply = reply,
+						     .ends = note_end};
+	struct call *copy = call->thread ? malloc(sizeof(*copy)) : NULL;
+	struct fsd_pend *pend;
+
+	args->kept = (char *)copy;
+	pend = copy ? fsd_pend_new(req, args) : NULL;
+	if (!pend) {
+		free(copy);
+		fuse_reply_err(req, ENOMEM);
+		return;
+	}
+	*copy = *call;
+	if (args->request.arrived_ms)
+		pend->request.arrived_ms = args->request.arrived_ms;
+	fsd_request_run(pend, &kind);
+}
+
+/* Recognizes the requests by which the kernel repeats a lookup that was sent back. */
+static void follow_retry(const struct fsd_pend *args, struct call *call)
+{
+	struct fsd_last_wait *thread = call->thread;
+
+	if (call->op == GETATTR && thread->retry_until_ms) {
+		call->until_ms = atomic_exchange(&thread->retry_until_ms, 0);
+		call->subject = ABOUT_DIRECTORY; /* also the top one */
+	} else if (call->op == LOOKUP && thread->sent_back &&
+		   thread->sent_back == fsd_moved_name_hash(args->parent, args->name)) {
+		thread->sent_back = thread->retry_until_ms = 0;
+		call->is_retry = true;
+	}
+}
+
+static void admit(fuse_req_t req, struct fsd_pend *args, struct call *call,
+		  const struct fuse_file_info *fi)
+{
+	const pid_t tid = fuse_req_ctx(req)->pid;
+	struct fsd_caller *caller = fsd_caller_of(tid);
 	struct fsd *fs = fsd_of(req);
 	char path[FSD_PATH_SIZE];
-	struct fsd_pend *pend;
-	struct call *copy;
 
 	call->has_fi = fi;
 	if (fi)
@@ -332,22 +557,16 @@ static void admit(fuse_req_t req, struct fsd_pend *args, struct call *call,
 		call->subject = subject_of(fs, args, call, path);
 		fsd_leave(fs);
 	}
-	if (call->subject == ABOUT_NOTHING_SHARED || is_own_thread(fuse_req_ctx(req)->pid)) {
+	call->thread = caller ? &caller->wait : NULL;
+	if (caller)
+		follow_retry(args, call);
+	if (call->subject == ABOUT_NOTHING_SHARED || is_own_thread(tid)) {
 		handle(req, args, call);
 		return;
 	}
 	args->new_name = call->op == LOOKUP ? path : NULL;
-	copy = malloc(sizeof(*copy));
-	args->kept = (char *)copy;
-	pend = copy ? fsd_pend_new(req, args) : NULL;
+	begin(req, args, call);
 	args->new_name = NULL;
-	if (!pend) {
-		free(copy);
-		fuse_reply_err(req, ENOMEM);
-		return;
-	}
-	*copy = *call;
-	fsd_request_run(pend, &kind);
 }
 
 /* ---- the operations ----------------------------------------------------------------------------- */
@@ -366,6 +585,11 @@ static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
 	admit(req, &(struct fsd_pend){.ino = ino}, &(struct call){.op = OPEN}, fi);
+}
+
+static void op_opendir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
+{
+	admit(req, &(struct fsd_pend){.ino = ino}, &(struct call){.op = OPENDIR}, fi);
 }
 
 /* Makes the first READDIR of a listing wait until the node is fresh. The later ones only continue that listing. */
@@ -411,6 +635,7 @@ const struct fuse_lowlevel_ops *fsd_strict_ops(const struct fuse_lowlevel_ops *o
 	strict.lookup = op_lookup;
 	strict.getattr = op_getattr;
 	strict.open = op_open;
+	strict.opendir = op_opendir;
 	strict.readdir = op_readdir;
 	strict.read = op_read;
 	strict.setlk = op_setlk;

@@ -138,6 +138,8 @@ int wrep_wait_change(struct wrep_op *op, const _Atomic uint64_t *counter, uint64
 void wrep_waits_look(struct wrep *w);
 /* Makes a request wait until this node has caught up. 0 if it has; else WREP_AGAIN, or -ENOTCONN when it stops. [any thread] */
 int wrep_wait_ready(struct wrep *w, struct wrep_op *op);
+/* As wrep_name_is_for_database(), with this node's globs. A wait for such a name must have a limit. [any thread] */
+bool wrep_name_suits_database(const struct wrep *w, const char *path);
 /* Notes whether the node has made progress in catching up. The host calls it now and then. [any thread] */
 void wrep_note_progress(struct wrep *w);
 

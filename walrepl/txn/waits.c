@@ -316,6 +316,11 @@ int wrep_wait_fresh(struct wrep *w, struct wrep_op *op)
 	return WREP_AGAIN;
 }
 
+bool wrep_name_suits_database(const struct wrep *w, const char *path)
+{
+	return wrep_name_is_for_database(w->config.match, path);
+}
+
 /* Sets the deadline of a strict read, and returns whether it lies ahead. The request's own age
  * counts too, in case the node is never fresh for long enough. */
 static bool may_await_fresh(struct wrep *w, struct wrep_request *r)
