@@ -7,8 +7,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "backup/backup.h"
+#include "base/values.h"
 #include "client/cli.h"
-#include "client/health.h"
+#include "client/client.h"
 
 /* Has the directory a marker with content? 1, 0 or -errno. */
 static int has_marker(const char *dir)
@@ -24,9 +25,13 @@ static int has_marker(const char *dir)
 
 bool fsd_restore_is_unfinished(const char *mountpoint, const char *data)
 {
-	/* Under `run`, only the marker shows it. */
-	const int rv = fsd_is_half_restored(data) ? 1 : has_marker(mountpoint);
+	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
+	int rv;
 
+	if (fsd_says_at(status, "maintenance.reason", "restore"))
+		return true;
+	/* Under `run`, only the marker shows it. The mount of a stale node knows no more than its data directory, and may wait. */
+	rv = json_is_false(fsd_at(status, "reads.fresh")) ? -EAGAIN : has_marker(mountpoint);
 	return (rv < 0 ? has_marker(data) : rv) != 0;
 }
 

@@ -107,13 +107,6 @@ bool fsd_failover_is_missing(json_t *status, const char *mountpoint, char why[FS
 
 /* ---- before a copy ------------------------------------------------------------------------------ */
 
-bool fsd_is_half_restored(const char *data)
-{
-	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
-
-	return fsd_says_at(status, "maintenance.reason", "restore");
-}
-
 bool fsd_is_in_touch(const char *data)
 {
 	json_auto_t *role = fsd_client_ask(data, fsd_client_role());

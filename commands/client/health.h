@@ -19,8 +19,6 @@ bool fsd_failover_is_missing(json_t *status, const char *mountpoint, char why[FS
 /* The entry of a database, or NULL. `name` may hold any byte. */
 json_t *fsd_status_database(json_t *status, const char *name);
 
-/* Is a restore or an import unfinished on that node? Then a copy of its files replaces nothing, and is no success. */
-bool fsd_is_half_restored(const char *data);
 #define FSD_HALF_RESTORED \
 	"a restore or an import is running or did not finish, so the files may be half old and half new"
 
