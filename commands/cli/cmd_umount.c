@@ -164,7 +164,22 @@ static bool is_working_in(const char *path)
 	return directory && fsd_layout_covers(path, directory);
 }
 
-static void complain_of_usage(const char *path, const struct usage *u)
+/* Names a process that waits within a path of the mount, which /proc does not show. False: there is none. */
+static bool complain_of_waiter(const char *path, const char *data)
+{
+	json_auto_t *status = fsd_client_ask(data, fsd_client_brief_status());
+	json_t *first = json_array_get(json_object_get(status, "waiting_reads"), 0);
+	char name[FSD_SHOWN_SIZE];
+
+	if (first)
+		fsd_complain("%s is in use by %s (pid %d), which waits for this node to be fresh: "
+			     "stop the processes that 'dqlitefs status' names, then try again",
+			     path, fsd_client_text(first, "name", name),
+			     (int)fsd_client_number(first, "pid"));
+	return first;
+}
+
+static void complain_of_usage(const char *path, const char *data, const struct usage *u)
 {
 	if (is_working_in(path))
 		fsd_complain("%s is in use as your working directory: run 'cd /', then try again",
@@ -174,16 +189,18 @@ static void complain_of_usage(const char *path, const struct usage *u)
 			     "'findmnt -R %s'",
 			     path, path);
 	else if (u->users.others.count)
-		fsd_complain("%s is in use: stop %s, then try again%s", path, u->users.others.names,
-			     u->runs_command && u->users.has_container
-				     ? "; if 'dqlitefs run' starts that container, stop 'run' instead"
-				     : "");
+		fsd_complain(
+			"%s is in use: stop %s, then try again%s", path, u->users.others.names,
+			u->runs_command && u->users.has_container
+				? "; if 'dqlitefs run' starts that container, stop 'run' instead"
+				: "");
 	else if (u->users.supervised.count || u->runs_command)
-		fsd_complain("%s is in use by %s: stop the 'dqlitefs run' that started it, then try "
-			     "again",
-			     path,
-			     u->users.supervised.count ? u->users.supervised.names : "an application");
-	else
+		fsd_complain(
+			"%s is in use by %s: stop the 'dqlitefs run' that started it, then try "
+			"again",
+			path,
+			u->users.supervised.count ? u->users.supervised.names : "an application");
+	else if (!complain_of_waiter(path, data))
 		fsd_complain("%s is in use by a process that is not visible from here, such as one "
 			     "in another container: stop the applications, then try again",
 			     path);
@@ -234,7 +251,7 @@ static bool take_away(const char *path, const struct fsd_mountinfo *mount)
 			leaves = true;
 			until_ms = now_ms + CLOSE_TIMEOUT_MS;
 		} else if (now_ms >= until_ms) {
-			complain_of_usage(path, &usage);
+			complain_of_usage(path, mount->source, &usage);
 			return false;
 		}
 		usleep(USERS_LOOK_MS * 1000);
@@ -268,9 +285,10 @@ static bool is_bind_mount(const char *path, const struct fsd_mountinfo *mount)
 	    stat_parent(own, &own_parent) && parent.st_dev == own_parent.st_dev &&
 	    parent.st_ino == own_parent.st_ino)
 		return false;
-	fsd_complain("%s is a bind mount of the node at %s: stop the node with 'dqlitefs umount %s', "
-		     "or remove only this mount with umount(8)",
-		     path, own, FSD_SHELL_WORD(own));
+	fsd_complain(
+		"%s is a bind mount of the node at %s: stop the node with 'dqlitefs umount %s', "
+		"or remove only this mount with umount(8)",
+		path, own, FSD_SHELL_WORD(own));
 	return true;
 }
 
@@ -334,7 +352,8 @@ static int unmount(const char *path, const struct fsd_mountinfo *mount, bool for
 	pid = fsd_client_pid(mount->source);
 	fd = pid < 0 ? -1 : watch_daemon(pid, mount->source);
 	if (fd < 0) {
-		fsd_complain("cannot watch the daemon of %s: %s", path, strerror(pid < 0 ? -pid : errno));
+		fsd_complain("cannot watch the daemon of %s: %s", path,
+			     strerror(pid < 0 ? -pid : errno));
 		return FSD_EXIT_FAILED;
 	}
 	fsd_address_outlast_login();
@@ -358,7 +377,8 @@ static int stop_tiebreaker(const char *given, const char *data, bool forced)
 		return FSD_EXIT_FAILED;
 	fd = pid < 0 ? -1 : watch_daemon(pid, data);
 	if (fd < 0) {
-		fsd_complain("cannot watch the daemon of %s: %s", path, strerror(pid < 0 ? -pid : errno));
+		fsd_complain("cannot watch the daemon of %s: %s", path,
+			     strerror(pid < 0 ? -pid : errno));
 		return FSD_EXIT_FAILED;
 	}
 	/* It may end before it has answered. */
@@ -402,8 +422,8 @@ int fsd_cmd_umount(int argc, char **argv)
 	}
 	/* Without a mount there may still be a protection to undo. */
 	is_resolved = !fsd_layout_resolve(mountpoint, path);
-	is_mounted = is_resolved && !fsd_mountinfo_at(path, &mount) &&
-		     !strcmp(mount.fstype, FSD_FSTYPE);
+	is_mounted =
+		is_resolved && !fsd_mountinfo_at(path, &mount) && !strcmp(mount.fstype, FSD_FSTYPE);
 	if (is_resolved && !is_mounted && !unprotects && lingers(path))
 		return FSD_EXIT_FAILED;
 	if (is_resolved && !is_mounted && fsd_client_names_tiebreaker(path, &mount)) {
