@@ -11,7 +11,8 @@
  *
  *  - A known directory or database is confirmed. An open that follows on a fresh node makes the kernel walk the path again.
  *  - A request about a regular file or an unknown name *lingers*: it waits on until the node is fresh, or its caller is killed.
- *  - Any other fails with ETIMEDOUT. The open of a database first lingers until its own thread has waited for that long.
+ *  - Any other fails with ETIMEDOUT. An open of a database, or with O_CREAT, first lingers until its own thread has waited
+ *    for that long.
  *
  * The kernel locks the directory during a lookup. One creation would queue behind a lingering lookup, and all other calls behind
  * that. So the lookup is *sent back* with ESTALE. The kernel walks the path again, and asks for the attributes of a directory on
@@ -258,17 +259,21 @@ static bool is_own_command(pid_t tid)
 static uint64_t patience_of(const struct fsd_pend *pend)
 {
 	const struct call *call = call_of(pend);
-	const bool is_database = call->subject == ABOUT_DATABASE || may_be_database(call);
+	const uint64_t own_timeout_ms = call->thread->began_ms + pend->fs->commit_timeout_ms;
+	enum fsd_intent intent;
 
+	if (call->subject == ABOUT_DIRECTORY || call->subject == ABOUT_OTHER)
+		return 0;
 	if (!pend->tid) /* nothing would tell that it is killed */
 		return 0;
-	if (is_database && (call->op == OPEN || call->subject == ABOUT_UNKNOWN_NAME))
-		return call->thread->began_ms + pend->fs->commit_timeout_ms;
-	if (is_database || call->subject == ABOUT_DIRECTORY || call->subject == ABOUT_OTHER)
+	intent = call->op == LOOKUP ? fsd_process_intent(pend->tid) : FSD_READS_NAME;
+	if (intent == FSD_CHANGES_NAME) /* the kernel does not repeat each such lookup */
 		return 0;
-	if (call->op == LOOKUP && fsd_process_intent(pend->tid) != FSD_READS_NAME)
-		return 0; /* a write keeps its timeout, and the kernel's lock for it excludes all others */
-	return is_own_command(pend->tid) ? 0 : FOREVER;
+	if (call->subject == ABOUT_DATABASE || may_be_database(call))
+		return call->op == OPEN || call->subject == ABOUT_UNKNOWN_NAME ? own_timeout_ms : 0;
+	if (is_own_command(pend->tid))
+		return 0;
+	return intent == FSD_MAY_CREATE_NAME ? own_timeout_ms : FOREVER;
 }
 
 /* Has the kernel the file at `path`? Then it checks the name without a lock, and would drop it after an error. */
@@ -533,7 +538,11 @@ static void follow_retry(const struct fsd_pend *args, struct call *call)
 	struct fsd_last_wait *thread = call->thread;
 
 	if (call->op == GETATTR && thread->retry_until_ms) {
-		call->until_ms = atomic_exchange(&thread->retry_until_ms, 0);
+		const uint64_t until_ms = atomic_exchange(&thread->retry_until_ms, 0);
+
+		if (rlog_clock_ms() > thread->ended_ms + SAME_CALL_MS)
+			return; /* it may belong to a later call; a repeated lookup lingers by itself */
+		call->until_ms = until_ms;
 		call->subject = ABOUT_DIRECTORY; /* also the top one */
 	} else if (call->op == LOOKUP && thread->sent_back &&
 		   thread->sent_back == fsd_moved_name_hash(args->parent, args->name)) {
