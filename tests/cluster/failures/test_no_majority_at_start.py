@@ -111,6 +111,20 @@ def test_opens_without_a_majority_fail_after_the_commit_timeout(alone):
     check_commands(alone)
 
 
+def test_open_waits_although_the_lookup_of_its_name_has_waited_in_vain(workspace):
+    cluster = Cluster(workspace, 2, options=["--commit-timeout", "60"]).start()
+    node, other = cluster.nodes
+    sql(node, "a.db", "CREATE TABLE t AS SELECT 1")
+    node.stop()
+    other.kill9()
+    node.start()
+    with ThreadPoolExecutor() as pool:
+        query = pool.submit(sql, node, "a.db", "SELECT * FROM t", timeout=90, busy_ms=20000)
+        assert call(node, "stat", "a.db") == 0  # it ends together with the query's lookup
+        cluster.restart_dead()
+        assert query.result() == "1"
+
+
 def test_node_without_a_majority_serves_once_there_is_one(alone):
     assert call(alone, "open", "a.db") == UNANSWERED
     cluster = alone.cluster

@@ -1,10 +1,11 @@
-"""With --reads=strict, a node that cannot prove that it is current makes reads wait and then fail."""
+"""With --reads=strict, a node that cannot prove that it is current makes reads wait. Those of databases then fail."""
 
 import fcntl
 import json
 import sqlite3
 import subprocess
 from contextlib import closing, contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -102,19 +103,58 @@ class Scene:
         assert results and results == dict.fromkeys(results, result) | dict(but)
 
 
-def test_node_that_is_cut_off_refuses_every_read_until_it_is_back(cluster):
+def test_node_that_is_cut_off_serves_no_read_until_it_is_back(cluster):
+    """It only confirms the directories and databases that it knows."""
     leader, _, there = cluster.nodes
     with Scene(leader, there, "cut-") as scene:
         with cut_off(cluster, there):
             scene.change()
             scene.begin()
-            scene.expect("ETIMEDOUT", but={"WAL": "locking protocol", "rollback journal": "database is locked"})
+            threads = Path(f"/proc/{scene.process.pid}/task")
+            until("only the seven looks at files still wait", lambda: len(list(threads.iterdir())) == 1 + 7, 60)
             assert (reads(there)["mode"], reads(there)["fresh"]) == ("strict", False)
-            assert "reads    refused on this node" in there.text_status()
+            assert "reads    wait on this node" in there.text_status()
             assert "refused a read: this node is stale" in there.log_text()
+        refused = {"WAL": "locking protocol", "rollback journal": "database is locked", "listing": "ETIMEDOUT"}
+        confirmed = dict.fromkeys(("removed database", "mode of a directory", "fstat of a directory"), "old")
+        scene.expect("new", but=refused | confirmed)
         fresh_nodes(cluster)
         scene.begin()
         scene.expect("new")
+
+
+def test_calls_that_outlast_an_outage_find_what_was_changed_meanwhile(cluster):
+    """The node has to update the kernel's names and sizes while these calls wait in the kernel."""
+    leader, _, there = cluster.nodes
+    leader.path("outage").mkdir()
+    for name in ("outage/file", "outage/open", "outage-long"):
+        leader.path(name).write_text("old")
+    sql(leader, "outage.db", "PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 0 AS n")
+    with (
+        Connection(there, "outage.db") as connection,
+        there.path("outage/open").open(),
+        there.path("outage-long").open() as long,
+    ):
+        assert connection.value(VALUE) == 0
+        with cut_off(cluster, there):
+            leader.path("outage.db").unlink()
+            leader.path("outage-long").write_text("longer")
+            leader.path("outage").rename(leader.path("outage-old"))
+            leader.path("outage").mkdir()
+            for name in ("outage/file", "outage/open", "outage-new"):
+                leader.path(name).write_text("new")
+            paths = map(there.path, ("outage/file", "outage/open", "outage-new"))
+            calls = [subprocess.Popen(["cat", path], stdout=subprocess.PIPE, text=True) for path in paths]
+            seek = "import os, sys; print(os.lseek(int(sys.argv[1]), 0, os.SEEK_END))"
+            command = [PYTHON, "-Sc", seek, str(long.fileno())]
+            calls.append(subprocess.Popen(command, pass_fds=[long.fileno()], stdout=subprocess.PIPE, text=True))
+            cluster.workspace.children += calls
+
+            def outlasting():
+                return sum(read["waited_ms"] > 9000 for read in there.status()["waiting_reads"])
+
+            until("all outlast the timeout", lambda: outlasting() == len(calls), 60)
+        assert [call.communicate(timeout=60)[0] for call in calls] == ["new", "new", "new", "6\n"]
 
 
 @pytest.mark.parametrize("paused", [2, 0], ids=["follower", "leader"])
@@ -174,7 +214,7 @@ def test_transaction_admits_no_other_path_of_its_process(cluster):
         print(connection.executescript("BEGIN; SELECT n FROM t") and "locked", flush=True)
         input()
         os.stat(sys.argv[1] + ".db")
-        os.stat(sys.argv[1])"""
+        os.open(sys.argv[1], os.O_RDONLY)"""
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     process = subprocess.Popen([PYTHON, "-c", script, there.path("own")], text=True, **pipes)
     cluster.workspace.children.append(process)

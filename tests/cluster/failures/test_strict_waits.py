@@ -1,0 +1,123 @@
+"""With --reads=strict, no call takes a file for missing because the cluster is away."""
+
+import signal
+import subprocess
+import time
+from contextlib import contextmanager
+
+import pytest
+
+from freshness import fresh_nodes, reads
+from harness import PROGRAM, PYTHON, Cluster, SqlError, Workspace, run, sql, until
+
+TIMEOUT = 3
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Workspace() as workspace:
+        options = ["--locks=cluster", "--reads=strict", f"--commit-timeout={TIMEOUT}"]
+        yield Cluster(workspace, options=options).start()
+
+
+@pytest.fixture
+def cluster(shared):
+    shared.wait_voters()
+    fresh_nodes(shared)
+    return shared
+
+
+@contextmanager
+def alone(cluster):
+    """The last node has no majority."""
+    *others, node = cluster.nodes
+    for other in others:
+        other.pause()
+    try:
+        until("the node is stale", lambda: not reads(node)["fresh"])
+        yield
+    finally:
+        for other in others:
+            other.resume()
+
+
+def start(node, *command):
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    node.workspace.children.append(process)
+    return process
+
+
+def output(process):
+    return process.communicate(timeout=60)[0].strip()
+
+
+def await_waiters(node, processes, seconds=TIMEOUT + 0.5):
+    """Returns when all have waited for that long."""
+
+    def check():
+        waiting = {read["pid"] for read in node.status()["waiting_reads"] if read["waited_ms"] >= 1000 * seconds}
+        return all(process.pid in waiting or process.poll() is not None for process in processes)
+
+    until("they wait", check)
+    assert not [output(process) for process in processes if process.poll() is not None]
+
+
+def test_calls_on_files_wait_and_keep_nothing_else_waiting(cluster):
+    node = cluster.nodes[-1]
+    node.path("dir").mkdir()
+    for name in ("top", "dir/file", "dir/open"):
+        node.path(name).write_text(name)
+    sql(node, "dir/data", "PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 1")
+    exists = "import os, signal, sys; signal.signal(signal.SIGUSR1, lambda *_: 0); print(os.path.exists(sys.argv[1]))"
+    with node.path("dir/open").open(), alone(cluster):
+        askers = [start(node, PYTHON, "-Sc", exists, node.path(name)) for name in ("dir/file", "dir/none")]
+        names = ["dir/open", "dir/file", *["top"] * 70]  # more than the rings begin with
+        readers = [start(node, "cat", node.path(name)) for name in names]
+        victim = start(node, "cat", node.path("dir/file"))
+        await_waiters(node, [*askers, *readers, victim])
+        assert f"process {victim.pid} (cat): its lookup has waited" in node.text_status()
+        for asker in askers:
+            asker.send_signal(signal.SIGUSR1)
+        victim.terminate()
+        assert victim.wait(30) == -signal.SIGTERM
+
+        commands = [
+            *(["ls", "-l", node.path(name)] for name in ("", "dir")),
+            *(["mkdir", node.path(name)] for name in ("new", "dir/new")),
+            *(["unlink", node.path(name)] for name in ("dir/open", "dir/data")),
+            ["sh", "-c", f"echo >{node.path('dir/file')}"],
+            [PROGRAM, "status", node.path("top")],
+        ]
+        refused = [start(node, *command) for command in commands]
+        databases = [start(node, "sqlite3", node.path(name), "SELECT * FROM t") for name in ("dir/data", "new.db")]
+        for process in refused:
+            assert "Connection timed out" in output(process), process.args
+        assert all("unable to open" in output(process) for process in databases)
+        assert node.path("dir").is_dir() and node.path("dir/data").is_file()
+        assert run(["df", node.mnt]).code == 0
+        await_waiters(node, [*askers, *readers])
+    assert [output(process) for process in askers + readers] == ["True", "False", *names]
+    assert not node.status()["waiting_reads"]
+
+
+def test_program_that_starts_late_in_an_outage_gets_the_whole_timeout(cluster):
+    node = cluster.nodes[-1]
+    sql(node, "late.db", "CREATE TABLE t AS SELECT 1")
+    with alone(cluster):
+        assert run(["ls", node.mnt]).code != 0
+        began = time.monotonic()
+        with pytest.raises(SqlError, match="unable to open"):
+            sql(node, "late.db", "SELECT * FROM t")
+        assert time.monotonic() - began >= TIMEOUT - 0.1
+        assert "rescue copy" in run([PROGRAM, "backup", node.mnt, node.dir / "rescue.tar"]).err
+
+
+def test_stopping_ends_the_waits(cluster):
+    """This is the last test of the cluster, which loses a node."""
+    node = cluster.nodes[-1]
+    with alone(cluster):
+        waiter = start(node, "cat", node.path("never"))
+        await_waiters(node, [waiter])
+        assert f"cat (pid {waiter.pid}), which waits" in run([PROGRAM, "umount", node.mnt]).err
+        node.process.terminate()
+        assert "not connected" in output(waiter)
