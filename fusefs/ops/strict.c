@@ -337,6 +337,26 @@ static bool is_confirmed(const struct fsd_pend *pend)
 	return call->subject == ABOUT_DIRECTORY;
 }
 
+/* Makes the kernel walk a path again whose beginning only a stale node has confirmed: -ESTALE, or 0. It would not repeat an
+ * fstat, so a GETATTR counts only right after a lookup that has lingered. */
+static int check_path(const struct call *call)
+{
+	struct fsd_last_wait *thread = call->thread;
+	const bool ends_walk = call->op == OPEN || call->op == OPENDIR ||
+			       (call->op == GETATTR && thread->path == FSD_PATH_OUTLASTED &&
+				rlog_clock_ms() <= thread->ended_ms + SAME_CALL_MS);
+
+	if (!thread->path)
+		return 0;
+	if (call->op == LOOKUP)
+		thread->path = call->until_ms && !call->is_retry ? FSD_PATH_OUTLASTED
+								 : FSD_PATH_UNCONFIRMED;
+	else if (ends_walk || (call->until_ms &&
+			       call->subject == ABOUT_DIRECTORY)) /* that begins a repeated walk */
+		thread->path = FSD_PATH_FRESH;
+	return ends_walk ? -ESTALE : 0;
+}
+
 /* Passes a request that has waited for a fresh node on to its usual handler, or answers it with the error `result`. */
 static void reply(struct fsd_pend *pend, int result)
 {
@@ -346,14 +366,10 @@ static void reply(struct fsd_pend *pend, int result)
 	if (result == -ETIMEDOUT && !call->until_ms && waits_on(pend))
 		return;
 	if (result && is_confirmed(pend)) {
-		call->thread->is_unconfirmed = true;
+		call->thread->path = FSD_PATH_UNCONFIRMED;
 		result = 0;
-	} else if (!result && call->until_ms && call->subject == ABOUT_DIRECTORY) {
-		call->thread->is_unconfirmed =
-			false; /* the kernel is already walking the path again */
-	} else if (!result && (call->op == OPEN || call->op == OPENDIR) &&
-		   atomic_exchange(&call->thread->is_unconfirmed, false)) {
-		result = -ESTALE;
+	} else if (!result) {
+		result = check_path(call);
 	}
 	if (result == -ETIMEDOUT)
 		fsd_log_limited(&limit, 'W',

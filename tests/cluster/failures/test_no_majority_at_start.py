@@ -112,7 +112,7 @@ def test_opens_without_a_majority_fail_after_the_commit_timeout(alone):
 
 
 def test_open_waits_although_the_lookup_of_its_name_has_waited_in_vain(workspace):
-    cluster = Cluster(workspace, 2, options=["--commit-timeout", "60"]).start()
+    cluster = Cluster(workspace, 2, options=["--commit-timeout", "60", "--election-timeout", "500"]).start()
     node, other = cluster.nodes
     sql(node, "a.db", "CREATE TABLE t AS SELECT 1")
     node.stop()

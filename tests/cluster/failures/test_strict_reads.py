@@ -128,7 +128,7 @@ def test_calls_that_outlast_an_outage_find_what_was_changed_meanwhile(cluster):
     leader, _, there = cluster.nodes
     leader.path("outage").mkdir()
     for name in ("outage/file", "outage/open", "outage-long"):
-        leader.path(name).write_text("old")
+        leader.path(name).write_text("older")
     sql(leader, "outage.db", "PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 0 AS n")
     with (
         Connection(there, "outage.db") as connection,
@@ -145,6 +145,7 @@ def test_calls_that_outlast_an_outage_find_what_was_changed_meanwhile(cluster):
                 leader.path(name).write_text("new")
             paths = map(there.path, ("outage/file", "outage/open", "outage-new"))
             calls = [subprocess.Popen(["cat", path], stdout=subprocess.PIPE, text=True) for path in paths]
+            calls.append(subprocess.Popen(["stat", "-c%s", there.path("outage/open")], stdout=subprocess.PIPE, text=True))
             seek = "import os, sys; print(os.lseek(int(sys.argv[1]), 0, os.SEEK_END))"
             command = [PYTHON, "-Sc", seek, str(long.fileno())]
             calls.append(subprocess.Popen(command, pass_fds=[long.fileno()], stdout=subprocess.PIPE, text=True))
@@ -154,7 +155,7 @@ def test_calls_that_outlast_an_outage_find_what_was_changed_meanwhile(cluster):
                 return sum(read["waited_ms"] > 9000 for read in there.status()["waiting_reads"])
 
             until("all outlast the timeout", lambda: outlasting() == len(calls), 60)
-        assert [call.communicate(timeout=60)[0] for call in calls] == ["new", "new", "new", "6\n"]
+        assert [call.communicate(timeout=60)[0] for call in calls] == ["new", "new", "new", "3\n", "6\n"]
 
 
 @pytest.mark.parametrize("paused", [2, 0], ids=["follower", "leader"])
