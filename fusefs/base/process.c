@@ -273,11 +273,23 @@ enum fsd_intent fsd_process_intent(pid_t tid)
 		[[fallthrough]];
 #endif
 	case SYS_openat:
-		return strtoul(open_flags, NULL, 16) & O_CREAT ? FSD_MAY_CREATE_NAME : FSD_READS_NAME;
+		return strtoul(open_flags, NULL, 16) & O_CREAT ? FSD_MAY_CREATE_NAME
+							       : FSD_READS_NAME;
 #ifdef SYS_open
-	case SYS_creat: case SYS_link: case SYS_mkdir: case SYS_mknod: case SYS_rmdir: case SYS_symlink: case SYS_unlink:
+	case SYS_creat:
+	case SYS_link:
+	case SYS_mkdir:
+	case SYS_mknod:
+	case SYS_rmdir:
+	case SYS_symlink:
+	case SYS_unlink:
 #endif
-	case SYS_bind: case SYS_linkat: case SYS_mkdirat: case SYS_mknodat: case SYS_symlinkat: case SYS_unlinkat:
+	case SYS_bind:
+	case SYS_linkat:
+	case SYS_mkdirat:
+	case SYS_mknodat:
+	case SYS_symlinkat:
+	case SYS_unlinkat:
 		return FSD_CHANGES_NAME;
 	default:
 		return is_rename(number) ? FSD_CHANGES_NAME : FSD_READS_NAME;

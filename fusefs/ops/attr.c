@@ -110,7 +110,8 @@ static void answer_root(struct fsd *fs, fuse_req_t req)
 	struct stat st;
 	const int rv = root_attr(fs, inside, &st);
 	/* On a stale node, a strict read may have to wait in this request (strict.c). */
-	const bool is_kept = !fsd_name_cache_is_barred(FUSE_ROOT_ID) && !(inside && fs->strict_reads && fsd_moved_may_be_late(fs));
+	const bool is_kept = !fsd_name_cache_is_barred(FUSE_ROOT_ID) &&
+			     !(inside && fs->strict_reads && fsd_moved_may_be_late(fs));
 
 	fsd_session_note_uring(fs->session, fuse_req_is_uring(req));
 	if (rv)

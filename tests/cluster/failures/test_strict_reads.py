@@ -145,7 +145,8 @@ def test_calls_that_outlast_an_outage_find_what_was_changed_meanwhile(cluster):
                 leader.path(name).write_text("new")
             paths = map(there.path, ("outage/file", "outage/open", "outage-new"))
             calls = [subprocess.Popen(["cat", path], stdout=subprocess.PIPE, text=True) for path in paths]
-            calls.append(subprocess.Popen(["stat", "-c%s", there.path("outage/open")], stdout=subprocess.PIPE, text=True))
+            command = ["stat", "-c%s", there.path("outage/open")]
+            calls.append(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
             seek = "import os, sys; print(os.lseek(int(sys.argv[1]), 0, os.SEEK_END))"
             command = [PYTHON, "-Sc", seek, str(long.fileno())]
             calls.append(subprocess.Popen(command, pass_fds=[long.fileno()], stdout=subprocess.PIPE, text=True))
