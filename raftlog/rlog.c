@@ -196,6 +196,7 @@ int rlog_open(struct rlog **out, const struct rlog_config *config, char errmsg[R
 	strcpy(l->self.address, config->address);
 	l->self.tls = config->tls;
 	l->self.is_tiebreaker = config->is_tiebreaker;
+	l->self.previous_timeout_ms = config->previous_timeout_ms;
 	l->self.compression = config->compression;
 	l->self.format_reads = options.format_reads = format_reads(config);
 	l->cb = config->cb;

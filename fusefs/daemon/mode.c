@@ -159,6 +159,8 @@ json_t *fsd_mode_other_locks(const struct fsd *fs)
 static struct {
 	json_t *copy;	 /* what the file holds */
 	bool has_wishes; /* that are not stored yet */
+	uint64_t
+		previous_until_ms; /* until then, a lease may rest on the previous run's election timeout */
 } kept;
 
 /* Ends the previous mode, or stores the values that are missing. After a failure the next look tries again. */
@@ -232,10 +234,13 @@ static json_t *peers_of(const struct fsd *fs, const struct rlog_status *status)
 static void save(const struct fsd *fs, const struct rlog_status *status)
 {
 	const struct fsd_mode_choice *choice = &fs->daemon->mode;
+	const unsigned timeout_ms = rlog_clock_ms() < kept.previous_until_ms
+					    ? choice->previous_timeout_ms
+					    : fs->daemon->election_timeout_ms;
 	json_auto_t *copy =
-		json_pack("{s:o*, s:o, s:o}", "record", known_record(fs), "given",
+		json_pack("{s:o*, s:o, s:o, s:i}", "record", known_record(fs), "given",
 			  fsd_mode_valid(kept.has_wishes ? choice->before : choice->given), "peers",
-			  peers_of(fs, status));
+			  peers_of(fs, status), "timeout", (int)timeout_ms);
 	AUTO_FREE char *text = json_dumps(copy, JSON_INDENT(1));
 
 	if (!text || json_equal(copy, kept.copy) ||
@@ -272,6 +277,8 @@ void fsd_mode_start(struct fsd *fs)
 	kept.copy = json_deep_copy(fs->daemon->mode.copy);
 	json_object_del(kept.copy, "peers"); /* so that the first look writes the file */
 	kept.has_wishes = json_object_size(fs->daemon->mode.wishes);
+	kept.previous_until_ms = rlog_clock_ms() + (uint64_t)RLOG_LEASE_TIMEOUTS *
+							   fs->daemon->mode.previous_timeout_ms;
 	report(fs);
 	fsd_task_start(&task, FSD_ON_WORKER, look, fs, 0);
 }

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include "banner.h"
 #include "base/json.h"
@@ -42,9 +43,10 @@ static json_t *read_copy(const struct fsd_start *st)
 
 	snprintf(path, sizeof(path), "%s/%s/%s", st->data, FSD_STATE_DIR, FSD_MODE_FILE);
 	copy = st->has_raft ? json_load_file(path, 0, NULL) : NULL;
-	return json_pack("{s:o*, s:o*, s:o*}", "record", fsd_mode_record(fsd_at(copy, "record")),
-			 "given", json_incref(fsd_at(copy, "given")), "peers",
-			 json_incref(fsd_at(copy, "peers")));
+	return json_pack("{s:o*, s:o*, s:o*, s:O*}", "record",
+			 fsd_mode_record(fsd_at(copy, "record")), "given",
+			 json_incref(fsd_at(copy, "given")), "peers",
+			 json_incref(fsd_at(copy, "peers")), "timeout", fsd_at(copy, "timeout"));
 }
 
 /* The banner of the node to join. rlog_join() explains why there is none. */
@@ -179,11 +181,16 @@ static int refuse(const struct choosing *c)
 
 static void apply(struct fsd *fs, const json_t *own)
 {
+	const uint64_t previous_ms =
+		MIN(fsd_number_at(fs->daemon->mode.copy, "timeout"), FSD_ELECTION_MAX_MS);
+
 	/* While a tiebreaker leads, each server writes as its own mode allows. */
 	fs->follow_writer = !fsd_says_at(own, FSD_MODE_FOLLOW, "off");
 	fs->cluster_locks = fsd_says_at(own, FSD_MODE_LOCKS, "cluster");
 	fs->xattrs = !fsd_says_at(own, FSD_MODE_XATTRS, "off");
 	fs->daemon->election_timeout_ms = (unsigned)fsd_number_at(own, FSD_MODE_ELECTION);
+	fs->daemon->mode.previous_timeout_ms =
+		(unsigned)MAX(previous_ms, fs->daemon->election_timeout_ms);
 	fs->awaits_mode =
 		fsd_mode_conflicts(own, fsd_at(fs->daemon->mode.copy, "record.previous")) ||
 		fsd_mode_conflicts(fs->daemon->mode.wishes,

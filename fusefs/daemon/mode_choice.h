@@ -9,8 +9,9 @@
  *   from `setup`, but the mode     does so too, because setup gives it to all machines in turn
  *   any other                      is refused
  *
- * The copy is DATA/.dqlitefs/settings: {"record": RECORD, "given": VALUES, "peers": [ADDRESS, ...]}. A node that has lost it starts
- * with its own options, and mode.h keeps it from serving with a wrong mode.
+ * The copy is DATA/.dqlitefs/settings: {"record": RECORD, "given": VALUES, "peers": [ADDRESS, ...], "timeout": MS}. The last is the
+ * longest election timeout of this node on which a lease may rest. A node that has lost the copy starts with its own options, and
+ * mode.h keeps it from serving with a wrong mode.
  */
 #ifndef FUSEFS_DAEMON_MODE_CHOICE_H
 #define FUSEFS_DAEMON_MODE_CHOICE_H
@@ -23,10 +24,11 @@ struct fsd_start;
 
 /* Constant once it is made, and never freed. */
 struct fsd_mode_choice {
-	json_t *own;		/* the values in use */
-	json_t *wishes;		/* those of them that are to replace the cluster's */
-	json_t *given, *before; /* the options of this start, and of the last one */
-	json_t *copy;		/* the file, with the newest record */
+	json_t *own;		      /* the values in use */
+	json_t *wishes;		      /* those of them that are to replace the cluster's */
+	json_t *given, *before;	      /* the options of this start, and of the last one */
+	json_t *copy;		      /* the file, with the newest record */
+	unsigned previous_timeout_ms; /* its "timeout", or the one in use if that is longer */
 };
 
 /* Sets the daemon's choice, and the fields of struct fsd that follow from it. A new node asks the one that it joins only with

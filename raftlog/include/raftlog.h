@@ -98,6 +98,18 @@ struct rlog_note {
 	uint8_t bytes[RLOG_NOTE_MAX];
 };
 
+/* The range of the election timeouts in the cluster, which differ while the nodes restart with a new one.
+ *
+ * A leader grants leases by the shortest, and waits for those of its predecessors by the longest. Some voter has both confirmed
+ * the lease and elected the successor, and both leaders know its timeout. So no lease outlasts the wait. A timeout that goes out
+ * of use counts for the longest until RLOG_LEASE_TIMEOUTS of it have passed. A node that tells none counts for neither. */
+struct rlog_timeouts {
+	unsigned shortest_ms, longest_ms;
+};
+
+/* A lease of the owner lasts at most so many election timeouts, or else a time that is the same on all nodes. */
+#define RLOG_LEASE_TIMEOUTS 4
+
 struct rlog_callbacks {
 	/* Committed entry `index`. `req` is the submission of this process that made it, or NULL. The
 	 * buffer belongs to raftlog: take a reference to keep it. Returns 0, or -EAGAIN when the
@@ -147,6 +159,9 @@ struct rlog_callbacks {
 	/* On the leader: would member `id` be a good successor? A transfer without a target prefers such a member, and a slow
 	 * leader yields to no other. NULL: every member would. */
 	bool (*suits_as_leader)(void *ctx, uint64_t id);
+	/* The range has changed; at first it has only this node's timeout. It precedes all messages of the node that has caused
+	 * the change. May be NULL. */
+	void (*timeouts)(void *ctx, struct rlog_timeouts range);
 	/* Called about every RLOG_TICK_MS. May be NULL. */
 	void (*tick)(void *ctx);
 };
@@ -192,6 +207,8 @@ struct rlog_config {
 	const char *policy_file; /* where the policy (policy.h) is kept; NULL: in memory only */
 	unsigned
 		election_timeout_ms; /* 0: RLOG_ELECTION_TIMEOUT_MS; the timer is randomised in [1x, 2x] */
+	/* The longer of this node's election timeouts in its previous run and in this one. 0: it tells the others no timeout. */
+	unsigned previous_timeout_ms;
 	unsigned heartbeat_ms;	    /* 0: the default, 50 */
 	unsigned commit_timeout_ms; /* 0: RLOG_COMMIT_TIMEOUT_MS */
 	unsigned format_reads;	    /* the level that the owner reads; 0: RLOG_FORMAT_LEVEL */

@@ -558,6 +558,15 @@ static void net_format_limit(void *ctx, unsigned level)
 	rlog_server_limit_format(((struct rlog *)ctx)->server, level);
 }
 
+static void net_timeouts(void *ctx, struct rlog_timeouts range)
+{
+	struct rlog *l = ctx;
+
+	rlog_server_shortest_timeout(l->server, range.shortest_ms);
+	if (l->cb.timeouts != NULL)
+		l->cb.timeouts(l->ctx, range);
+}
+
 static void net_room(void *ctx, uint64_t id)
 {
 	rlog_server_room(((struct rlog *)ctx)->server, id);
@@ -635,6 +644,7 @@ static int make_net(struct rlog *l)
 				.gone = net_gone,
 				.needs = net_needs,
 				.format_limit = net_format_limit,
+				.timeouts = net_timeouts,
 				.room = net_room,
 				.stream = l->cb.stream != NULL ? net_stream : NULL,
 				.changed = net_changed,

@@ -53,6 +53,7 @@ struct rlog_heard {
 	uint64_t at_ms;
 	struct rlog_wire_profile told;
 	unsigned reads, needs; /* levels */
+	uint64_t member_ms;    /* when the node was last known as a member, or else `at_ms` */
 };
 
 struct rlog_net {
@@ -80,6 +81,8 @@ struct rlog_net {
 	struct rlog_policy policy;
 	bool owes_policy; /* it could not be stored */
 	struct rlog_heard profiles[PROFILES_MAX];
+	struct rlog_timeouts timeouts; /* as the owner knows them */
+	uint64_t started_ms;
 
 	/* see split.c */
 	struct {
@@ -166,6 +169,8 @@ void rlog_profiles_spread(struct rlog_net *net);
 /* Handles a message on a connection that a member made. Returns true if it was a profile, which nobody else needs. */
 bool rlog_profiles_receive(struct rlog_conn *c, const struct rlog_message *m);
 void rlog_profiles_members_changed(struct rlog_net *net);
+/* Tells the owner if the range of the election timeouts has changed. */
+void rlog_profiles_review_timeouts(struct rlog_net *net);
 
 /* Notes, stores and spreads that a node has used a token. Returns 0, or the -errno of the file. */
 int rlog_profiles_use_token(struct rlog_net *net, struct rlog_used_token token);

@@ -29,7 +29,8 @@ void rlog_net_free(struct rlog_net *net)
 
 void rlog_net_start(struct rlog_net *net, uint64_t now_ms)
 {
-	net->now = now_ms;
+	net->now = net->started_ms = now_ms;
+	net->timeouts.shortest_ms = net->timeouts.longest_ms = net->config.election_timeout_ms;
 	rlog_accept_start(net);
 	rlog_links_ask_at(net, net->config.peers);
 }
@@ -52,6 +53,7 @@ bool rlog_net_idle(const struct rlog_net *net)
 void rlog_net_set_members(struct rlog_net *net, const struct rlog_member *members, unsigned count,
 			  uint64_t leader)
 {
+	rlog_profiles_review_timeouts(net); /* a member that leaves has counted until now */
 	rlog_links_set_members(net, members, count, leader);
 	rlog_accept_members_changed(net);
 	rlog_profiles_members_changed(net);
@@ -81,7 +83,10 @@ uint64_t rlog_net_deadline(const struct rlog_net *net)
 	uint64_t at = rlog_links_deadline(net);
 	const struct rlog_conn *c;
 
-	if (net->config.self.tls != NULL && net->revocation_ms < at)
+	/* A secret may be retired, or an election timeout go out of use. */
+	if ((net->config.self.tls != NULL ||
+	     net->timeouts.shortest_ms != net->timeouts.longest_ms) &&
+	    net->revocation_ms < at)
 		at = net->revocation_ms;
 	if (net->accept_ms != 0 && net->accept_ms < at)
 		at = net->accept_ms;
@@ -110,6 +115,7 @@ void rlog_net_tick(struct rlog_net *net)
 			rlog_conn_close(c);
 	net->revocation_ms = net->now + RLOG_REVOCATION_MS;
 	rlog_links_tick(net);
+	rlog_profiles_review_timeouts(net);
 }
 
 void rlog_net_flush(struct rlog_net *net)

@@ -32,6 +32,7 @@ struct rlog_self {
 	enum rlog_compression compression; /* of what it sends */
 	char version[RLOG_VERSION_SIZE];   /* empty: it exchanges no profiles */
 	bool is_tiebreaker;
+	unsigned previous_timeout_ms; /* as in struct rlog_config */
 };
 
 /* The owner of the connections; all are called on the loop thread, from within the functions below and
@@ -54,6 +55,8 @@ struct rlog_net_owner {
 	/* No entry may have a higher level than this, for the sake of a hold (policy.h). Called only if this node
 	 * exchanges profiles. */
 	void (*format_limit)(void *ctx, unsigned level);
+	/* As in struct rlog_callbacks, but never NULL if the node tells its timeout. */
+	void (*timeouts)(void *ctx, struct rlog_timeouts range);
 	/* `id` can be sent more, or can be sent to at all. */
 	void (*room)(void *ctx, uint64_t id);
 	/* The socket of a member that asked for a stream. NULL: such are refused. */

@@ -1,4 +1,4 @@
-/* Members tell each other their program version and their policy (policy.h).
+/* Members tell each other their program version, their election timeout and their policy (policy.h).
  *
  * A node sends its profile as the first message on each connection that it makes, and again when its policy changes.
  * The receiver merges the policy into its own, stores it, and passes it on.
@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 
 static bool takes_part(const struct rlog_net *net)
@@ -58,10 +59,51 @@ static unsigned format_limit(const struct rlog_net *net)
 	return limit;
 }
 
+/* Returns an election timeout that was last in use at `used_ms`, or 0 if all leases that rest on it have ended. */
+static unsigned if_still_binding(const struct rlog_net *net, unsigned timeout_ms, uint64_t used_ms)
+{
+	return net->now < used_ms + (uint64_t)RLOG_LEASE_TIMEOUTS * timeout_ms ? timeout_ms : 0;
+}
+
+static unsigned own_previous_ms(const struct rlog_net *net)
+{
+	return if_still_binding(net, net->config.self.previous_timeout_ms, net->started_ms);
+}
+
+void rlog_profiles_review_timeouts(struct rlog_net *net)
+{
+	const unsigned own_ms = net->config.election_timeout_ms;
+	struct rlog_timeouts range = {own_ms, MAX(own_ms, own_previous_ms(net))};
+
+	if (net->config.self.previous_timeout_ms == 0)
+		return;
+	for (struct rlog_heard *h = net->profiles; h < net->profiles + PROFILES_MAX; h++) {
+		const unsigned previous_ms =
+			if_still_binding(net, h->told.previous_timeout_ms, h->at_ms);
+		unsigned timeout_ms;
+
+		if (h->id != 0 && rlog_net_is_member(net, h->id))
+			h->member_ms = net->now;
+		timeout_ms = if_still_binding(net, h->told.timeout_ms, h->member_ms);
+		if (timeout_ms != 0)
+			range.shortest_ms = MIN(range.shortest_ms, timeout_ms);
+		range.longest_ms = MAX(range.longest_ms, MAX(timeout_ms, previous_ms));
+	}
+	if (range.shortest_ms == net->timeouts.shortest_ms &&
+	    range.longest_ms == net->timeouts.longest_ms)
+		return;
+	net->timeouts = range;
+	rlog_net_line(net, 'I',
+		      "the range of election timeouts has changed shortest_ms=%u longest_ms=%u",
+		      range.shortest_ms, range.longest_ms);
+	net->config.owner.timeouts(net->config.owner.ctx, range);
+}
+
 static void tell_owner(struct rlog_net *net)
 {
 	const struct rlog_net_owner *owner = &net->config.owner;
 
+	rlog_profiles_review_timeouts(net);
 	owner->format_limit(owner->ctx, format_limit(net));
 	owner->changed(owner->ctx);
 }
@@ -84,6 +126,10 @@ static struct rlog_wire_profile own_profile(const struct rlog_net *net)
 					.is_contradicted = net->split.is_contradicted,
 					.is_tiebreaker = net->config.self.is_tiebreaker};
 
+	if (net->config.self.previous_timeout_ms != 0) {
+		own.timeout_ms = net->config.election_timeout_ms;
+		own.previous_timeout_ms = own_previous_ms(net);
+	}
 	memcpy(own.version, net->config.self.version, sizeof own.version);
 	return own;
 }
@@ -206,6 +252,7 @@ bool rlog_profiles_receive(struct rlog_conn *c, const struct rlog_message *m)
 {
 	struct rlog_heard heard = {.id = c->from,
 				   .at_ms = c->net->now,
+				   .member_ms = c->net->now,
 				   .reads = c->reads,
 				   .needs = m->needs};
 

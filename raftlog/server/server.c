@@ -44,9 +44,15 @@ static void look_at_members(struct rlog_server *s)
 		s->members.review_ms = s->now + AGAIN_MS;
 }
 
+void rlog_server_shortest_timeout(struct rlog_server *s, unsigned shortest_ms)
+{
+	assert(shortest_ms <= s->timing.election_timeout_ms);
+	s->timing.shorter_by_ms = s->timing.election_timeout_ms - shortest_ms;
+}
+
 unsigned rlog_server_rest_period_ms(const struct rlog_server *s)
 {
-	return rlog_rest_period_ms(s->timing.election_timeout_ms);
+	return rlog_rest_period_ms(s->timing.election_timeout_ms - s->timing.shorter_by_ms);
 }
 
 bool rlog_server_may_rest(const struct rlog_server *s)

@@ -87,7 +87,9 @@ void rlog_server_now(struct rlog_server *s, uint64_t now_ms);
 uint64_t rlog_server_deadline(const struct rlog_server *s);
 void rlog_server_tick(struct rlog_server *s);
 
-/* rlog_rest_period_ms() for this server's election timeout. */
+/* Sets the shortest election timeout in the cluster (struct rlog_timeouts), which is at most this server's. */
+void rlog_server_shortest_timeout(struct rlog_server *s, unsigned shortest_ms);
+/* rlog_rest_period_ms() for that timeout. */
 unsigned rlog_server_rest_period_ms(const struct rlog_server *s);
 /* May this server slow its heartbeats down (rest.h)? Not while it lacks a leader, or leads and a transfer runs or a member
  * lags. */

@@ -5,7 +5,7 @@
  * question is repeated with every heartbeat, and in every new term, whose log may be shorter than the old index.
  *
  * The leader runs no round of heartbeats for a question. It answers while a majority has acknowledged its term within
- * the election timeout, and it has told no successor to start an election. A successor need not wait for an election
+ * the shortest election timeout, and it has told no successor to start an election. A successor need not wait for an election
  * timeout, so after a failed transfer only acknowledgements count that arrive one timeout later. With up to three
  * voters, a voter that asks in the leader's term completes a majority by itself, so its answer depends on no clock.
  */
@@ -39,7 +39,9 @@ static uint64_t lease_ms(const struct rlog_server *s)
 	best = rlog_server_majority_ms(s);
 	if (is_doubted(s, best))
 		return 0;
-	return best == 0 || best == NEVER ? best : best + s->timing.election_timeout_ms;
+	if (best == 0 || best == NEVER)
+		return best;
+	return best + s->timing.election_timeout_ms - s->timing.shorter_by_ms;
 }
 
 uint64_t rlog_server_synced_until(const struct rlog_server *s)

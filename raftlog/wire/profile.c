@@ -12,6 +12,8 @@
  *   | u32   | u8    | two u64 each                        |
  *   +-------+-------+-------------------------------------+
  *
+ * With the flag HAS_TIMEOUTS, the election timeout and the previous one follow, in milliseconds, as two u32.
+ *
  * A later version may add flags and append bytes, which this one ignores.
  */
 #include "wire/profile.h"
@@ -31,9 +33,10 @@ enum {
 	CONTINUES = 16,
 	CONTRADICTED = 32,
 	KNOWS_TOKENS = 64,
+	HAS_TIMEOUTS = 128,
 };
 
-static_assert(FIXED_BYTES + RLOG_VERSION_SIZE + 5 + 16 * RLOG_USED_TOKENS_MAX <= RLOG_NOTE_MAX,
+static_assert(FIXED_BYTES + RLOG_VERSION_SIZE + 5 + 16 * RLOG_USED_TOKENS_MAX + 8 <= RLOG_NOTE_MAX,
 	      "a profile fits into a note");
 
 void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_note *out)
@@ -46,6 +49,7 @@ void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_not
 			  (profile->policy_is_stored ? POLICY_IS_STORED : 0) |
 			  (profile->always_open ? ALWAYS_OPEN : 0) |
 			  (profile->is_tiebreaker ? TIEBREAKER : 0) |
+			  (profile->timeout_ms != 0 ? HAS_TIMEOUTS : 0) |
 			  (profile->continues ? CONTINUES : 0) |
 			  (profile->is_contradicted ? CONTRADICTED : 0));
 	put16(&w, profile->policy.hold_level);
@@ -57,6 +61,10 @@ void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_not
 	for (unsigned i = 0; i < profile->policy.used_count; i++) {
 		put64(&w, profile->policy.used[i].serial);
 		put64(&w, profile->policy.used[i].claim);
+	}
+	if (profile->timeout_ms != 0) {
+		put32(&w, profile->timeout_ms);
+		put32(&w, profile->previous_timeout_ms);
 	}
 	out->len = (unsigned)(w.at - out->bytes);
 }
@@ -98,6 +106,10 @@ bool rlog_profile_read(const struct rlog_note *note, struct rlog_wire_profile *o
 	take(&r, out->version, len + 1);
 	if (out->knows_tokens)
 		read_tokens(&r, &out->policy);
+	if ((flags & HAS_TIMEOUTS) != 0) {
+		out->timeout_ms = get32(&r);
+		out->previous_timeout_ms = get32(&r);
+	}
 	return !r.short_of_bytes && strspn(out->version, VERSION_CHARACTERS) == len &&
 	       out->policy.hold_serial <= RLOG_HOLD_SERIAL_MAX;
 }

@@ -1,4 +1,4 @@
-/* A node's profile on the wire: its program version and its policy (policy.h). */
+/* A node's profile on the wire: its program version, its election timeout and its policy (policy.h). */
 #ifndef RAFTLOG_WIRE_PROFILE_H
 #define RAFTLOG_WIRE_PROFILE_H
 
@@ -12,6 +12,8 @@ struct rlog_wire_profile {
 	bool knows_tokens; /* false: the sender runs 0.10.0, whose policy has no round and no used tokens */
 	bool always_open, is_tiebreaker, is_contradicted; /* as in struct rlog_profile */
 	bool continues;					  /* see net/split.c */
+	/* Its election timeout, and that of its previous run while a lease may rest on it; 0: it tells none. */
+	unsigned timeout_ms, previous_timeout_ms;
 };
 
 void rlog_profile_write(const struct rlog_wire_profile *profile, struct rlog_note *out);

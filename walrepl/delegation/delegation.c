@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include "base/report.h"
 #include "delegation/table.h"
 #include "record/entry.h"
@@ -20,6 +21,7 @@ struct wrep_delegations {
 	_Atomic bool is_contested; /* `claims` counts some */
 	_Atomic bool stands_by, is_blind;
 	unsigned timeout_ms;
+	_Atomic unsigned shortest_ms, longest_ms; /* of all nodes' `timeout_ms` */
 
 	pthread_mutex_t lock;
 	struct rlog_view view GUARDED_BY(lock);
@@ -101,6 +103,7 @@ int wrep_delegations_new(struct wrep *w) UNCHECKED
 		return -ENOMEM;
 	pthread_mutex_init(&d->lock, NULL);
 	d->timeout_ms = election_ms > TIMEOUT_MIN_MS ? election_ms : TIMEOUT_MIN_MS;
+	d->shortest_ms = d->longest_ms = d->timeout_ms;
 	d->stands_by = w->config.log.stands_by;
 	d->session = (struct wrep_session){.wire = {post, w}, .id = w->origin};
 	d->claims = (struct wrep_claims){.session = &d->session,
@@ -330,6 +333,24 @@ static uint64_t deposed_writer(const struct wrep *w, const struct wrep_delegatio
 	return d->exclusive_term + 1 == term ? d->former_leader : 0;
 }
 
+static void pass_timeouts_on(struct wrep_delegations *d) REQUIRES(d->lock)
+{
+	d->session.shorter_ms = d->shortest_ms < d->timeout_ms ? d->shortest_ms : 0;
+	d->sessions.shorter_ms = d->session.shorter_ms;
+	d->sessions.longer_ms = d->longest_ms > d->timeout_ms ? d->longest_ms : 0;
+}
+
+void wrep_delegations_timeouts(void *ctx, struct rlog_timeouts range)
+{
+	struct wrep_delegations *d = ((struct wrep *)ctx)->delegations;
+
+	pthread_mutex_lock(&d->lock);
+	d->shortest_ms = MAX(range.shortest_ms, TIMEOUT_MIN_MS);
+	d->longest_ms = MAX(range.longest_ms, TIMEOUT_MIN_MS);
+	pass_timeouts_on(d);
+	pthread_mutex_unlock(&d->lock);
+}
+
 /* Resets the leader for `term` (0: not leading). A former leader that has not voted is silent since before the election. */
 static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQUIRES(d->lock)
 {
@@ -342,8 +363,10 @@ static void lead(struct wrep *w, struct wrep_delegations *d, uint64_t term) REQU
 				       .term = term,
 				       .previous_term = d->view.previous_term,
 				       .timeout_ms = d->timeout_ms,
+				       .began_ms = d->claims.now_ms,
 				       .pong_flags =
 					       d->table.is_exclusive ? WREP_PONG_EXCLUSIVE : 0};
+	pass_timeouts_on(d);
 	if (!term)
 		return;
 	d->is_invited = true;
@@ -656,6 +679,11 @@ unsigned wrep_delegation_session_ms(const struct wrep *w)
 	return w->delegations->timeout_ms;
 }
 
+struct rlog_timeouts wrep_delegation_session_range(const struct wrep *w)
+{
+	return (struct rlog_timeouts){w->delegations->shortest_ms, w->delegations->longest_ms};
+}
+
 unsigned wrep_delegation_reader_ms(const struct wrep *w, uint64_t node, bool is_new)
 {
 	struct wrep_delegations *d = w->delegations;
@@ -673,7 +701,7 @@ unsigned wrep_delegation_reader_ms(const struct wrep *w, uint64_t node, bool is_
 			left_ms = (unsigned)(p->heard_ms + d->timeout_ms - d->claims.now_ms);
 	}
 	pthread_mutex_unlock(&d->lock);
-	return left_ms;
+	return MIN(left_ms, d->shortest_ms);
 }
 
 uint64_t wrep_delegation_lost_writer(const struct wrep *w)

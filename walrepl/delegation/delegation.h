@@ -20,6 +20,8 @@ void wrep_delegations_free(struct wrep *w);
 
 void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view);
 void wrep_delegations_tick(struct wrep *w);
+/* As `timeouts` of struct rlog_callbacks. `ctx` is the struct wrep. */
+void wrep_delegations_timeouts(void *ctx, struct rlog_timeouts range);
 /* Processes a note of another node. False: it is not about delegations. */
 bool wrep_delegations_told(struct wrep *w, uint64_t from, const struct rlog_note *note);
 /* May node `from` append this entry? As `admit` of struct rlog_callbacks. */
@@ -72,8 +74,10 @@ void wrep_delegation_renew(struct wrep *w, uint64_t id, uint8_t reason);
 
 /* The leader keeps the session of a silent node for so long. */
 unsigned wrep_delegation_session_ms(const struct wrep *w);
-/* On the leader: for how long `node` is certain to stay on the lists of readers; otherwise 0. With `is_new`, it is also 0
- * until all holders know the node. */
+/* The range of that time in the cluster. Grant a lease by the shortest, and wait for its end by the longest. */
+struct rlog_timeouts wrep_delegation_session_range(const struct wrep *w);
+/* On the leader: for how long `node` is certain to stay on the lists of readers, also under a successor; otherwise 0. With
+ * `is_new`, it is also 0 until all holders know the node. */
 unsigned wrep_delegation_reader_ms(const struct wrep *w, uint64_t node, bool is_new);
 /* On the leader: the previous leader, if it was the only writer, and has ended or fallen silent; or 0. */
 uint64_t wrep_delegation_lost_writer(const struct wrep *w);

@@ -209,6 +209,7 @@ enum wrep_session_event wrep_sessions_receive(struct wrep_sessions *s, uint64_t 
 uint32_t wrep_sessions_tick(struct wrep_sessions *s, const struct rlog_contact *members,
 			    unsigned count, uint64_t now_ms)
 {
+	const bool inherits = s->longer_ms && now_ms < s->began_ms + s->longer_ms;
 	uint32_t listed = 0, gone = 0, lost = 0;
 	unsigned voters = 0, heard = 0;
 
@@ -229,7 +230,7 @@ uint32_t wrep_sessions_tick(struct wrep_sessions *s, const struct rlog_contact *
 		const uint32_t bit = 1u << i;
 
 		if (p->state == WREP_PEER_FREE ||
-		    ((listed & ~gone & bit) && now_ms < p->heard_ms + s->timeout_ms))
+		    ((listed & ~gone & bit) && (inherits || now_ms < p->heard_ms + s->timeout_ms)))
 			continue;
 		if (p->state != WREP_PEER_LOST)
 			lost |= bit;

@@ -105,6 +105,8 @@ struct wrep_session {
 	uint64_t heard_ms; /* when a leader last answered in a session; 0: never */
 	/* The owner keeps these current: for how long the node has lagged behind the leader, and its disk has stalled. */
 	uint64_t lag_ms, stalled_ms;
+	/* Likewise the shortest session timeout in the cluster; 0: no node has a shorter one than this node. */
+	unsigned shorter_ms;
 };
 
 /* Begins a session. The caller reports all that it has, and then calls wrep_session_ready(). */
@@ -147,6 +149,11 @@ struct wrep_sessions {
 	uint64_t term;
 	uint64_t previous_term; /* as in struct rlog_view */
 	unsigned timeout_ms;	/* a member that is silent for this long is lost */
+	/* The owner keeps these current: the shortest and the longest `timeout_ms` in the cluster, if they differ from this
+	 * node's; otherwise 0. A lease of an earlier leader may rest on the longest, so silence ends no session until that has
+	 * passed since `began_ms`. */
+	unsigned shorter_ms, longer_ms;
+	uint64_t began_ms;
 	uint8_t pong_flags;
 	/* The leader of one of the two previous terms, if only the leader could write then and can now; otherwise 0. */
 	uint64_t deposed_writer;

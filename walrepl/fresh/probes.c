@@ -41,7 +41,7 @@ static uint64_t echoed_ms(const struct wrep_probes *p, uint64_t node)
 
 uint64_t wrep_probes_unrivalled_until_ms(const struct wrep_probes *p, struct wrep *w)
 {
-	const unsigned session_ms = wrep_delegation_session_ms(w);
+	const unsigned session_ms = wrep_delegation_session_range(w).shortest_ms;
 	/* A follower's election timer starts at a heartbeat, which may be the period of a resting leader older than the
 	 * probe. */
 	const unsigned timeout_ms = session_ms - rlog_rest_period_ms(session_ms);

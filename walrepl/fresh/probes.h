@@ -1,8 +1,8 @@
 /* How a leader knows that it has no successor yet.
  *
  * A leader that is cut off or paused does not learn of an election. So it *probes* the members, and each one that follows it in
- * that term echoes the probe. No successor is elected within an election timeout after a probe that a majority has echoed.
- * Raft's acknowledgements cannot serve for this: they carry no time, and may have waited in a socket during a pause.
+ * that term echoes the probe. No successor is elected within the shortest election timeout after a probe that a majority has
+ * echoed. Raft's acknowledgements cannot serve for this: they carry no time, and may have waited in a socket during a pause.
  *
  * Only raftlog's thread calls these functions.
  */

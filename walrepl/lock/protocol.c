@@ -451,6 +451,23 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
 #define CALL_MS 200
 #define BUSY_MS 2000 /* exclusive locks that follow each other so closely are announced once */
 
+/* The lease that belongs to another node's session timeout; `own_ms` if that timeout is 0. */
+static unsigned lease_ms_by(unsigned timeout_ms, unsigned own_ms)
+{
+	return timeout_ms ? wrep_flock_lease_ms(timeout_ms) : own_ms;
+}
+
+static unsigned longest_lease_ms(const struct wrep_flock_leader *l)
+{
+	return lease_ms_by(l->sessions->longer_ms, l->lease_ms);
+}
+
+/* May a node still have a lease of an earlier leader? */
+static bool inherits(const struct wrep_flock_leader *l, uint64_t now_ms)
+{
+	return now_ms < l->since_ms + longest_lease_ms(l);
+}
+
 static struct wrep_flock_peer *find_peer(struct wrep_flock_leader *l, uint64_t node)
 {
 	for (struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
@@ -615,7 +632,8 @@ static unsigned list_voters(struct wrep_flock_leader *l,
 
 void wrep_flock_leader_expect_adoption(struct wrep_flock_leader *l, uint64_t id, uint64_t now_ms)
 {
-	l->adopting_until_ms[id % WREP_FLOCK_BUCKETS] = now_ms + ADOPTION_LEASES * l->lease_ms;
+	l->adopting_until_ms[id % WREP_FLOCK_BUCKETS] =
+		now_ms + ADOPTION_LEASES * longest_lease_ms(l);
 	l->table.shareable &= ~bucket_of(id);
 }
 
@@ -696,7 +714,8 @@ static uint64_t confirmed_ms(struct wrep_flock_leader *l)
 
 static void renew_leases(struct wrep_flock_leader *l)
 {
-	const uint64_t confirmed = confirmed_ms(l), length = l->lease_ms - l->lease_ms / 10;
+	const unsigned lease_ms = lease_ms_by(l->sessions->shorter_ms, l->lease_ms);
+	const uint64_t confirmed = confirmed_ms(l), length = lease_ms - lease_ms / 10;
 
 	for (struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++) {
 		const uint64_t doubt = p->heard_ms > confirmed ? p->heard_ms - confirmed : 0;
@@ -762,7 +781,7 @@ static void end_grace_if_due(struct wrep_flock_leader *l, uint64_t now_ms)
 		have_reported = false;
 		must_wait |= !wrep_sessions_is_lost_writer(l->sessions, l->members[i].id);
 	}
-	if (must_wait && now_ms < l->since_ms + l->lease_ms) {
+	if (must_wait && inherits(l, now_ms)) {
 		table_share(&l->table, reported_shared_only(l, now_ms));
 		return;
 	}
@@ -794,7 +813,8 @@ void wrep_flock_leader_tick(struct wrep_flock_leader *l, const struct rlog_conta
 	l->member_count = count;
 	wrep_history_lead(l->history, l->sessions->term, l->sessions->previous_term);
 	for (struct wrep_flock_peer *p = l->peers; p < l->peers + RLOG_MEMBERS_MAX; p++)
-		if (now_ms >= p->heard_ms + l->lease_ms || is_ended_writer(l, p->node))
+		if ((now_ms >= p->heard_ms + l->lease_ms && !inherits(l, now_ms)) ||
+		    is_ended_writer(l, p->node))
 			drop_all(l, p);
 	end_grace_if_due(l, now_ms);
 	table_tick(&l->table, now_ms, confirmed_ms(l));
@@ -1224,13 +1244,15 @@ static void report_one(struct wrep_flock_claims *all, struct wrep_flock_claim *c
 static void adopt_those(struct wrep_flock_claims *all, uint64_t number, uint64_t id,
 			enum wrep_flock_state state)
 {
+	const unsigned lease_ms = lease_ms_by(all->session->shorter_ms, all->lease_ms);
+
 	EACH_CLAIM(c, all) {
 		if (!c->is_local || c->file != number || c->state != state)
 			continue;
 		table_release(&all->local, local_key(c));
 		c->is_local = false;
 		c->file = id;
-		c->adopted_until_ms = state == WREP_FLOCK_HELD ? all->now_ms + all->lease_ms : 0;
+		c->adopted_until_ms = state == WREP_FLOCK_HELD ? all->now_ms + lease_ms : 0;
 		report_one(all, c);
 	}
 }

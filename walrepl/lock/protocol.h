@@ -109,7 +109,8 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
  *
  * Both sides leave out the messages that a node with a stalled disk marks as no sign of life.
  *
- * The clocks need not agree, but their rates must within a tenth, and all nodes must have the same T. While the table is
+ * The clocks need not agree, but their rates must within a tenth. While T differs between the nodes, leases have the shortest,
+ * and a new leader neither drops a lock nor stops waiting before the longest has passed (struct rlog_timeouts). While the table is
  * empty, only changes are sent.
  *
  * A shared lock need not wait for a missing member. Each CALL names the *shared-only* buckets, which have no
@@ -132,7 +133,7 @@ void wrep_flock_table_each(const struct wrep_flock_table *t,
 /* The length T of a lease, which is long enough for an election. */
 static inline unsigned wrep_flock_lease_ms(unsigned election_timeout_ms)
 {
-	return election_timeout_ms > 1250 ? 4 * election_timeout_ms : 5000;
+	return election_timeout_ms > 1250 ? RLOG_LEASE_TIMEOUTS * election_timeout_ms : 5000;
 }
 
 struct wrep_flock_shared_only {
