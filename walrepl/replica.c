@@ -431,6 +431,7 @@ static int open_log(struct wrep *w, char errmsg[RLOG_ERRMSG_SIZE])
 		.tick = on_tick,
 		.understands = on_understands,
 		.admit = on_admit,
+		.timeouts = wrep_delegations_timeouts,
 		.is_always_welcome = on_is_always_welcome,
 	};
 	log.ctx = w;

@@ -436,6 +436,7 @@ static int open_replica(void *arg)
 			.version = FSD_VERSION,
 			.policy_file = policy_file,
 			.election_timeout_ms = fs->daemon->election_timeout_ms,
+			.previous_timeout_ms = fs->daemon->mode.previous_timeout_ms,
 			.commit_timeout_ms = st->options->raft.commit_timeout_ms,
 			.stands_by = fs->daemon->stands_by,
 			.is_tiebreaker = fs->daemon->identity.is_tiebreaker,

@@ -631,6 +631,11 @@ struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms, unsigned
 	return c;
 }
 
+void wrep_confirmations_set_waiver_limit(struct wrep_confirmations *c, unsigned waiver_limit_ms)
+{
+	c->waiver_limit_ms = waiver_limit_ms;
+}
+
 void wrep_confirmations_free(struct wrep_confirmations *c)
 {
 	if (!c)

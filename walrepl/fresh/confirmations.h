@@ -237,6 +237,7 @@ struct wrep_confirmation_counts {
  * NULL: out of memory. The other functions abort then, like wrep_work_make(). */
 struct wrep_confirmations *wrep_confirmations_new(unsigned patience_ms, unsigned waiver_limit_ms,
 						  const struct wrep_confirmation_effects *effects);
+void wrep_confirmations_set_waiver_limit(struct wrep_confirmations *c, unsigned waiver_limit_ms);
 /* Releases all waits. Accepts NULL. */
 void wrep_confirmations_free(struct wrep_confirmations *c);
 

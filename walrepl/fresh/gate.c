@@ -327,6 +327,11 @@ static void unlock_and_answer(struct wrep_fresh *f) RELEASES(f->lock)
 	}
 }
 
+static unsigned waiver_limit_ms(const struct wrep_fresh *f)
+{
+	return wrep_delegation_session_range(f->w).longest_ms * 3 / 2;
+}
+
 int wrep_gates_start(struct wrep_fresh *f) UNCHECKED /* no other thread knows it yet */
 {
 	const struct wrep_confirmation_effects effects = {.send = send_note,
@@ -340,9 +345,7 @@ int wrep_gates_start(struct wrep_fresh *f) UNCHECKED /* no other thread knows it
 	const unsigned patience_ms =
 		f->election_ms > 2 * RLOG_TICK_MS ? f->election_ms - RLOG_TICK_MS : RLOG_TICK_MS;
 
-	f->confirmations =
-		wrep_confirmations_new(patience_ms, wrep_delegation_session_ms(f->w) * 3 / 2,
-				       &effects);
+	f->confirmations = wrep_confirmations_new(patience_ms, waiver_limit_ms(f), &effects);
 	return f->confirmations ? 0 : -ENOMEM;
 }
 
@@ -387,6 +390,7 @@ void wrep_gates_tick(struct wrep_fresh *f, const struct rlog_contact *members, u
 {
 	pthread_mutex_lock(&f->lock);
 	if (f->confirmations) {
+		wrep_confirmations_set_waiver_limit(f->confirmations, waiver_limit_ms(f));
 		wrep_confirmations_tick(f->confirmations, members, count, wrep_now_ms());
 		if (!wrep_confirmations_are_idle(f->confirmations))
 			rlog_stay_awake(f->w->log, RLOG_REST_MAX_MS);

@@ -637,7 +637,8 @@ void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view)
 		fall_behind(s, WREP_STALE_NO_LEADER, wrep_now_ms());
 	pthread_mutex_unlock(&s->lock);
 	if (leads && (!led || is_new_term)) {
-		wrep_lessor_begin(&s->lessor, wrep_delegation_session_ms(w), wrep_now_ms());
+		wrep_lessor_begin(&s->lessor, wrep_delegation_session_range(w).longest_ms,
+				  wrep_now_ms());
 		s->probes = (struct wrep_probes){0};
 	}
 	if (leads && view->ready) /* a tiebreaker will brief its successor in a moment */
