@@ -22,14 +22,13 @@
 
 #define RECORD "mode"
 #define DONE "mode.done"
+#define ATTEMPTS 20 /* of a command, while other changes of the settings come first */
 #define LOOK_MS 2000
 #define SOON_MS 100 /* while applications wait, and until the node has caught up */
 
 static struct fsd_task task;
 /* Keeps an older reading of the settings from replacing a newer one. It comes before walrepl's locks. */
 static pthread_mutex_t following = PTHREAD_MUTEX_INITIALIZER;
-/* Held from reading the record to storing the next one. */
-static pthread_mutex_t changing = PTHREAD_MUTEX_INITIALIZER;
 
 /* ---- the record --------------------------------------------------------------------------------- */
 
@@ -58,17 +57,17 @@ static bool is_same_mode(const json_t *a, const json_t *b)
 	       fsd_says_at(a, FSD_MODE_LOCKS, fsd_text_at(b, FSD_MODE_LOCKS));
 }
 
-/* Stores `values` in place of those in the record. Returns 0 or -errno. */
-static int store(struct fsd *fs, json_t *values)
+/* Stores the record with `values` merged into it by `merge`. Returns 0 or -errno; WREP_OUTDATED if another change came first. */
+static int store(struct fsd *fs, json_t *values, int (*merge)(json_t *, json_t *))
 {
-	LOCK_SCOPE(changing);
+	const uint64_t version = wrep_settings_version(fs->wrep);
 	json_auto_t *record = read_record(fs->wrep);
 	json_auto_t *merged = fsd_mode_valid(fsd_at(record, "values"));
 	const uint64_t id = record ? fsd_number_at(record, "id") : fsd_identity_random32() | 1;
 	json_auto_t *next = NULL;
 	AUTO_FREE char *text = NULL;
 
-	json_object_update(merged, values);
+	merge(merged, values);
 	if (json_equal(merged, fsd_at(record, "values")))
 		return 0;
 	next = json_pack("{s:i, s:I, s:O, s:O*}", "id", (int)(id & INT_MAX), "revision",
@@ -76,7 +75,7 @@ static int store(struct fsd *fs, json_t *values)
 			 "previous",
 			 is_same_mode(merged, in_effect(record)) ? NULL : in_effect(record));
 	text = json_dumps(next, JSON_COMPACT);
-	return text ? fsd_setting_set(fs, RECORD, text) : -ENOMEM;
+	return text ? fsd_setting_replace(fs, RECORD, text, version) : -ENOMEM;
 }
 
 void fsd_mode_follow(struct fsd *fs, struct wrep *w)
@@ -177,11 +176,8 @@ static void lead(struct fsd *fs, const struct rlog_status *status)
 	} else if (json_object_size(values) < FSD_MODE_NAMES) {
 		json_auto_t *agreed = unanimous_values(status);
 
-		for (const char *const *name = fsd_mode_names; *name; name++)
-			if (fsd_at(values, *name))
-				json_object_del(agreed, *name);
 		if (json_object_size(agreed))
-			(void)store(fs, agreed);
+			(void)store(fs, agreed, json_object_update_missing);
 	}
 }
 
@@ -259,7 +255,8 @@ static int look(void *arg)
 
 	rlog_status(wrep_log(fs->wrep), &status);
 	if (is_ready && status.view.leader_id && status.format_needed >= FSD_MODE_LEVEL) {
-		kept.has_wishes = kept.has_wishes && store(fs, fs->daemon->mode.wishes);
+		kept.has_wishes =
+			kept.has_wishes && store(fs, fs->daemon->mode.wishes, json_object_update);
 		if (status.view.role == RLOG_LEADER)
 			lead(fs, &status);
 	}
@@ -346,7 +343,9 @@ static int change(struct fsd *fs, const struct rlog_status *status, json_t *valu
 		rv = check_members(status, next, errmsg);
 	if (rv)
 		return rv;
-	rv = store(fs, values);
+	rv = WREP_OUTDATED;
+	for (unsigned i = 0; i < ATTEMPTS && rv == WREP_OUTDATED; i++)
+		rv = store(fs, values, json_object_update);
 	return rv ? fsd_fail(errmsg, rv, "%s", fsd_setting_strerror(rv)) : 0;
 }
 

@@ -29,6 +29,8 @@ bool fsd_setting_get(const struct fsd *fs, const char *name, char out[FSD_SETTIN
 
 /* As wrep_setting_set(), but waits for the outcome, at most the commit timeout. Returns 0 or -errno. [any thread that may wait] */
 int fsd_setting_set(struct fsd *fs, const char *name, const char *value);
+/* The same for wrep_setting_replace(). */
+int fsd_setting_replace(struct fsd *fs, const char *name, const char *value, uint64_t version);
 
 /* The cause and the remedy for an error of fsd_setting_set(), as a constant text. */
 const char *fsd_setting_strerror(int rv);

@@ -7,6 +7,7 @@
 #include <string.h>
 #include "base/wrep.h"
 #include "base/xattr.h"
+#include "bytes.h"
 #include "record/entry.h"
 #include "scope.h"
 #include "txn/proposal.h"
@@ -26,14 +27,28 @@ bool wrep_setting_get(struct wrep *w, const char *name, char out[WREP_SETTING_SI
 	return out[0];
 }
 
+uint64_t wrep_settings_version(struct wrep *w)
+{
+	LOCK_SCOPE(w->lock);
+	const struct wrep_xattr *stamp = wrep_xattr_find(w->settings, WREP_XATTR_STAMP);
+
+	return (stamp ? rlog_get64(stamp->value) : 0) + 1;
+}
+
 int wrep_setting_set(struct wrep *w, const char *name, const char *value, struct wrep_op *op)
+{
+	return wrep_setting_replace(w, name, value, 0, op);
+}
+
+int wrep_setting_replace(struct wrep *w, const char *name, const char *value, uint64_t version,
+			 struct wrep_op *op)
 {
 	const char *text = value ? value : "";
 	/* The precondition leaves a stamp, so that a replay of the Raft log brings no older value back. */
 	struct wrep_entry e = {.type = WREP_ENTRY_XATTR,
 			       .db_id = WREP_SETTINGS_ID,
 			       .xattr = {(const uint8_t *)text, (uint32_t)strlen(text)},
-			       .precondition.is_set = true};
+			       .precondition = {.is_set = true, .version_below = version}};
 
 	assert(name[0] && strlen(name) <= WREP_XATTR_NAME_MAX);
 	if (strlen(text) >= WREP_SETTING_SIZE)

@@ -21,6 +21,13 @@ bool wrep_setting_get(struct wrep *w, const char *name, char out[WREP_SETTING_SI
  * than that timeout, or gets a snapshot meanwhile. A snapshot ends a change that was not sent yet with -EROFS. */
 int wrep_setting_set(struct wrep *w, const char *name, const char *value, struct wrep_op *op);
 
+/* Returns a number that rises with each change of any setting, and is never 0. Read it before the values. */
+uint64_t wrep_settings_version(struct wrep *w);
+/* As wrep_setting_set(), but `op` ends with WREP_OUTDATED unless the settings still have `version`; 0 stands for any. This node
+ * then shows the change that came between. A version needs format level 11. */
+int wrep_setting_replace(struct wrep *w, const char *name, const char *value, uint64_t version,
+			 struct wrep_op *op);
+
 /* The Raft log index of the last entry that may have changed data, among those delivered since the daemon started; or 0.
  * Settings, times, and new files and directories that are empty do not count. */
 uint64_t wrep_last_change_of_files(struct wrep *w);

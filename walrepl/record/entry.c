@@ -62,6 +62,7 @@
  *                6: u8 has_long_names | 7: u8 is_played; both 0 below level 8 | 8: u64 version_below
  *               16: u64 source_dir | 24: u64 target_dir | 32: u64 replaced_dir
  *               40: source_name, without a NUL, and behind that the entry as drawn above, to the end
+ *               from level 11, a setting may have version_below: the last change of any setting has a lower index
  *
  * The images come before the page numbers so that they stay aligned.
  *
@@ -801,14 +802,15 @@ static int decode_group(const uint8_t *p, size_t len, struct wrep_entry *e)
 }
 
 /* Does the precondition have the parts that entries of this type have, and no others? */
-static bool suits(const struct wrep_precondition *c, enum wrep_entry_type type)
+static bool suits(const struct wrep_precondition *c, const struct wrep_entry *e)
 {
+	const enum wrep_entry_type type = e->type;
 	const bool has_source =
 		type == WREP_ENTRY_UNLINK || type == WREP_ENTRY_RMDIR || type == WREP_ENTRY_RENAME;
 	const bool has_target =
 		type == WREP_ENTRY_CREATE || type == WREP_ENTRY_MKDIR || type == WREP_ENTRY_RENAME;
-	const bool has_version =
-		type == WREP_ENTRY_UNLINK || (type == WREP_ENTRY_RENAME && c->has_long_names);
+	const bool has_version = type == WREP_ENTRY_UNLINK || wrep_entry_is_setting(e) ||
+				 (type == WREP_ENTRY_RENAME && c->has_long_names);
 	const uint32_t xattr_flags = type == WREP_ENTRY_XATTR ? XATTR_CREATE | XATTR_REPLACE : 0;
 
 	return (has_source || has_target || xattr_flags) &&
@@ -837,7 +839,7 @@ static int decode_envelope(const uint8_t *p, size_t len, struct wrep_entry *out)
 	c->target_dir = rlog_get64(p + 24);
 	c->replaced_dir = rlog_get64(p + 32);
 	memcpy(c->source_name, source, source_len);
-	return suits(c, out->type) ? 0 : -EBADMSG;
+	return suits(c, out) ? 0 : -EBADMSG;
 }
 
 int wrep_entry_decode(const struct rlog_buf *buf, struct wrep_entry *out)

@@ -148,7 +148,7 @@ static inline bool wrep_entry_is_setting(const struct wrep_entry *e)
 /* The level of the entry's form (format.h), for struct rlog_request. A form that a higher level adds is recognized here. */
 static inline unsigned wrep_entry_level(const struct wrep_entry *e)
 {
-	return RLOG_FORMAT_OLDEST;
+	return wrep_entry_is_setting(e) && e->precondition.version_below ? 11 : RLOG_FORMAT_OLDEST;
 }
 
 /* The file's size in bytes after this COMMIT. */

@@ -2,11 +2,13 @@
 
 import json
 import signal
+from concurrent.futures import ThreadPoolExecutor
+from itertools import cycle
 
 import pytest
 from conditions import provokes, seen_everywhere
 from copies import dqlitefs, fails, succeeds
-from harness import LEVEL, Cluster, Node, free_port, run, sql, until
+from harness import LEVEL, PATIENCE, Cluster, Node, free_port, run, sql, until
 from lock_agents import DONE, Agent
 from machines import Machine
 from monitoring import get
@@ -169,6 +171,18 @@ def test_silent_member_prolongs_the_previous_mode_and_the_others_are_not_ready(w
         last.process.send_signal(signal.SIGCONT)
     last.kill9()
     until("it is ready", lambda: get(port, "/readyz")[0] == 200)
+
+
+def test_changes_on_several_nodes_at_once_all_take_effect(workspace):
+    cluster = start(workspace)
+    cluster.have_lead(cluster.nodes[0])
+    with ThreadPoolExecutor(2) as pool:
+        for timeout_ms, xattrs in zip(range(3001, 3021), cycle(["on", "off"])):
+            wishes = {"election-timeout": str(timeout_ms), "xattrs": xattrs}
+            requests = [{"command": "settings", "values": {name: value}} for name, value in wishes.items()]
+            answers = list(pool.map(Node.asked, cluster.nodes[1:], [PATIENCE] * 2, requests))
+            assert all(answers), answers
+            assert any(answer["values"].items() >= wishes.items() for answer in answers), answers
 
 
 def test_change_can_be_taken_back_before_all_have_restarted(workspace):
