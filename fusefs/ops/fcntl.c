@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include "base/process.h"
+#include "closes.h"
 #include "core/admission.h"
 #include "core/handle.h"
 #include "core/inode.h"
@@ -77,7 +78,7 @@ static void reply_uncommitted(struct fsd_pend *pend, int result)
 	reply_lock(pend, result ? result : -EIO);
 }
 
-/* Continues an fcntl lock call after its process's mappings were committed with `result`. After an error the call takes
+/* Continues an fcntl lock call after its process's mappings or its transaction were committed with `result`. After an error the call takes
  * effect and fails, as it does for other writes. */
 static void resume_lock(struct fsd_pend *pend, int result)
 {
@@ -86,6 +87,45 @@ static void resume_lock(struct fsd_pend *pend, int result)
 						      .reply = reply_uncommitted};
 
 	fsd_request_run(pend, result ? &fails : &calls);
+}
+
+static int start_commit(struct fsd_pend *pend)
+{
+	struct fsd *fs = pend->fs;
+	int rv;
+
+	if (!fsd_enter_to_write_as(fs, pend->req, false))
+		return -EIO;
+	wrep_request_begin(fs->wrep, &pend->request, &pend->op);
+	rv = wrep_unlock_commit(&pend->lock, &pend->op);
+	if (rv != WREP_PENDING)
+		fsd_request_done(&pend->op, rv);
+	fsd_leave(fs);
+	return WREP_PENDING;
+}
+
+static void end_commit(struct fsd_pend *pend, int result)
+{
+	fsd_pend_ref(pend); /* the call goes on as another kind of request */
+	resume_lock(pend, result);
+}
+
+/* Commits first if the call ends a transaction without a journal and without fsync (closes.h). */
+static void commit_and_lock(struct fsd_pend *pend, int result)
+{
+	static const struct fsd_request_kind commits = {.enters = FSD_ENTERS_ITSELF,
+							.start = start_commit,
+							.reply = end_commit};
+	bool ends_transaction = false;
+
+	if (!result && fsd_enter_as(pend->fs, pend->req, false)) {
+		ends_transaction = wrep_unlock_commits(&pend->lock);
+		fsd_leave(pend->fs);
+	}
+	if (ends_transaction)
+		fsd_request_run(pend, &commits);
+	else
+		resume_lock(pend, result);
 }
 
 static bool guards_mappings(const struct fsd_pend *pend)
@@ -119,9 +159,9 @@ static void serve(fuse_req_t req, const struct fuse_file_info *fi, const struct 
 	if (!pend)
 		fuse_reply_err(req, ENOLCK);
 	else if (guards_mappings(pend))
-		fsd_mapped_commit(pend, pend->tid, resume_lock);
+		fsd_mapped_commit(pend, pend->tid, commit_and_lock);
 	else
-		fsd_request_run(pend, &calls);
+		commit_and_lock(pend, 0);
 }
 
 void fsd_op_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock)

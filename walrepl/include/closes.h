@@ -36,6 +36,13 @@ bool wrep_file_is_uploading(struct wrep_file *f);
  * before the node gives up writing: a connection may also pause within a transaction, which a local disk would then keep too. */
 void wrep_commit_idle_writers(struct wrep *w);
 
+/* With cluster locks, a transaction without a journal and without fsync commits before its writer's lock call gives EXCLUSIVE up.
+ * The first function tells whether the call is such a one. The second commits, and returns as wrep_file_sync(). The call then
+ * takes effect, but fails if the commit has: SQLite reports that as the result of COMMIT. */
+struct wrep_lock_request;
+bool wrep_unlock_commits(const struct wrep_lock_request *r);
+int wrep_unlock_commit(const struct wrep_lock_request *r, struct wrep_op *op);
+
 /* May an application's request for the attributes have to wait? The kernel must not keep them meanwhile. The host asks
  * this whenever it hands them out, which tells that a connection may have begun anew (txn/fate.h). */
 bool wrep_stat_may_wait(struct wrep_file *f);

@@ -4,9 +4,11 @@
  * so that an error still reaches the writer.
  *
  * SQLite with synchronous=OFF never calls fsync, and may keep the file open for good. Its transaction ends when it releases
- * the EXCLUSIVE lock. A thread (exclusive.c) then commits it, and an error reaches only the log. A commit must hold whole
- * transactions and nothing of the next one. Every write in the overlay was made under EXCLUSIVE and has been answered, so any
- * moment at which the owner lacks that lock is a boundary. Three things prove such a moment:
+ * the EXCLUSIVE lock. With cluster locks that call waits for the commit. Otherwise a thread (exclusive.c) commits afterwards, and
+ * an error reaches only the log.
+ *
+ * A commit must hold whole transactions and nothing of the next one. Every write in the overlay was made under EXCLUSIVE and has been
+ * answered, so any moment at which the owner lacks that lock is a boundary. Three things prove such a moment:
  *
  *  - The host finds that the writer does not hold the lock, and nothing has been written since it was asked.
  *  - Somebody has locked the bytes of EXCLUSIVE since the last write (wrep_exclusive_released()). The host knows of that
@@ -40,8 +42,10 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "kind/kind.h"
+#include "locks.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
 #include "txn/base_pages.h"
@@ -310,28 +314,73 @@ static bool roll_back_if_cut_short(struct wrep_db *db) REQUIRES(db->lock)
 	return true;
 }
 
-/* Ends a transaction whose owner waits for nothing. The next write does not wait for an abort,
- * because the kernel may keep its page locked until the answer. 0: it has ended; WREP_PENDING; -errno. */
-static int end_unasked(struct wrep_db *db, bool released) REQUIRES(db->lock)
+/* Ends a transaction without an fsync. `op` is its unlock, or NULL if its owner waits for nothing. The next write does not wait for
+ * an abort, because the kernel may keep its page locked until the answer. 0: it has ended; WREP_PENDING; -errno. */
+static int end_unsynced(struct wrep_db *db, bool released, struct wrep_op *op) REQUIRES(db->lock)
 {
 	const struct wrep_txn *t = &db->txn;
 
 	db->sender.may_keep_lock &= !released;
 	if (t->failed || t->state == WREP_TXN_ABORTING ||
 	    (t->state == WREP_TXN_UNDONE && !released))
-		return wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, -EIO);
+		return wrep_txn_abort(db, WREP_ABORT_REVOKING, op, -EIO);
 	if (roll_back_if_cut_short(db))
 		return -EIO;
 	if (t->state == WREP_TXN_UNDONE)
 		wrep_txn_drop(db, WREP_TXN_IDLE);
 	else if (!drop_rollback(db))
-		return submit(db, WREP_TRIGGER_CLOSE, NULL);
+		return submit(db, WREP_TRIGGER_CLOSE, op);
 	return 0;
+}
+
+bool wrep_unlock_commits(const struct wrep_lock_request *r)
+{
+	const struct wrep_file *f = wrep_file_now(r->file);
+	const struct wrep_handle *handle = r->owner.handle;
+	bool is_lost;
+
+	if (f->kind != WREP_DB || r->owner.is_daemon || r->command == WREP_LOCK_TEST ||
+	    r->lock.type == F_WRLCK || r->lock.bytes.first > WREP_SHARED_FIRST ||
+	    r->lock.bytes.last < WREP_SHARED_FIRST)
+		return false;
+	{
+		LOCK_SCOPE(f->db->lock);
+		if (handle->writes)
+			return f->db->txn.kind == WREP_TXN_UNJOURNALED;
+		is_lost = handle->lost && (f->db->files[WREP_DB] != f || f->db->life != WREP_LIVE);
+	}
+	/* The transaction may have been discarded since its last write. */
+	return is_lost && wrep_locks_holder(f->db->w, r->number, WREP_SHARED_FIRST);
+}
+
+static int commit_at_unlock(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
+{
+	const struct wrep_txn *t = &db->txn;
+
+	if (!op->handle->writes || t->kind != WREP_TXN_UNJOURNALED)
+		return op->handle->lost ? -EIO : 0;
+	if (db->pending || !db->files[WREP_DB])
+		return wrep_unjournaled_commit(db, WREP_TRIGGER_CLOSE, op);
+	/* No COMMIT leaves an incomplete database. A ROLLBACK with journal_mode=OFF can. */
+	if (t->state == WREP_TXN_WRITING && !t->failed && !wrep_unjournaled_is_whole(db))
+		return 0;
+	return end_unsynced(db, true, op);
+}
+
+int wrep_unlock_commit(const struct wrep_lock_request *r, struct wrep_op *op)
+{
+	struct wrep_db *db = wrep_file_now(r->file)->db;
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	rc = commit_at_unlock(db, op);
+	wrep_txn_unlock(db);
+	return rc;
 }
 
 int wrep_unjournaled_yield(struct wrep_db *db, bool released, struct wrep_op *op)
 {
-	const int rc = end_unasked(db, released);
+	const int rc = end_unsynced(db, released, NULL);
 
 	return rc < 0 ? rc : wrep_wait_decided(op, db);
 }
@@ -363,10 +412,10 @@ bool wrep_unjournaled_look(struct wrep_db *db)
 	if (t->state == WREP_TXN_UNDONE)
 		goes_on = !released && wrep_now_ms() - t->since_ms < HELD_MS;
 	else
-		goes_on = !released ||
-			  !(t->failed || wrep_unjournaled_is_whole(db) || wrep_fate_is_cut_short(db));
+		goes_on = !released || !(t->failed || wrep_unjournaled_is_whole(db) ||
+					 wrep_fate_is_cut_short(db));
 	if (!goes_on)
-		end_unasked(db, released);
+		end_unsynced(db, released, NULL);
 	else if (!released)
 		wrep_fate_note_pause(db);
 	return goes_on;

@@ -63,7 +63,7 @@ def any_cluster(request):
 @pytest.fixture(scope="module")
 def patient_nodes():
     with Workspace() as workspace:
-        yield Cluster(workspace, options=["--election-timeout", "10000"]).start()
+        yield Cluster(workspace, options=["--locks=node", "--election-timeout", "10000"]).start()
 
 
 @pytest.fixture
@@ -374,7 +374,7 @@ def test_process_killed_while_its_commit_is_on_its_way_loses_nothing(cluster, db
 def test_commit_that_fails_later_is_told_by_the_log(workspace, db, journal):
     """SQLite has reported success: all who have the database open lose it. The leader does not know yet that it has
     no majority."""
-    options = ["--commit-timeout", "1", "--election-timeout", "5000"]
+    options = ["--locks=node", "--commit-timeout", "1", "--election-timeout", "5000"]
     cluster = Cluster(workspace, options=options).start()
     leader = cluster.leader()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 'before');")
