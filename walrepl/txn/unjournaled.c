@@ -333,24 +333,27 @@ static int end_unsynced(struct wrep_db *db, bool released, struct wrep_op *op) R
 	return 0;
 }
 
+/* Has the handle's transaction been discarded with the file `f`, while its writer still has EXCLUSIVE? */
+static bool is_lost_before_unlock(struct wrep_file *f, const struct wrep_handle *handle)
+	REQUIRES(f->db->lock)
+{
+	const struct wrep_config *config = &f->db->w->config;
+
+	return handle->lost && (f->db->files[WREP_DB] != f || f->db->life != WREP_LIVE) &&
+	       config->host.lock_holder(config->host_ctx, f, WREP_SHARED_FIRST);
+}
+
 bool wrep_unlock_commits(const struct wrep_lock_request *r)
 {
-	const struct wrep_file *f = wrep_file_now(r->file);
-	const struct wrep_handle *handle = r->owner.handle;
-	bool is_lost;
+	struct wrep_file *f = wrep_file_now(r->file);
 
 	if (f->kind != WREP_DB || r->owner.is_daemon || r->command == WREP_LOCK_TEST ||
 	    r->lock.type == F_WRLCK || r->lock.bytes.first > WREP_SHARED_FIRST ||
 	    r->lock.bytes.last < WREP_SHARED_FIRST)
 		return false;
-	{
-		LOCK_SCOPE(f->db->lock);
-		if (handle->writes)
-			return f->db->txn.kind == WREP_TXN_UNJOURNALED;
-		is_lost = handle->lost && (f->db->files[WREP_DB] != f || f->db->life != WREP_LIVE);
-	}
-	/* The transaction may have been discarded since its last write. */
-	return is_lost && wrep_locks_holder(f->db->w, r->number, WREP_SHARED_FIRST);
+	LOCK_SCOPE(f->db->lock);
+	return r->owner.handle->writes ? f->db->txn.kind == WREP_TXN_UNJOURNALED
+				       : is_lost_before_unlock(f, r->owner.handle);
 }
 
 static int commit_at_unlock(struct wrep_db *db, struct wrep_op *op) REQUIRES(db->lock)
