@@ -74,7 +74,8 @@ int wrep_xattr_apply(struct wrep *w, struct wrep_xattr **list, const struct wrep
 	stamp = wrep_xattr_find(*list, WREP_XATTR_STAMP);
 	if (index && stamp && index <= rlog_get64(stamp->value))
 		rc = -EIO;
-	else if (stamp && e->precondition.version_below && rlog_get64(stamp->value) >= e->precondition.version_below)
+	else if (stamp && e->precondition.version_below &&
+		 rlog_get64(stamp->value) >= e->precondition.version_below)
 		rc = WREP_OUTDATED;
 	else if (e->precondition.is_set)
 		rc = judge(*list, e);
