@@ -15,9 +15,9 @@ def outcome(run):
     return UNKNOWN
 
 
-def may_be_lost(case, event, name):
-    """Without a journal file and with synchronous=OFF, SQLite makes no call at which a commit could fail."""
-    is_struck = not event.is_healthy and not case.was_killed
+def may_be_lost(case, event, name, setup):
+    """Without a journal file and with synchronous=OFF, only SQLite's unlock can fail, which needs cluster locks."""
+    is_struck = not event.is_healthy and not case.was_killed and setup.locks == "node"
     return case.mode.has_no_journal_file and not case.mode.is_synchronous and is_struck and name == "victim"
 
 
@@ -57,7 +57,7 @@ def check_equality(case):
                 yield f"{file} differs between home and {node}"
 
 
-def check_transactions(case, event):
+def check_transactions(case, event, setup):
     found = {file: runs["home"].rows for file, runs in case.inspections.items()}
     version = found[FILES["main"]][READ]
     if "replace" in case.chores and case.chores["replace"].has_passed("rename") and version != ["1"]:
@@ -74,7 +74,7 @@ def check_transactions(case, event):
             yield f"{name} has committed twice"
         elif seen == {1} and outcome(run) == REFUSED:
             yield f"{name} was refused, and is there"
-        elif seen == {0} and outcome(run) == ACKNOWLEDGED and not may_be_lost(case, event, name):
+        elif seen == {0} and outcome(run) == ACKNOWLEDGED and not may_be_lost(case, event, name, setup):
             yield f"{name} was acknowledged, and is lost"
 
 
@@ -83,4 +83,4 @@ def check(case, event, setup):
     if may_be_damaged(case, setup):
         return list(check_equality(case))
     damage = [*check_soundness(case), *check_equality(case)]
-    return (damage or list(check_transactions(case, event))) + list(check_calls(case, event))
+    return (damage or list(check_transactions(case, event, setup))) + list(check_calls(case, event))
