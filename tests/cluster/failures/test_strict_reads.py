@@ -50,6 +50,14 @@ def cluster(shared):
     return shared
 
 
+@pytest.fixture(scope="module")
+def single():
+    """In this mode a follower's reader blocks no writer, so it can delay a commit on a healthy node."""
+    with Workspace() as workspace:
+        options = [*STRICT, "--mode=single", "--election-timeout=2000", "--commit-timeout=8"]
+        yield Cluster(workspace, options=options).start()
+
+
 @contextmanager
 def cut_off(cluster, node):
     cluster.network.cut(cluster.nodes.index(node))
@@ -239,9 +247,9 @@ def test_options_that_cannot_keep_the_promise_are_refused(workspace, options, wh
 
 
 @pytest.mark.soak
-def test_waiting_reader_gets_nothing_old_when_the_applier_makes_way_for_another(cluster):
+def test_waiting_reader_gets_nothing_old_when_the_applier_makes_way_for_another(single):
     """The applier waits for a reader of one database, and gives up its bar on the other one."""
-    leader, _, there = cluster.nodes
+    leader, _, there = fresh_nodes(single)
     for name in "one.db", "two.db":
         sql(leader, name, "CREATE TABLE t AS SELECT 0 AS n")
     with Connection(there, "two.db", busy_ms=0) as reader, Connection(there, "one.db", busy_ms=20000) as later:
@@ -257,8 +265,8 @@ def test_waiting_reader_gets_nothing_old_when_the_applier_makes_way_for_another(
         assert later.receive()[0][0] == 1
 
 
-def test_reader_that_delays_a_commit_gets_nothing_old_through_another_connection(cluster):
-    leader, _, there = cluster.nodes
+def test_reader_that_delays_a_commit_gets_nothing_old_through_another_connection(single):
+    leader, _, there = fresh_nodes(single)
     for name in "held.db", "other.db":
         sql(leader, name, "CREATE TABLE t AS SELECT 0 AS n")
     with (
@@ -272,13 +280,13 @@ def test_reader_that_delays_a_commit_gets_nothing_old_through_another_connection
         with pytest.raises(sqlite3.OperationalError, match="locked"):
             other.execute(VALUE)
         held.execute("COMMIT")
-        fresh_nodes(cluster)
+        fresh_nodes(single)
         assert other.execute(VALUE).fetchall() == [(1,)]
 
 
-def test_reader_that_delays_a_commit_fails_within_its_busy_timeout(cluster):
+def test_reader_that_delays_a_commit_fails_within_its_busy_timeout(single):
     """SQLite repeats the call about 30 times. If each waited at the bar, both databases would be locked for minutes."""
-    leader, _, there = cluster.nodes
+    leader, _, there = fresh_nodes(single)
     for name in "first.db", "second.db":
         sql(leader, name, "CREATE TABLE t AS SELECT 0 AS n")
     with Connection(there, "first.db", busy_ms=2500) as reader:
@@ -311,9 +319,9 @@ def test_reader_that_only_tests_the_pending_byte_gets_nothing_old(cluster, db, t
         assert reader.value(VALUE) == 2
 
 
-def test_shared_lock_alone_does_not_pass_a_bar(cluster, db):
+def test_shared_lock_alone_does_not_pass_a_bar(single, db):
     """Its caller may have tested the PENDING byte while the node was stale, before the applier barred readers."""
-    leader, _, there = cluster.nodes
+    leader, _, there = fresh_nodes(single)
     shared_size, shared_first = 510, 0x40000002
     sql(leader, db, "CREATE TABLE t AS SELECT 0 AS n")
     with Connection(there, db, busy_ms=20000) as old, there.path(db).open("rb") as file:
