@@ -106,12 +106,14 @@ enum wrep_lock_command {
 	WREP_LOCK_WAIT
 }; /* F_GETLK, F_SETLK, F_SETLKW */
 
-/* Private to walrepl/lock/fcntl_calls.c. */
+/* Private to walrepl/lock/. */
 struct wrep_lock_wait {
 	/* The table's mutex guards these. */
 	LIST_ENTRY(wrep_lock_request) link;
 	bool is_listed, is_blocked; /* the second: by another application */
 	uint32_t ticket;	    /* in its questions to other nodes */
+	uint64_t bar;		    /* the serial of the bar that it has raised, or has first met */
+	uint64_t first_query;	    /* the number of the first query about the latter */
 	/* Other threads change these while it is listed. */
 	_Atomic uint64_t changes;
 	_Atomic bool is_refused; /* by an answer */

@@ -12,6 +12,8 @@
  *	         121, 122 and 128 of the -shm
  *	RETRY    the rest of the -shm               nothing                      always: SQLite tries again by itself
  *
+ * EXCLUSIVE also meets the readers of other nodes, and a reader their writers (bars.h).
+ *
  * A call also fails if the applier waits for a lock of the caller's process, or for a long reader's SHARED lock.
  */
 #include "base/io.h"
@@ -20,6 +22,7 @@
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "fresh/stale.h"
+#include "lock/bars.h"
 #include "lock/fcntl_expected.h"
 #include "lock/fcntl_state.h"
 #include "scope.h"
@@ -396,6 +399,23 @@ static int await_answers(const struct attempt *a)
 	return gives_up(a, ANSWERS_MS) ? -EAGAIN : wait_for_change(a, SIGNALS_MS);
 }
 
+/* Must a call for EXCLUSIVE wait for the readers of other nodes, or fail? */
+static bool meets_readers(const struct attempt *a)
+{
+	if (!a->db || a->is_shm || !wrep_bar_is_needed(a->db, a->r))
+		return false;
+	pthread_mutex_lock(&a->w->locks->lock);
+	enlist(a, false);
+	pthread_mutex_unlock(&a->w->locks->lock);
+	return wrep_bar_awaits_readers(a->db, a->r);
+}
+
+static uint64_t shown_version(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	return db->local.version;
+}
+
 /* ---- a call -------------------------------------------------------------------------------------- */
 
 enum outcome { DECIDED, MEETS_APPLICATION, MEETS_DAEMON };
@@ -429,9 +449,12 @@ static enum outcome try_table(const struct attempt *a, enum intent intent, bool 
 {
 	struct wrep_locks *all = a->w->locks;
 	struct wrep_lock_request *r = a->r;
+	const bool may_meet_bar = a->db && !a->is_shm;
+	const uint64_t shown = may_meet_bar ? shown_version(a->db) : 0;
 	struct wrep_lock_holder *holder;
 
 	LOCK_SCOPE(all->lock);
+	is_barred |= may_meet_bar && wrep_bar_keeps_out(a->db, r, shown);
 	holder = obstacle(all, r);
 	if (holder && r->owner.is_daemon)
 		note_blockers(a);
@@ -583,15 +606,20 @@ static int decide(const struct attempt *a)
 	const bool asks = intent == ALONE && r->command == WREP_LOCK_TRY;
 	const bool may_have_company =
 		asks && (!r->wait.has_asked || r->wait.is_refused || r->wait.noes < r->wait.asked);
+	const bool has_readers = !may_have_company && meets_readers(a);
+	enum outcome outcome;
 	int rc = 0;
-	enum outcome outcome =
-		try_table(a, intent, may_have_company || lacks_right(a, intent), &rc);
 
+	if (has_readers &&
+	    intent != ALONE) /* even if a local reader is in the way: PENDING stays */
+		return meet_daemon(a, intent);
+	outcome = try_table(a, intent, may_have_company || has_readers || lacks_right(a, intent),
+			    &rc);
 	if (outcome == MEETS_DAEMON && may_have_company) {
 		rc = await_answers(a);
 		if (rc)
 			return rc;
-		outcome = try_table(a, intent, false, &rc);
+		outcome = try_table(a, intent, meets_readers(a), &rc);
 	}
 	if (outcome == MEETS_DAEMON)
 		return meet_daemon(a, intent);
@@ -652,6 +680,9 @@ void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r)
 {
 	if (!r->wait.is_listed) /* only the request's own attempts change that */
 		return;
-	LOCK_SCOPE(w->locks->lock);
+	pthread_mutex_lock(&w->locks->lock);
 	unlist(r);
+	pthread_mutex_unlock(&w->locks->lock);
+	if (r->wait.bar)
+		wrep_bars_review(w, r->number);
 }

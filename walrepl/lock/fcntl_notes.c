@@ -9,6 +9,7 @@
 #include "base/io.h"
 #include "bytes.h"
 #include "db/table.h"
+#include "lock/bars.h"
 #include "lock/fcntl_state.h"
 #include "scope.h"
 #include "sqlite/wal_index.h"
@@ -87,7 +88,7 @@ bool wrep_locks_told(struct wrep *w, uint64_t from, const struct rlog_note *note
 {
 	if (note->len != NOTE_BYTES || note->bytes[0] < WREP_ASK_WRITES ||
 	    note->bytes[0] > NOTE_ANSWER)
-		return false;
+		return wrep_bars_told(w, from, note);
 	if (note->bytes[0] == NOTE_ANSWER)
 		take_answer(w, rlog_get32(note->bytes + 10), note->bytes[1]);
 	else if (wrep_opened(w))

@@ -2,33 +2,11 @@
 #include "lock/fcntl_state.h"
 
 #include "kind/role.h"
+#include "lock/bars.h"
 #include "scope.h"
 #include "txn/waits.h"
 
 #define ALL_BYTES ((struct wrep_bytes){0, INT64_MAX})
-
-uint64_t wrep_locks_number_of(struct wrep_db *db, enum wrep_kind kind)
-{
-	const struct wrep_config *config = &db->w->config;
-	struct wrep_file *f = db->files[kind];
-
-	return f && db->opens ? config->host.number_of(config->host_ctx, f) : 0;
-}
-
-void wrep_locks_wake(struct wrep *w, uint64_t number, bool by_daemon)
-{
-	struct wrep_lock_request *r;
-	bool wakes = false;
-
-	LIST_FOREACH(r, &w->locks->waiting, wait.link) {
-		if (r->number == number && (by_daemon || r->wait.is_blocked)) {
-			r->wait.changes++;
-			wakes = true;
-		}
-	}
-	if (wakes)
-		wrep_waits_look(w);
-}
 
 void wrep_locks_tell_exclusive(struct wrep *w, uint64_t number, const struct wrep_lock *lock)
 {
@@ -37,6 +15,8 @@ void wrep_locks_tell_exclusive(struct wrep *w, uint64_t number, const struct wre
 							     .first = lock->bytes.first,
 							     .last = lock->bytes.last,
 							     .type = lock->type});
+	if (lock->type == F_UNLCK && lock->bytes.last >= WREP_PENDING_BYTE)
+		wrep_bars_review(w, number);
 }
 
 /* ---- closing ------------------------------------------------------------------------------------- */

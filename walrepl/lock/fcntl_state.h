@@ -16,6 +16,7 @@ struct wrep_locks {
 	struct wrep_lock_table table GUARDED_BY(lock);
 	LIST_HEAD(, wrep_lock_request) waiting GUARDED_BY(lock);
 	uint32_t last_ticket GUARDED_BY(lock);
+	struct wrep_bars *bars; /* owned; bars.h */
 };
 
 #define WREP_LEASE_BUCKETS 256
@@ -35,7 +36,8 @@ static inline bool wrep_lock_covers(const struct wrep_lock *lock, uint64_t byte)
 uint64_t wrep_locks_number_of(struct wrep_db *db, enum wrep_kind kind) REQUIRES(db->lock);
 /* Wakes the calls that wait on the file. Call it when an owner's locks have changed, or the daemon has tried a change. */
 void wrep_locks_wake(struct wrep *w, uint64_t number, bool by_daemon) REQUIRES(w->locks->lock);
-/* Tells txn/exclusive.c of a lock that was set, which shows where a transaction without a journal ends. No lock held. */
+/* Tells the bars of a lock that was set, and txn/exclusive.c, which so sees where a transaction without a journal ends. No
+ * lock held. */
 void wrep_locks_tell_exclusive(struct wrep *w, uint64_t number, const struct wrep_lock *lock);
 /* The strongest type among the owner's locks on the file, or with NULL among all applications'; F_UNLCK: there are none. */
 int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock_owner *owner);

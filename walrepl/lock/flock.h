@@ -92,6 +92,8 @@ struct wrep_flocks {
 	/* These are read without the lock, too. */
 	_Atomic unsigned count;
 	_Atomic bool has_due;
+	_Atomic uint64_t
+		watched_until_ms; /* until then the disk is watched as if there were a lock */
 };
 
 #define WREP_EACH_FLOCK(l, flocks) \

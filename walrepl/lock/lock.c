@@ -1,5 +1,6 @@
 /* See lock.h. */
 #include "delegation/delegation.h"
+#include "lock/bars.h"
 #include "lock/fcntl_state.h"
 #include "lock/flock.h"
 #include "rest.h"
@@ -24,7 +25,9 @@ static void flock_changed(void *ctx, struct wrep_flock_claim *claim, int result)
 
 static bool claims_exist(const struct wrep_flock_claims *claims)
 {
-	return claims->by_ticket;
+	const struct wrep_flocks *all = claims->ctx;
+
+	return claims->by_ticket || rlog_clock_ms() < all->watched_until_ms;
 }
 
 static struct wrep_flock_log describe_log(void *ctx)
@@ -83,11 +86,12 @@ int wrep_locks_new(struct wrep *w)
 	pthread_mutex_init(&w->locks->lock, NULL);
 	pthread_mutex_init(&w->leases->lock, NULL);
 	init_flocks(w, w->flocks);
-	return 0;
+	return wrep_bars_new(w);
 }
 
 void wrep_locks_tick(struct wrep *w)
 {
+	wrep_bars_tick(w);
 	if (!w->flocks->count)
 		return;
 	rlog_stay_awake(w->log, RLOG_REST_MAX_MS);
@@ -167,6 +171,7 @@ void wrep_locks_free(struct wrep *w) UNCHECKED
 		return;
 	wrep_flock_leader_reset(&w->flocks->leader, 0);
 	wrep_lock_table_clear(&w->locks->table);
+	wrep_bars_free(w);
 	pthread_mutex_destroy(&w->locks->lock);
 	free(w->locks);
 }

@@ -1,6 +1,7 @@
 /* Locks, as the replica sees them. include/locks.h has the host's functions.
  *
  *	fcntl_*.c    byte ranges within this node; fcntl_lease.c covers those of a regular file with a *range lease*
+ *	bars*.c      SQLite's SHARED and EXCLUSIVE locks between nodes
  *	flock_*.c    an flock or a range lease, from the call to the answer
  *	scope.c      which of them hold across the cluster
  *	protocol.h   who gets those: the leader's table, and each node's lease
@@ -13,7 +14,7 @@
  * catches up (flock_steps.c). A holder whose lease has ended gets EIO (flock_holders.c), unless it
  * regains the lock (flock_steps.c).
  *
- * SQLite's locks on a database have no lease. They stay within their node, and a writer waits for the delegation.
+ * SQLite's locks on a database have no lease. A writer waits for the delegation, and then bars the other nodes (bars.h).
  */
 #ifndef WALREPL_LOCK_LOCK_H
 #define WALREPL_LOCK_LOCK_H
@@ -28,7 +29,7 @@ void wrep_locks_stop(struct wrep *w);
 void wrep_locks_clear(struct wrep *w);
 void wrep_locks_free(struct wrep *w);
 
-/* Runs the timers of flocks and range leases. Call it several times a second. [raftlog's thread, with no lock held] */
+/* Runs the timers of bars, flocks and range leases. Call it several times a second. [raftlog's thread, with no lock held] */
 void wrep_locks_tick(struct wrep *w);
 /* Handles another node's note about fcntl locks. False: it is about something else. [raftlog's thread, with no lock held] */
 bool wrep_locks_told(struct wrep *w, uint64_t from, const struct rlog_note *note);

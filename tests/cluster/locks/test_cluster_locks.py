@@ -142,13 +142,17 @@ def test_an_expected_writer_that_only_reads_blocks_nobody_and_is_forgotten(three
         assert three.nodes[node].status()["delegations"]["grants"] == before
 
 
-def test_a_reader_that_would_write_does_not_deadlock_with_the_applier(pool):
+def test_a_reader_that_would_write_does_not_deadlock_with_a_writer(pool):
     a, b, _ = pool("delete")
     b.execute("BEGIN")
     b.execute("SELECT * FROM t")
+    a.execute("BEGIN")
     a.execute("UPDATE t SET x=1")
+    a.execute("PRAGMA busy_timeout=600000")
+    a.send("COMMIT")
     is_locked(b, "UPDATE t SET x=2")
     b.execute("ROLLBACK")
+    a.receive()
     b.execute("UPDATE t SET x=x+2")
     assert a.value("SELECT x FROM t") == 3
 
