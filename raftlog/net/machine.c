@@ -44,6 +44,14 @@ uint32_t rlog_machine_packets(const struct rlog_net *net, uint64_t id, uint32_t 
 	return info.tcpi_data_segs_out;
 }
 
+bool rlog_machine_flows(const struct rlog_net *net, uint64_t id)
+{
+	struct tcp_info info = {0};
+
+	return read_info(net, id, &info) && info.tcpi_retrans == 0 && info.tcpi_retransmits == 0 &&
+	       info.tcpi_probes == 0;
+}
+
 bool rlog_machine_misses_large_packet(int fd)
 {
 	struct tcp_info info = {0};

@@ -13,6 +13,10 @@ bool rlog_machine_answers(const struct rlog_net *net, uint64_t id, unsigned with
  * retransmissions. Both are 0 without a connection. [the loop] */
 uint32_t rlog_machine_packets(const struct rlog_net *net, uint64_t id, uint32_t *retransmitted);
 
+/* Is there a connection to node `id`, on which the kernel neither repeats a packet nor waits for the answer to a probe?
+ * [the loop] */
+bool rlog_machine_flows(const struct rlog_net *net, uint64_t id);
+
 /* Does the kernel repeat at least a large packet's worth of bytes on the TCP socket `fd`, or has it given that up? [any thread] */
 bool rlog_machine_misses_large_packet(int fd);
 

@@ -74,8 +74,8 @@ static size_t fixed_bytes(const struct rlog_message *m)
 {
 	if (m->type == RLOG_MSG_APPEND)
 		return 40 + 16 * (size_t)m->append.count;
-	if (m->type == RLOG_MSG_NOTE)
-		return m->note.len;
+	if (m->type == RLOG_MSG_NOTE || m->type == RLOG_MSG_ROUTED)
+		return RLOG_ROUTE_BYTES + m->note.len;
 	return 64 + RLOG_ADDRESS_MAX + (m->type == RLOG_MSG_JOINED ? RLOG_BANNER_SIZE : 0);
 }
 
@@ -221,6 +221,13 @@ static void put_body(struct writer *w, const struct rlog_message *m)
 		if (m->joined.banner[0] != 0)
 			put_banner(w, m->joined.banner);
 		break;
+	case RLOG_MSG_ROUTED:
+		put8(w, (uint8_t)m->route.kind);
+		put64(w, m->route.from);
+		put64(w, m->route.to);
+		put64(w, m->route.stream);
+		put64(w, m->route.number);
+		[[fallthrough]];
 	case RLOG_MSG_NOTE:
 		assert(m->note.len <= RLOG_NOTE_MAX);
 		memcpy(w->at, m->note.bytes, m->note.len);
@@ -326,6 +333,8 @@ static uint32_t body_max(uint8_t type)
 {
 	if (type == RLOG_MSG_APPEND || type == RLOG_MSG_FORWARD)
 		return RLOG_FRAME_MAX;
+	if (type == RLOG_MSG_ROUTED)
+		return RLOG_ROUTE_BYTES + RLOG_NOTE_MAX;
 	return type == RLOG_MSG_JOINED ? RLOG_FRAME_JOINED : RLOG_FRAME_SMALL;
 }
 
@@ -416,6 +425,21 @@ static int read_note(struct reader *r, struct rlog_note *note)
 	note->len = (unsigned)r->left;
 	take(r, note->bytes, r->left);
 	return 0;
+}
+
+/* ROUTED: kind (u8), from, to, stream, number (u64 each); then the note. */
+static int read_routed(struct reader *r, struct rlog_message *m)
+{
+	const uint8_t kind = get8(r);
+
+	m->route.from = get64(r);
+	m->route.to = get64(r);
+	m->route.stream = get64(r);
+	m->route.number = get64(r);
+	if (kind > RLOG_ROUTE_PONG)
+		return -EPROTO;
+	m->route.kind = (enum rlog_route_kind)kind;
+	return read_note(r, &m->note);
 }
 
 #define OLD_TOKEN_BYTES 20 /* in the JOIN of 0.10.0; they mean nothing here */
@@ -619,6 +643,8 @@ static int read_body(struct reader *r, struct rlog_message *m)
 		return read_joined(r, m);
 	case RLOG_MSG_NOTE:
 		return read_note(r, &m->note);
+	case RLOG_MSG_ROUTED:
+		return read_routed(r, m);
 	case RLOG_MSG_FORWARD:
 		return read_forward(r, &m->forward);
 	case RLOG_MSG_FORWARD_RESULT:

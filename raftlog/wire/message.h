@@ -30,7 +30,7 @@
 #define RLOG_BANNER_LEVEL 11u
 #define RLOG_FRAME_HEADER 32
 /* The largest body that is accepted: one entry of this size, about. Only APPEND and FORWARD carry entries; whatever
- * else there is fits into RLOG_FRAME_SMALL, but for the secrets in JOINED. */
+ * else there is fits into RLOG_FRAME_SMALL, but for the secrets in JOINED and the route in ROUTED. */
 #define RLOG_FRAME_MAX (64u << 20)
 #define RLOG_FRAME_SMALL 512u
 #define RLOG_FRAME_JOINED (RLOG_FRAME_SMALL + RLOG_SECRETS_MAX * RLOG_SECRET_SIZE)
@@ -58,8 +58,9 @@ enum rlog_message_type {
 	RLOG_MSG_FORWARD_RESULT,
 	RLOG_MSG_SYNC,
 	RLOG_MSG_COMMITTED,
+	RLOG_MSG_ROUTED, /* a note that may go through the leader; from level 11 on */
 };
-#define RLOG_MSG_LAST RLOG_MSG_COMMITTED
+#define RLOG_MSG_LAST RLOG_MSG_ROUTED
 
 /* Do these go over a connection between members, after its greeting? */
 static inline bool rlog_message_is_for_members(enum rlog_message_type type)
@@ -123,6 +124,17 @@ struct rlog_committed {
 	uint64_t stream, serial, read_index; /* the answer to a SYNC; serial 0: it is none */
 };
 
+/* On the wire: only append. */
+enum rlog_route_kind { RLOG_ROUTE_NOTE, RLOG_ROUTE_PING, RLOG_ROUTE_PONG };
+
+/* ROUTED: what precedes the note (server/notes.c). */
+#define RLOG_ROUTE_BYTES 33
+struct rlog_route {
+	enum rlog_route_kind kind;
+	uint64_t from, to;
+	uint64_t stream, number; /* of a note: its sender's process, and its place among that one's notes */
+};
+
 /* The payload of the barrier that precedes a forwarded entry in the log: three u64. Other barriers have 8 bytes. */
 #define RLOG_TAG_BYTES 24
 struct rlog_tag {
@@ -139,6 +151,7 @@ struct rlog_message {
 	/* APPEND_RESULT: the sender wants no vote; where it stands (0: it does not say). */
 	bool stands_by;
 	uint16_t zone;
+	struct rlog_route route; /* ROUTED, beside `note` */
 	union {
 		struct {
 			uint64_t cluster_id, from, to;

@@ -169,6 +169,7 @@ void fuzz_seeds(void)
 		{RLOG_MSG_FORWARD, .forward = {.term = 2, .sequence = 4, .first = 3}},
 		{RLOG_MSG_FORWARD_RESULT, .forward_result = {2, 7, 4, 1, RLOG_FORWARD_NO_SPACE}},
 		{RLOG_MSG_SYNC, .question = {2, 7, 1}},
+		{RLOG_MSG_ROUTED, .route = {RLOG_ROUTE_NOTE, 2, 3, 7, 1}, .note = {4, "note"}},
 		{RLOG_MSG_COMMITTED, .committed = {2, 8, 9, 7, 1, 9}},
 	};
 	struct rlog_message note = {.type = RLOG_MSG_NOTE};

@@ -176,6 +176,10 @@ static void make(struct rlog_message *m, enum rlog_message_type type)
 	case RLOG_MSG_NOTE:
 		m->note = (struct rlog_note){.len = RLOG_NOTE_MAX, .bytes = "a note"};
 		break;
+	case RLOG_MSG_ROUTED:
+		m->route = (struct rlog_route){RLOG_ROUTE_PONG, 5, 6, 7, 8};
+		m->note = (struct rlog_note){.len = RLOG_NOTE_MAX, .bytes = "a note"};
+		break;
 	case RLOG_MSG_FORWARD:
 		m->forward = (struct rlog_forward){5, 6, 8, 7, 2, 3, true, rlog_buf_new(9)};
 		memcpy(m->forward.buf->data, "an entry", 9);
@@ -326,7 +330,7 @@ static void cut_body_with_right_checksums_refused(void **state)
 		struct bytes b;
 		size_t whole;
 
-		if (type == RLOG_MSG_NOTE)
+		if (type == RLOG_MSG_NOTE || type == RLOG_MSG_ROUTED)
 			continue;
 		make(&m, (enum rlog_message_type)type);
 		b = encode(&m);
