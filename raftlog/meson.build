@@ -66,6 +66,7 @@ raftlog_sources = files(
   'server/forward.c',
   'server/leadership.c',
   'server/members.c',
+  'server/notes.c',
   'server/pace.c',
   'server/peers.c',
   'server/receive.c',

@@ -613,7 +613,8 @@ unsigned rlog_contacts(struct rlog *l, struct rlog_contact out[RLOG_MEMBERS_MAX]
 	for (unsigned i = 0; i < count; i++) {
 		const struct rlog_member *m = &l->status.members[i];
 
-		out[i] = (struct rlog_contact){m->id, m->role, m->connected, m->is_gone};
+		out[i] = (struct rlog_contact){m->id, m->role, m->connected || l->is_relayed[i],
+					       m->is_gone && !l->is_relayed[i]};
 	}
 	pthread_mutex_unlock(&l->lock);
 	return count;

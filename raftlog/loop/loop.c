@@ -306,6 +306,8 @@ static void publish_status(struct rlog *l)
 	l->published.status_ms = status.log_room == UINT64_MAX ? l->now + STATUS_MS : 0;
 	pthread_mutex_lock(&l->lock);
 	l->status = status;
+	for (unsigned i = 0; i < status.member_count; i++)
+		l->is_relayed[i] = rlog_server_is_relayed(l->server, status.members[i].id);
 	pthread_mutex_unlock(&l->lock);
 }
 
@@ -505,6 +507,11 @@ static uint32_t server_packets(void *ctx, uint64_t id, uint32_t *retransmitted)
 	return rlog_machine_packets(((struct rlog *)ctx)->net, id, retransmitted);
 }
 
+static bool server_flows(void *ctx, uint64_t id)
+{
+	return rlog_machine_flows(((struct rlog *)ctx)->net, id);
+}
+
 static bool server_abstains(void *ctx)
 {
 	return rlog_net_awaits_operator(((struct rlog *)ctx)->net);
@@ -686,6 +693,7 @@ static int make_server(struct rlog *l)
 		.extend = start_extension,
 		.machine_answers = server_machine_answers,
 		.packets = server_packets,
+		.flows = server_flows,
 		.abstains = server_abstains,
 	};
 	return rlog_server_new(&l->server, &l->server_config, l->log, l->now, l->start.errmsg);

@@ -111,6 +111,7 @@ struct rlog {
 	bool started GUARDED_BY(lock);
 	int start_result GUARDED_BY(lock);
 	struct rlog_status status GUARDED_BY(lock);
+	bool is_relayed[RLOG_MEMBERS_MAX] GUARDED_BY(lock); /* of each member in `status` */
 	char banner[RLOG_BANNER_SIZE] GUARDED_BY(lock);
 };
 

@@ -52,6 +52,10 @@ struct peer {
 	uint64_t batch_ms, exempt_ms; /* it may wait until the first, but not before the second */
 	uint64_t matched, matched_order; /* its match index, and which answer brought that */
 
+	/* notes.c */
+	uint64_t note_stream, note_number; /* of its last note */
+	uint64_t relayed_until_ms;
+
 	/* pace.c */
 	bool has_echoed; /* since this node's last ping; then the next two are current */
 	uint32_t trip_ms, majority_trip_ms; /* from this node to it; from it to a majority */
@@ -152,6 +156,12 @@ struct rlog_server {
 		uint64_t offered; /* the highest `stored` that this leader has sent in its term */
 		uint64_t term, stored; /* the highest that the leader of `term` has sent here */
 	} commits;
+
+	/* notes.c */
+	struct {
+		uint64_t sent;	  /* the number of the last note */
+		uint64_t ping_ms; /* when the connections are checked next */
+	} notes;
 
 	/* pace.c */
 	struct pace {
@@ -432,6 +442,15 @@ void rlog_server_pace_turn(struct rlog_server *s);
 void rlog_server_pace_written(struct rlog_server *s, uint64_t write_ms);
 /* If this leader is too slow, tells the voters so, sets `*reason` to a constant, and returns its successor. Otherwise 0. */
 uint64_t rlog_server_pace_yield(struct rlog_server *s, const char **reason);
+
+/* ---- notes.c ---- */
+
+/* Handles a note: those about the pace here, and the others, from known nodes, in the owner's callback. */
+void rlog_server_take_note(struct rlog_server *s, uint64_t from, const struct rlog_note *note);
+/* Handles a ROUTED that has come from node `via`, or passes it on. */
+void rlog_server_take_routed(struct rlog_server *s, uint64_t via, const struct rlog_message *m);
+/* Looks for a way through the leader to each member whose connection does not flow. */
+void rlog_server_notes_turn(struct rlog_server *s);
 
 /* ---- leadership.c ---- */
 

@@ -320,7 +320,7 @@ void rlog_server_gone(struct rlog_server *s, uint64_t id)
 		return;
 	for (unsigned i = 0; i < s->peer_count; i++)
 		if (s->peers[i].id == id)
-			s->peers[i].heard_ms = 0;
+			s->peers[i].heard_ms = s->peers[i].relayed_until_ms = 0;
 	if (r->state != RAFT_FOLLOWER || r->follower_state.current_leader.id != id)
 		return;
 	rlog_server_log(s, 'I', "the leader's process has ended node=%08llx",

@@ -2,51 +2,9 @@
 #include "server/inside.h"
 
 #include <assert.h>
-#include <errno.h>
 #include "base/configuration.h"
 #include "log/log.h"
 #include "log/snapshot.h"
-
-/* ---- notes ---- */
-
-/* Notes between owners. They touch neither the log nor libraft. */
-
-/* Is `id` a member, or this node's leader? A new node knows only its leader until a snapshot transfer has ended. */
-static bool is_known(const struct rlog_server *s, uint64_t id)
-{
-	return rlog_configuration_find(&s->raft.configuration, id) != NULL ||
-	       (s->raft.state == RAFT_FOLLOWER && id != 0 &&
-		id == s->raft.follower_state.current_leader.id);
-}
-
-int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note *note)
-{
-	struct rlog_message m = {.type = RLOG_MSG_NOTE, .note = *note};
-	struct peer *p = NULL;
-
-	if (note->len > RLOG_NOTE_MAX)
-		return -EINVAL;
-	if (id == s->id || !is_known(s, id))
-		return -ENOENT;
-	for (unsigned i = 0; i < s->peer_count; i++)
-		if (s->peers[i].id == id)
-			p = &s->peers[i];
-	if (p == NULL || s->io.room(s->io.ctx, id, p->address) < 0)
-		return -EHOSTUNREACH;
-	rlog_server_send_held(s, p); /* the note may speak of those entries */
-	rlog_server_format_stamp(s, &m);
-	s->io.send(s->io.ctx, id, p->address, &m);
-	return 0;
-}
-
-/* Handles a note: those about the pace here, and the others, from known nodes, in the owner's callback. */
-static void take_note(struct rlog_server *s, uint64_t from, const struct rlog_note *note)
-{
-	if (!rlog_server_pace_told(s, from, note) && s->cb.told != NULL && is_known(s, from))
-		s->cb.told(s->ctx, from, note);
-}
-
-/* ---- Raft's messages ---- */
 
 /* Give libraft entries [from, to) of an AppendEntries message; `message` has its sender. */
 static void receive_part(struct rlog_server *s, struct raft_message message,
@@ -270,7 +228,9 @@ static bool is_ahead(const struct rlog_server *s, const struct rlog_message *m)
 static void receive_beside_raft(struct rlog_server *s, struct peer *p, const struct rlog_message *m)
 {
 	if (m->type == RLOG_MSG_NOTE) {
-		take_note(s, p->id, &m->note);
+		rlog_server_take_note(s, p->id, &m->note);
+	} else if (m->type == RLOG_MSG_ROUTED) {
+		rlog_server_take_routed(s, p->id, m);
 	} else if (m->type == RLOG_MSG_FORWARD) {
 		rlog_server_guest_arrived(s, p->id, &m->forward);
 	} else if (m->type == RLOG_MSG_FORWARD_RESULT) {

@@ -166,8 +166,11 @@ uint64_t rlog_server_moved(const struct rlog_server *s)
 				  rlog_log_is_contradicted(s->log),
 				  rlog_log_wants_snapshot(s->log),
 				  rlog_server_was_behind(s)};
+	uint64_t relayed = 0;
 
-	return XXH3_64bits(parts, sizeof parts);
+	for (unsigned i = 0; i < s->peer_count; i++)
+		relayed |= (uint64_t)(s->now < s->peers[i].relayed_until_ms) << i;
+	return XXH3_64bits_withSeed(parts, sizeof parts, relayed);
 }
 
 static void assert_invariants(const struct rlog_server *s)
@@ -189,7 +192,8 @@ void rlog_server_turn(struct rlog_server *s)
 		rlog_server_regain,	 rlog_server_campaign_turn,	 rlog_server_transfer_turn,
 		rlog_server_guests_turn, rlog_server_submit_waiting,	 rlog_server_forward_turn,
 		rlog_server_send_turn,	 rlog_server_commits_turn,	 rlog_server_sync_turn,
-		rlog_server_pace_turn,	 rlog_server_contradiction_turn, rlog_server_start_write,
+		rlog_server_pace_turn,	 rlog_server_contradiction_turn, rlog_server_notes_turn,
+		rlog_server_start_write,
 	};
 
 	if (!rlog_server_failed(s))

@@ -45,6 +45,8 @@ struct rlog_server_io {
 	bool (*machine_answers)(void *ctx, uint64_t id, unsigned within_ms);
 	/* The packets sent to node `id`, as rlog_machine_packets() counts them. May be NULL. */
 	uint32_t (*packets)(void *ctx, uint64_t id, uint32_t *retransmitted);
+	/* Is the connection to node `id` up, and not waiting for a lost packet? NULL: no note is sent through the leader. */
+	bool (*flows)(void *ctx, uint64_t id);
 	/* Must this node neither vote nor ask for votes now? It still follows a leader. May be NULL. */
 	bool (*abstains)(void *ctx);
 };
@@ -138,6 +140,8 @@ void rlog_server_stand_by(struct rlog_server *s, bool stands_by);
 
 /* Sends a note to node `id`. Returns as rlog_tell(). */
 int rlog_server_tell(struct rlog_server *s, uint64_t id, const struct rlog_note *note);
+/* Do notes reach member `id` through the leader, because they may not reach it directly? */
+bool rlog_server_is_relayed(const struct rlog_server *s, uint64_t id);
 /* Reports that a note makes member `id` wait for entry `index`: see rlog_post_naming(). Only a leader heeds it. */
 void rlog_server_named(struct rlog_server *s, uint64_t id, uint64_t index);
 

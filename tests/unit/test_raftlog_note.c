@@ -96,6 +96,112 @@ static void leader_exchanges_notes_with_a_node_that_lacks_the_membership(void **
 	assert_int_equal(rlog_server_tell(r->server, 98, &note), -ENOENT);
 }
 
+/* ---- through the leader, which is OTHER ---- */
+
+static bool third_flows;
+
+static bool flows(void *ctx, uint64_t id)
+{
+	(void)ctx;
+	return id != THIRD || third_flows;
+}
+
+/* This node has heard THIRD, and their connection has begun to stall. */
+static struct rig *stalled(void **state, unsigned level)
+{
+	struct rig *r = *state;
+
+	assert_true(rlog_server_format_raise(r->server, level));
+	receive(r, THIRD, "node3:1");
+	r->server->io.flows = flows;
+	third_flows = false;
+	r->sent_count = told_count = 0;
+	return r;
+}
+
+static void route(struct rig *r, uint64_t via, struct rlog_route how)
+{
+	struct rlog_message m = {RLOG_MSG_ROUTED, RLOG_FORMAT_LEVEL, .route = how, .note = note};
+
+	rlog_server_receive(r->server, via, via == OTHER ? "node2:1" : "node3:1", &m);
+}
+
+static unsigned count_sent(const struct rig *r, uint64_t via, enum rlog_route_kind kind)
+{
+	unsigned count = 0;
+
+	for (unsigned i = 0; i < r->sent_count; i++)
+		count += r->sent[i].to == via && r->sent[i].m.type == RLOG_MSG_ROUTED &&
+			 r->sent[i].m.route.kind == kind && r->sent[i].m.route.to == THIRD;
+	return count;
+}
+
+static void note_also_goes_through_the_leader_only_while_its_connection_stalls(void **state)
+{
+	struct rig *r = stalled(state, RLOG_FORMAT_LEVEL);
+
+	assert_int_equal(rlog_server_tell(r->server, THIRD, &note), 0);
+	assert_int_equal(count_sent(r, OTHER, RLOG_ROUTE_PING), 1);
+	third_flows = true;
+	assert_int_equal(rlog_server_tell(r->server, THIRD, &note), 0);
+	assert_int_equal(count_sent(r, THIRD, RLOG_ROUTE_NOTE), 2);
+	assert_int_equal(count_sent(r, OTHER, RLOG_ROUTE_NOTE), 1);
+}
+
+static void previous_release_is_sent_no_route(void **state)
+{
+	struct rig *r = stalled(state, RLOG_FORMAT_OLDEST);
+
+	assert_int_equal(rlog_server_tell(r->server, THIRD, &note), 0);
+	rlog_server_now(r->server, r->now += 300);
+	rlog_server_notes_turn(r->server);
+	assert_int_equal(r->sent_count, 1);
+	assert_int_equal(r->sent[0].m.type, RLOG_MSG_NOTE);
+}
+
+static void member_that_pings_is_relayed_for_a_while(void **state)
+{
+	struct rig *r = stalled(state, RLOG_FORMAT_LEVEL);
+
+	third_flows = true;
+	route(r, OTHER, (struct rlog_route){RLOG_ROUTE_PING, THIRD, SELF, 0, 0});
+	assert_int_equal(count_sent(r, OTHER, RLOG_ROUTE_PONG), 1);
+	assert_int_equal(rlog_server_tell(r->server, THIRD, &note), 0);
+	assert_int_equal(count_sent(r, OTHER, RLOG_ROUTE_NOTE), 1);
+	assert_int_equal(told_count, 0);
+	rlog_server_now(r->server, r->now += 1000);
+	assert_false(rlog_server_is_relayed(r->server, THIRD));
+}
+
+static void note_is_told_once_and_never_after_a_later_one(void **state)
+{
+	struct rig *r = stalled(state, RLOG_FORMAT_LEVEL);
+
+	route(r, OTHER, (struct rlog_route){RLOG_ROUTE_NOTE, THIRD, SELF, 7, 5});
+	assert_int_equal(told_from, THIRD);
+	route(r, THIRD, (struct rlog_route){RLOG_ROUTE_NOTE, THIRD, SELF, 7, 4});
+	route(r, THIRD, (struct rlog_route){RLOG_ROUTE_NOTE, THIRD, SELF, 7, 5});
+	route(r, OTHER, (struct rlog_route){RLOG_ROUTE_NOTE, 99, SELF, 7, 6});
+	assert_int_equal(told_count, 1);
+	route(r, THIRD, (struct rlog_route){RLOG_ROUTE_NOTE, THIRD, SELF, 8, 1}); /* a new process */
+	assert_int_equal(told_count, 2);
+}
+
+static void note_is_passed_on_only_from_its_sender(void **state)
+{
+	struct rig *r = stalled(state, RLOG_FORMAT_LEVEL);
+
+	route(r, OTHER, (struct rlog_route){RLOG_ROUTE_NOTE, OTHER, THIRD, 7, 1});
+	route(r, THIRD, (struct rlog_route){RLOG_ROUTE_NOTE, OTHER, THIRD, 7, 2});
+	route(r, OTHER, (struct rlog_route){RLOG_ROUTE_NOTE, OTHER, 99, 7, 3});
+	assert_int_equal(r->sent_count, 1);
+	assert_int_equal(count_sent(r, THIRD, RLOG_ROUTE_NOTE), 1);
+	assert_memory_equal(&r->sent[0].m.note, &note, sizeof(note));
+	assert_int_equal(told_count, 0);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -108,6 +214,11 @@ int main(void)
 		cmocka_unit_test_setup_teardown(
 			leader_exchanges_notes_with_a_node_that_lacks_the_membership, set_up,
 			tear_down),
+		TEST(note_also_goes_through_the_leader_only_while_its_connection_stalls),
+		TEST(previous_release_is_sent_no_route),
+		TEST(member_that_pings_is_relayed_for_a_while),
+		TEST(note_is_told_once_and_never_after_a_later_one),
+		TEST(note_is_passed_on_only_from_its_sender),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

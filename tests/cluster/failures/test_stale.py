@@ -13,19 +13,33 @@ from contextlib import closing, contextmanager
 import pytest
 from freshness import fresh_nodes, reads
 from harness import Cluster, Connection, Network, Workspace, run, sql, until
+from releases import OLDEST
 
 VALUE = "SELECT n FROM t"
 
 
-@pytest.fixture(scope="module")
-def shared():
+@contextmanager
+def networked(hold=None):
     with Workspace() as workspace:
         network = Network(workspace, 3)
         cluster = Cluster(workspace, hosts=network.hosts, prefixes=network.prefixes())
         cluster.network = network
         for node in cluster.nodes:
             node.options += ["--http", "127.0.0.1:9000"]  # each has a network namespace of its own
-        yield cluster.start()
+        yield cluster.start(hold=hold)
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with networked() as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def unrelayed():
+    """At this format level no confirmation goes through the leader, so one cut link keeps it from the writer."""
+    with networked(hold=OLDEST) as cluster:
+        yield cluster
 
 
 @pytest.fixture
@@ -148,7 +162,9 @@ def test_directory_mode_shows_through_a_descriptor_right_after_a_walk(cluster):
         os.close(directory)
 
 
-def test_reader_that_only_the_writer_cannot_reach_is_stale_before_the_commit_returns(cluster, db):
+def test_reader_that_only_the_writer_cannot_reach_is_stale_before_the_commit_returns(unrelayed, db):
+    cluster = unrelayed
+    cluster.have_lead(cluster.nodes[0])
     fresh_nodes(cluster)
     _, here, there = cluster.nodes
     writer, reader = shared_counter(here, there, db)
@@ -169,8 +185,10 @@ def test_reader_that_only_the_writer_cannot_reach_is_stale_before_the_commit_ret
         until("an event tells", lambda: kinds(there)[-1:] == ["fresh"])
 
 
-def test_writer_that_hears_the_leader_late_keeps_no_healthy_node_stale(cluster, db):
+def test_writer_that_hears_the_leader_late_keeps_no_healthy_node_stale(unrelayed, db):
     """A slow link towards the writer held up all confirmations, and the leader suspended every other node for it."""
+    cluster = unrelayed
+    cluster.have_lead(cluster.nodes[0])
     fresh_nodes(cluster)
     leader, healthy, slow = cluster.nodes
     writer, reader = shared_counter(slow, healthy, db)

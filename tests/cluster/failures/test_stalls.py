@@ -1,0 +1,57 @@
+"""With strict reads, one link, program or database stops no node, and a lock call waits only for an answer that is near."""
+
+import pytest
+from freshness import fresh_nodes, reads
+from harness import Cluster, Connection, Network, Workspace, sql, until
+from late_moves import muted
+
+STRICT = ["--mode=all", "--reads=strict"]
+VALUE = "SELECT n FROM t"
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Workspace() as workspace:
+        network = Network(workspace, 3)
+        options = [*STRICT, "--reader-limit=600"]
+        cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
+        cluster.network = network
+        yield cluster.start()
+
+
+@pytest.fixture
+def cluster(shared):
+    """The first node leads."""
+    shared.wait_voters()
+    shared.have_lead(shared.nodes[0])
+    fresh_nodes(shared)
+    return shared
+
+
+def create(node, db, journal):
+    sql(node, db, f"PRAGMA journal_mode={journal}; CREATE TABLE t AS SELECT 0 AS n", busy_ms=20000)
+
+
+def test_followers_without_a_link_confirm_commits_and_names_through_the_leader(cluster, db):
+    """First the connections stall. After the restart there are none."""
+    _, one, other = cluster.nodes
+    create(one, db, "WAL")
+
+    def change_on_both():
+        with Connection(one, db, busy_ms=20000) as a, Connection(other, db, busy_ms=20000) as b:
+            for here, there, writer, reader in (one, other, a, b), (other, one, b, a):
+                before = reader.value(VALUE)
+                writer.execute("UPDATE t SET n = n + 1")
+                assert not reads(here)["late_nodes"]
+                assert reader.value(VALUE) == before + 1
+                here.path("old").mkdir()
+                here.path("old").rename(here.path("new"))
+                assert not reads(here)["late_nodes"] and not there.path("old").exists()
+                there.path("new").rmdir()
+
+    with muted(cluster.network, 1, 2):
+        change_on_both()
+        other.kill9()
+        other.start()
+        until("both are fresh", lambda: all(reads(n)["fresh"] and not reads(n)["late_nodes"] for n in (one, other)))
+        change_on_both()
