@@ -36,8 +36,9 @@ static void tell(struct wrep *w, uint64_t node, enum wrep_fresh_kind kind, uint6
 /* The oldest version that a read can see if it begins now. */
 static uint64_t shown_version(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return wrep_db_is_barred(db) || db->life != WREP_LIVE ? db->state.version
-							      : db->local.version;
+	return wrep_db_is_barred(db) || wrep_reader_is_shut(db) || db->life != WREP_LIVE
+		       ? db->state.version
+		       : db->local.version;
 }
 
 bool wrep_reader_is_current(const struct wrep_db *db)
@@ -99,13 +100,25 @@ void wrep_reader_progress(struct wrep_db *db)
 
 /* ---- the bar --------------------------------------------------------------------------------------- */
 
+/* Does the daemon see the first lock of each transaction, and may it refuse reads? */
+static bool may_shut(const struct wrep *w)
+{
+	return w->config.strict_reads && w->config.cluster_locks;
+}
+
 void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
 {
 	bool may;
 
 	pthread_mutex_lock(&db->lock);
-	may = db->apply.fence == WREP_FENCE_CLOSED && !db->local.left_behind &&
-	      db->life == WREP_LIVE && wrep_db_lags(db) && !wrep_db_is_kept(db) &&
+	may = !db->local.left_behind && db->life == WREP_LIVE && wrep_db_lags(db) &&
+	      !wrep_db_is_kept(db);
+	if (may && may_shut(db->w) && busy_ms >= WREP_CONFIRM_AGAIN_MS && !wrep_db_is_plain(db) &&
+	    (db->local.wal_mode || !wrep_db_is_fenced(db))) {
+		wrep_db_extra(db)->is_shut = true;
+		wrep_reader_review(db);
+	}
+	may = may && db->apply.fence == WREP_FENCE_CLOSED &&
 	      (db->opens <= 1 || busy_ms >= WREP_CONFIRM_AGAIN_MS);
 	pthread_mutex_unlock(&db->lock);
 	/* Only this thread ends the lag or opens the fence. */
@@ -119,18 +132,30 @@ void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
 	pthread_mutex_unlock(&db->lock);
 }
 
+/* The bar has ended, but the node has confirmed more than the files show. */
+static void keep_promise(struct wrep_db *db) REQUIRES(db->lock)
+{
+	if (wrep_has_no_space(db->w))
+		wrep_stale_declare(db->w, WREP_STALE_NO_SPACE);
+	else if (may_shut(db->w) && wrep_is_ready(db->w))
+		wrep_db_extra(db)->is_shut = true;
+	else
+		wrep_stale_declare(db->w, WREP_STALE_LOCKED);
+}
+
 void wrep_reader_unbar(struct wrep_db *db, bool gives_up)
 {
 	bool ends;
 
 	pthread_mutex_lock(&db->lock);
+	if (db->extra->is_shut && wrep_db_is_current(db))
+		wrep_db_extra(db)->is_shut = false;
 	ends = wrep_db_is_barred(db) && !db->local.half_applied &&
 	       (gives_up || wrep_db_is_current(db));
 	if (ends)
 		wrep_db_set_fence(db, WREP_FENCE_CLOSED);
-	if (ends && !wrep_db_is_current(db)) /* the node has confirmed more */
-		wrep_stale_declare(db->w, wrep_has_no_space(db->w) ? WREP_STALE_NO_SPACE
-								   : WREP_STALE_LOCKED);
+	if (ends && !wrep_db_is_current(db))
+		keep_promise(db);
 	pthread_mutex_unlock(&db->lock);
 	if (ends)
 		wrep_conn_unbar(db->conn);

@@ -6,6 +6,9 @@
  *
  * The connections of one process share SQLite's SHARED lock, and pass PENDING while one of them reads. So where a database
  * is open more than once, short readers are waited for, and the bar begins only after WREP_CONFIRM_AGAIN_MS.
+ *
+ * PENDING keeps no reader out in WAL mode, and the daemon cannot get it beside a writer that has lost its delegation. With strict
+ * reads and cluster locks it then *shuts* the database after the same time: it refuses the first lock of each new transaction itself.
  */
 #ifndef WALREPL_FRESH_READER_H
 #define WALREPL_FRESH_READER_H
@@ -18,6 +21,12 @@
 /* Does a read that begins now see everything that was delivered, or wait until it does? */
 bool wrep_reader_is_current(const struct wrep_db *db) REQUIRES(db->lock);
 
+/* Is the database shut? That ends only when its files are current. */
+static inline bool wrep_reader_is_shut(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->extra->is_shut && !wrep_db_is_current(db);
+}
+
 /* Answers a writer that waits for a confirmation, after the version of the database or of its files has risen. */
 void wrep_reader_review(struct wrep_db *db) REQUIRES(db->lock);
 
@@ -27,13 +36,13 @@ void wrep_reader_review(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_reader_published(struct wrep_db *db);
 /* Tells a waiting writer that another piece of a large transaction is done, so that it goes on waiting. */
 void wrep_reader_progress(struct wrep_db *db);
-/* Keeps new readers out of the database by SQLite's PENDING lock, if this node wants fresh reads. Its transaction has waited
- * `busy_ms` for the present readers. */
+/* Keeps new readers out of the database if this node wants fresh reads: it bars or shuts it. Its transaction has waited
+ * `busy_ms` for applications. */
 void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms);
 /* Notes that an application's lock has just kept a transaction out. */
 void wrep_reader_note_lock(struct wrep_db *db);
 /* Lets new readers into the database again if its files have caught up, or if `gives_up`: they will not do so soon, so the
- * node is stale. */
+ * node is stale. Where it can, the daemon shuts the database instead. */
 void wrep_reader_unbar(struct wrep_db *db, bool gives_up);
 /* Makes the node stale when the first open of a database passes a deferred transaction: no writer has waited for that. */
 void wrep_reader_overtakes(struct wrep_db *db);

@@ -12,6 +12,7 @@
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
 #include "fresh/probes.h"
+#include "fresh/reader.h"
 #include "rest.h"
 #include "scope.h"
 
@@ -214,7 +215,7 @@ static bool is_barred(struct wrep *w, uint64_t lane)
 	if (!db) /* the parts of a large transaction, which also waits in its database's lane */
 		return true;
 	pthread_mutex_lock(&db->lock);
-	is = wrep_db_is_barred(db);
+	is = wrep_db_is_barred(db) || wrep_reader_is_shut(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 	return is;

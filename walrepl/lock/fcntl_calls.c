@@ -21,6 +21,7 @@
 #include "db/previous.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
+#include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "lock/bars.h"
 #include "lock/fcntl_expected.h"
@@ -499,7 +500,7 @@ static bool strict_read_skips_pending(struct wrep *w, const struct wrep_lock_req
 }
 
 /* With strict reads: releases the read lock just taken, with -EAGAIN, if the database may be out of date; else 0. The node
- * may have been fresh only because it kept new readers out, and the applier declares it stale before it lets them in again.
+ * may have been fresh only because it kept new readers out, and the applier shuts the database, or declares it stale, before it ends that.
  * The process that the applier waits for is refused too: its call may begin a new transaction on another connection. */
 static int confirm_strict_read(const struct attempt *a)
 {
@@ -517,6 +518,7 @@ static int confirm_strict_read(const struct attempt *a)
 	is_current = wrep_db_is_current(a->db);
 	may_pass_bar = a->skips_pending && a->db->life == WREP_LIVE &&
 		       (!a->db->local.wal_mode || wrep_db_is_barred(a->db));
+	may_pass_bar |= wrep_reader_is_shut(a->db) && !a->db->local.wal_mode;
 	pthread_mutex_unlock(&a->db->lock);
 	if (is_current || !(may_pass_bar || wrep_stale_now(a->w)))
 		return 0;
@@ -524,6 +526,31 @@ static int confirm_strict_read(const struct attempt *a)
 	wrep_lock_table_set(&a->w->locks->table, r->number, &r->owner, &unlock, wrep_now_ms());
 	wrep_locks_wake(a->w, r->number, false);
 	return -EAGAIN;
+}
+
+/* Would the call begin a transaction on a database that is shut (fresh/reader.h)? A writer that starts the -wal over takes a
+ * new read mark, but it is in its transaction, which has to end. */
+static bool finds_shut(const struct attempt *a)
+{
+	const struct wrep_bytes marks = {WREP_SHM_READERS, SHM_LAST_READER};
+	const struct wrep_lock_request *r = a->r;
+	const struct wrep_lock_holder *own;
+	bool is_shut;
+
+	if (!a->w->config.strict_reads || !a->db || r->owner.is_daemon ||
+	    r->command == WREP_LOCK_TEST || r->lock.type != F_RDLCK ||
+	    !(a->skips_pending || wrep_lock_begins_read(r->file, r->lock.bytes.first)))
+		return false;
+	pthread_mutex_lock(&a->db->lock);
+	is_shut = wrep_reader_is_shut(a->db) && (a->is_shm || !a->db->local.wal_mode);
+	pthread_mutex_unlock(&a->db->lock);
+	if (!is_shut || !a->is_shm)
+		return is_shut;
+	LOCK_SCOPE(a->w->locks->lock);
+	own = wrep_lock_table_holder(wrep_lock_table_file(&a->w->locks->table, r->number),
+				     &r->owner);
+	return !wrep_lock_table_meets(own, F_RDLCK, WREP_BYTE(WREP_SHM_WRITE)) ||
+	       wrep_lock_table_meets(own, F_WRLCK, marks);
 }
 
 /* May this node write `db`, with all commits applied? The delegation can come before the last holder's commits are applied. */
@@ -657,6 +684,8 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 
 	if (rc)
 		return rc;
+	if (finds_shut(&a))
+		return r->command == WREP_LOCK_WAIT ? wait_for_change(&a, SIGNALS_MS) : -EAGAIN;
 	rc = awaits_commits(&a) ? wait_for_change(&a, 1)
 	     : awaits_turn(&a)	? wait_for_change(&a, ASK_MS)
 				: decide(&a);

@@ -1,5 +1,7 @@
 """With strict reads, one link, program or database stops no node, and a lock call waits only for an answer that is near."""
 
+from contextlib import contextmanager
+
 import pytest
 from freshness import fresh_nodes, reads
 from harness import Cluster, Connection, Network, Workspace, sql, until
@@ -55,3 +57,33 @@ def test_followers_without_a_link_confirm_commits_and_names_through_the_leader(c
         other.start()
         until("both are fresh", lambda: all(reads(n)["fresh"] and not reads(n)["late_nodes"] for n in (one, other)))
         change_on_both()
+
+
+@contextmanager
+def doomed_writer(cluster, db, journal):
+    """Its node, the last one, has stood still while the leader took the database over."""
+    leader, _, there = cluster.nodes
+    create(leader, db, journal)
+    leader.path(f"{db}.txt").write_text("readable")
+    with Connection(there, db, busy_ms=20000) as doomed:
+        doomed.execute("BEGIN IMMEDIATE")
+        there.pause()
+        try:
+            sql(leader, db, "UPDATE t SET n = 1", busy_ms=30000)
+        finally:
+            there.resume()
+        fresh_nodes(cluster)
+        yield doomed
+
+
+@pytest.mark.parametrize("journal", ["WAL", "DELETE"])
+def test_writer_that_cannot_commit_keeps_only_its_database_waiting(cluster, db, journal):
+    leader, _, there = cluster.nodes
+    with doomed_writer(cluster, db, journal) as doomed, Connection(there, db, busy_ms=30000) as reader:
+        sql(leader, db, "UPDATE t SET n = 2", busy_ms=20000)
+        assert not reads(leader)["late_nodes"]
+        reader.send(VALUE)
+        assert there.path(f"{db}.txt").read_text() == "readable"
+        assert doomed.value(VALUE) == 0
+        doomed.execute("ROLLBACK")
+        assert reader.receive()[0][0] == 2
