@@ -45,6 +45,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "fresh/reader.h"
+#include "fresh/stale.h"
 #include "pages/capture.h"
 #include "record/entry.h"
 #include "scope.h"
@@ -64,11 +65,12 @@
  * lost. That ends soon, so it is tried often, and only this database waits.
  *
  * After --reader-limit its handles are revoked: their reads and writes fail, and the database goes
- * on in a new incarnation, as after a rename. SHORT_LIMIT_MS applies instead in three cases. The
+ * on in a new incarnation, as after a rename. SHORT_LIMIT_MS applies instead in four cases. The
  * node is a leader that does not delegate, so nobody can write the database anywhere meanwhile. Or
  * the database is to leave WAL mode and is merely open, which may last for ever. Or the node has
  * just led, and still owes the answer to an `rm` or the like: the kernel keeps the directory locked
- * until then, and the reader may need that directory before it can end.
+ * until then, and the reader may need that directory before it can end. Or the node has strict
+ * reads, and refuses all of them meanwhile.
  */
 
 #define RETRY_MS 2	     /* between attempts at a busy lock, at first */
@@ -104,7 +106,7 @@ static bool is_only_open(struct wrep_db *db)
 }
 
 /* Have applications kept the database busy for too long? The limit is short if nobody could write
- * it anywhere meanwhile, if they do not read, or if a request waits behind `work`. */
+ * it anywhere meanwhile, if they do not read, or if a request or the whole node waits behind `work`. */
 static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_t waited_ms)
 {
 	struct wrep *w = db->w;
@@ -123,7 +125,8 @@ static bool is_overdue(const struct wrep_work *work, struct wrep_db *db, uint64_
 	if (moving || waited_ms >= w->config.reader_limit_ms)
 		return true;
 	return waited_ms >= SHORT_LIMIT_MS &&
-	       (blocks_writers || is_only_open(db) || wrep_queue_holds_up_request(w->queue, work));
+	       (blocks_writers || is_only_open(db) || wrep_queue_holds_up_request(w->queue, work) ||
+		wrep_stale_is_kept_by(work, db));
 }
 
 void wrep_find_holder(struct wrep_db *db, char process[WREP_PROCESS_SIZE])

@@ -918,6 +918,18 @@ bool wrep_queue_holds_up_names(struct wrep_queue *q, uint64_t id)
 	return found;
 }
 
+static bool is_change(const struct wrep_work *work)
+{
+	return work->index && !work->ops->record;
+}
+
+bool wrep_queue_holds_up_change(struct wrep_queue *q, const struct wrep_work *work)
+{
+	LOCK_SCOPE(q->lock);
+
+	return is_change(work) || holds_up(q, work, is_change);
+}
+
 void wrep_queue_lighten(struct wrep_queue *q, struct wrep_work *work)
 {
 	bool room;

@@ -223,6 +223,8 @@ bool wrep_queue_is_first_in(struct wrep_queue *q, const struct wrep_work *work, 
 bool wrep_queue_holds_up_request(struct wrep_queue *q, const struct wrep_work *work);
 /* Does a work about names stand behind the first work of lane `id`, directly or through other lanes? */
 bool wrep_queue_holds_up_names(struct wrep_queue *q, uint64_t id);
+/* Is this work an entry without `record`, such as a change of names or attributes, or does one stand behind it? */
+bool wrep_queue_holds_up_change(struct wrep_queue *q, const struct wrep_work *work);
 /* It needs neither its entry in memory, which this releases, nor the log. */
 void wrep_queue_lighten(struct wrep_queue *q, struct wrep_work *work);
 

@@ -234,6 +234,23 @@ static bool lags_only_where_barred(struct wrep_stale *s)
 	return true;
 }
 
+bool wrep_stale_is_kept_by(const struct wrep_work *work, struct wrep_db *db)
+{
+	struct wrep *w = db->w;
+	struct wrep_stale *s = w->fresh->stale;
+	bool is_kept;
+
+	if (!w->config.strict_reads)
+		return false;
+	enter(s);
+	is_kept = s->view.leader_id && (s->step == APPLYING || !wrep_is_ready(w));
+	pthread_mutex_unlock(&s->lock);
+	for (unsigned i = 0; is_kept && i < work->place_count; i++)
+		if (!is_barred(w, work->places[i].id))
+			return true;
+	return is_kept && (!is_barred(w, db->id) || wrep_queue_holds_up_change(w->queue, work));
+}
+
 static bool is_applied(struct wrep_stale *s)
 {
 	const uint64_t undone = wrep_queue_undone_entry(s->w->queue);

@@ -34,6 +34,7 @@
 #include "reads.h"
 
 struct wrep_db;
+struct wrep_work;
 
 int wrep_stale_new(struct wrep *w); /* 0 or -ENOMEM; the node begins stale */
 void wrep_stale_free(struct wrep *w);
@@ -50,6 +51,10 @@ bool wrep_stale_now(struct wrep *w);
 /* Returns when a caller first waited for this stale node to become fresh, which is now if none has yet; 0 if it is fresh.
  * [any thread, no lock held] */
 uint64_t wrep_stale_awaited_ms(struct wrep *w);
+
+/* With strict reads: does this node refuse all reads until `work` is done, which an application's lock on `db` keeps waiting?
+ * [the applier, no lock held] */
+bool wrep_stale_is_kept_by(const struct wrep_work *work, struct wrep_db *db);
 
 /* Should a transaction on `db`, whose first lock call arrived at `arrived_ms`, wait before it reads? On a stale node it would
  * read an old version, and then fail to write. So it waits until the files show a read index, and a commit that another node has

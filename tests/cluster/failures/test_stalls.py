@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 from freshness import fresh_nodes, reads
-from harness import Cluster, Connection, Network, Workspace, sql, until
+from harness import Cluster, Connection, Network, SqlError, Workspace, sql, until
 from late_moves import muted
 
 STRICT = ["--mode=all", "--reads=strict"]
@@ -87,3 +87,15 @@ def test_writer_that_cannot_commit_keeps_only_its_database_waiting(cluster, db, 
         assert doomed.value(VALUE) == 0
         doomed.execute("ROLLBACK")
         assert reader.receive()[0][0] == 2
+
+
+def test_writer_that_cannot_commit_is_revoked_when_all_names_wait_for_it(cluster, db):
+    leader, _, there = cluster.nodes
+    with doomed_writer(cluster, db, "WAL") as doomed:
+        leader.path(db).chmod(0o600)
+        assert there.path(f"{db}.txt").read_text() == "readable"
+        assert there.path(db).stat().st_mode & 0o777 == 0o600
+        with pytest.raises(SqlError):
+            doomed.execute("UPDATE t SET n = 9")
+            doomed.execute("COMMIT")
+    assert sql(there, db, VALUE, busy_ms=20000) == "1"
