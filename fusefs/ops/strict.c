@@ -222,7 +222,9 @@ static int linger(struct fsd_pend *pend)
 static int await_fresh(struct fsd_pend *pend)
 {
 	const struct call *call = call_of(pend);
-	const int rv = wrep_wait_fresh(pend->fs->wrep, &pend->op);
+	const int rv = call->op == SETLK && !call->sleeps
+			       ? wrep_wait_fresh_to_lock(pend->fs->wrep, &pend->op)
+			       : wrep_wait_fresh(pend->fs->wrep, &pend->op);
 
 	if (rv != WREP_AGAIN)
 		return rv;

@@ -16,7 +16,8 @@
 #include "rest.h"
 #include "scope.h"
 
-#define RENEW_MS 90U /* every other tick, or every tick of a node that rests */
+#define ELECTION_TIMEOUTS 3U /* without a leader, after which no election is expected */
+#define RENEW_MS 90U	     /* every other tick, or every tick of a node that rests */
 
 enum step { BEHIND, SYNCING, APPLYING, CAUGHT_UP };
 
@@ -33,8 +34,7 @@ struct wrep_stale {
 	struct rlog_sync sync; /* first */
 	struct wrep *w;
 	struct read_index for_locks;
-	_Atomic uint64_t
-		unsettled_until_ms;	 /* an election timeout after the last change of leader */
+	_Atomic uint64_t leader_changed_ms;
 	_Atomic uint64_t lease_until_ms; /* 0: none; changed under the lock */
 
 	pthread_mutex_t lock; /* taken before that of the delegations, and after all others */
@@ -335,6 +335,33 @@ static struct rlog_contact contact_of(struct wrep *w, uint64_t node)
 	return (struct rlog_contact){0};
 }
 
+static struct rlog_view view_of(struct wrep_stale *s)
+{
+	struct rlog_view view;
+
+	pthread_mutex_lock(&s->lock);
+	view = s->view;
+	pthread_mutex_unlock(&s->lock);
+	return view;
+}
+
+bool wrep_stale_expects_leader(struct wrep *w)
+{
+	struct wrep_stale *s = w->fresh->stale;
+	struct rlog_contact members[RLOG_MEMBERS_MAX];
+	unsigned voters = 0, gone = 0;
+
+	if (view_of(s).leader_id)
+		return true;
+	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;) {
+		voters += members[i].role == RLOG_VOTER;
+		gone += members[i].role == RLOG_VOTER && members[i].is_gone;
+	}
+	return 2 * gone < voters &&
+	       wrep_now_ms() - s->leader_changed_ms <
+		       (uint64_t)ELECTION_TIMEOUTS * wrep_delegation_session_ms(w);
+}
+
 /* Is another node's commit announced at `at_ms`? Nobody reports a lost one, so that expires after an election timeout. */
 static bool is_announced(const struct wrep_db *db, uint64_t at_ms) REQUIRES(db->lock)
 {
@@ -349,7 +376,8 @@ static bool expects_late_commit(struct wrep_db *db, uint64_t arrived_ms, bool wa
 	LOCK_SCOPE(db->lock);
 	const uint64_t writer = db->extra->question.node;
 
-	if (was_delayed || arrived_ms < db->w->fresh->stale->unsettled_until_ms)
+	if (was_delayed ||
+	    arrived_ms < db->w->fresh->stale->leader_changed_ms + wrep_delegation_session_ms(db->w))
 		return writer != 0;
 	return is_announced(db, arrived_ms) && !contact_of(db->w, writer).connected;
 }
@@ -381,7 +409,8 @@ bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, bool was_delayed
 		    ? status.stale_periods == r->vain_period
 		    : !expects_late_commit(db, arrived_ms, was_delayed))
 		return false;
-	if (!wrep_is_ready(w) || wrep_stopping(w) || wrep_has_no_space(w))
+	if (!wrep_is_ready(w) || wrep_stopping(w) || wrep_has_no_space(w) ||
+	    !wrep_stale_expects_leader(w))
 		return false;
 	if (wrep_now_ms() >= arrived_ms + 2ull * wrep_delegation_session_ms(w)) {
 		r->vain_period = status.stale_periods;
@@ -407,16 +436,6 @@ static void renew(struct wrep_stale *s)
 	if (s->view.leader_id)
 		wrep_fresh_post(s->w, s->view.leader_id, &note);
 	pthread_mutex_unlock(&s->lock);
-}
-
-static struct rlog_view view_of(struct wrep_stale *s)
-{
-	struct rlog_view view;
-
-	pthread_mutex_lock(&s->lock);
-	view = s->view;
-	pthread_mutex_unlock(&s->lock);
-	return view;
 }
 
 static void take_lease(struct wrep_stale *s, uint64_t from, const struct wrep_fresh_note *note)
@@ -645,7 +664,7 @@ void wrep_stale_viewed(struct wrep *w, const struct rlog_view *view)
 	led = s->view.role == RLOG_LEADER;
 	is_new_term = view->term != s->view.term;
 	if (view->leader_id != s->view.leader_id)
-		s->unsettled_until_ms = wrep_now_ms() + wrep_delegation_session_ms(w);
+		s->leader_changed_ms = wrep_now_ms();
 	s->view = *view;
 	/* The successor does not wait for the session of a silent leader to end. */
 	if (led && !leads)

@@ -56,6 +56,11 @@ uint64_t wrep_stale_awaited_ms(struct wrep *w);
  * [the applier, no lock held] */
 bool wrep_stale_is_kept_by(const struct wrep_work *work, struct wrep_db *db);
 
+/* Has this node a leader, or may an election bring one soon? Not if the daemons of a majority have ended, nor after three election
+ * timeouts. F_SETLK then waits no longer for the cluster: SQLite holds a mutex during that call, which stops the process's other
+ * threads. [any thread, no lock held] */
+bool wrep_stale_expects_leader(struct wrep *w);
+
 /* Should a transaction on `db`, whose first lock call arrived at `arrived_ms`, wait before it reads? On a stale node it would
  * read an old version, and then fail to write. So it waits until the files show a read index, and a commit that another node has
  * announced. After a wait of two election timeouts, none waits again in this stale period.

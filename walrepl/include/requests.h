@@ -68,6 +68,7 @@ struct wrep_wait {
 	} until;
 	struct wrep_db *db;		   /* CLOSED, TRUE: a reference */
 	unsigned own_opens;		   /* CLOSED */
+	bool needs_leader;		   /* see wrep_wait_fresh_to_lock() */
 	bool (*holds)(struct wrep_db *db); /* TRUE */
 	const _Atomic uint64_t *counter;   /* CHANGED, or NULL */
 	uint64_t seen;			   /* CHANGED */

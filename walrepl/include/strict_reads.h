@@ -9,6 +9,8 @@
  * The request then waits until the node is fresh, or ends with -ETIMEDOUT after the commit timeout. That time begins with
  * the first wait of a stale period, because SQLite and the kernel each repeat a refused call many times. */
 int wrep_wait_fresh(struct wrep *w, struct wrep_op *op);
+/* The same for F_SETLK, whose caller may hold a mutex. It also ends, with -EAGAIN, as soon as no leader is to be expected. */
+int wrep_wait_fresh_to_lock(struct wrep *w, struct wrep_op *op);
 
 /* Is a read lock that begins at this byte of the file the first lock of one of SQLite's read transactions? */
 bool wrep_lock_begins_read(const struct wrep_file *f, uint64_t start);

@@ -336,7 +336,7 @@ static bool ask_for_right(const struct attempt *a)
 	if (a->db)
 		wrep_delegation_wish(w, a->db->id, WREP_WISH_REQUEST);
 	if (wrep_writers_may_begin(w))
-		return true;
+		return wrep_stale_expects_leader(w);
 	if (!config->follow_writer && !w->up->leads(w))
 		return false;
 	if (!wait->was_parked) /* only the `waits` thread may ask the host */
@@ -680,7 +680,7 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 				  .skips_pending =
 					  f->kind == WREP_DB && strict_read_skips_pending(w, r),
 				  .seen = r->wait.changes};
-	int rc = a.skips_pending ? wrep_wait_fresh(w, op) : 0;
+	int rc = a.skips_pending ? wrep_wait_fresh_to_lock(w, op) : 0;
 
 	if (rc)
 		return rc;

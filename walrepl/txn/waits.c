@@ -321,6 +321,13 @@ bool wrep_name_suits_database(const struct wrep *w, const char *path)
 	return wrep_name_is_for_database(w->config.match, path);
 }
 
+int wrep_wait_fresh_to_lock(struct wrep *w, struct wrep_op *op)
+{
+	if (op->request)
+		op->request->wait.needs_leader = true;
+	return wrep_wait_fresh(w, op);
+}
+
 /* Sets the deadline of a strict read, and returns whether it lies ahead. The request's own age
  * counts too, in case the node is never fresh for long enough. */
 static bool may_await_fresh(struct wrep *w, struct wrep_request *r)
@@ -336,6 +343,8 @@ static int check_fresh(struct wrep_request *r, struct round *round)
 {
 	if (!wrep_stale_awaited_ms(round->w))
 		return WREP_AGAIN;
+	if (r->wait.needs_leader && !wrep_stale_expects_leader(round->w))
+		return -EAGAIN;
 	return round->now_ms < r->wait.until_ms ? WREP_PENDING : -ETIMEDOUT;
 }
 

@@ -99,3 +99,21 @@ def test_writer_that_cannot_commit_is_revoked_when_all_names_wait_for_it(cluster
             doomed.execute("UPDATE t SET n = 9")
             doomed.execute("COMMIT")
     assert sql(there, db, VALUE, busy_ms=20000) == "1"
+
+
+@pytest.mark.parametrize("journal, reads_option", [("WAL", "fresh"), ("DELETE", "strict")])
+def test_lock_call_does_not_wait_for_an_election_that_cannot_happen(workspace, db, journal, reads_option):
+    """SQLite holds a mutex meanwhile. Each of the daemon's own limits is longer than the connection's patience."""
+    options = ["--mode=all", f"--reads={reads_option}", "--election-timeout=4000", "--commit-timeout=120"]
+    cluster = Cluster(workspace, options=options).start()
+    leader, node, other = fresh_nodes(cluster)
+    create(leader, db, journal)
+    with Connection(leader, db, busy_ms=20000) as holder, Connection(node, db) as connection:
+        assert connection.value(VALUE) == 0
+        holder.execute("UPDATE t SET n = 1")
+        other.kill9()
+        leader.kill9()
+        until("the node is stale", lambda: not reads(node)["fresh"])
+        with pytest.raises(SqlError, match="SQLITE_BUSY"):
+            connection.execute("UPDATE t SET n = 2", timeout=7)
+        connection.kill9()  # its close would look up the path

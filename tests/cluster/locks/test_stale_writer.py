@@ -29,7 +29,7 @@ def test_transaction_waits_for_the_commits_that_its_node_lacks(three, pool, jour
 
 
 def test_transaction_waits_as_long_as_an_election_can_take(workspace, db):
-    """Its first read index fails after one election timeout."""
+    """Its first read index fails after one election timeout. The leader is silent, so it may yet vote."""
     cluster = Cluster(workspace, 2, ["--locks=cluster", "--election-timeout", "1000"]).start()
     sql(cluster.nodes[0], db, "CREATE TABLE t(x)", busy_ms=20000)
     cluster.wait_equal()
@@ -37,12 +37,15 @@ def test_transaction_waits_as_long_as_an_election_can_take(workspace, db):
         reader.execute("SELECT x FROM t")
         writer.execute("BEGIN IMMEDIATE")  # the reader's node would not wait if it had the delegation
         fresh_nodes(cluster)
-        cluster.nodes[0].kill9()
+        paused = time.monotonic()
+        cluster.nodes[0].pause()
         until("no late message can refresh it", lambda: not cluster.nodes[1].status()["leader"])
         until("it is stale", lambda: not reads(cluster.nodes[1])["fresh"])
         began = time.monotonic()
         assert reader.value("SELECT count(*) FROM t") == 0
-        assert time.monotonic() - began > 1.99
+        ended = time.monotonic()
+        cluster.nodes[0].resume()
+        assert ended - began > 1.99 or ended - paused > 3.7  # no call waits after three timeouts without a leader
 
 
 def test_read_mark_that_is_not_repeated_does_not_exempt_the_next_transaction(three, pool, db):
