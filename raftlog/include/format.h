@@ -24,7 +24,8 @@
  *
  *   level  newest forms
  *   10     frames 1, segments and records 1, `meta` 2, snapshot 1; entries 9 and manifest 9 of walrepl
- *   11     the banner in JOINED (banner.h); the setting "mode", which every member obeys (fusefs/daemon/mode.h)
+ *   11     the banner in JOINED (banner.h); the setting "mode", which every member obeys (fusefs/daemon/mode.h);
+ *          ROUTED notes (server/notes.c)
  */
 #ifndef RAFTLOG_FORMAT_H
 #define RAFTLOG_FORMAT_H

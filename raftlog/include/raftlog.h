@@ -373,7 +373,7 @@ int rlog_stand_by(struct rlog *log, bool stands_by);
 
 /* Have the owner of member `id` told something, soon, once or never: notes may be lost, but those to one member come in
  * their order, and before whatever this node sends it later, a transfer of leadership included. They may overtake
- * entries. 0: it is on its way;
+ * entries. Between followers without a link they go through the leader. 0: it is on its way;
  * -EHOSTUNREACH; -ENOENT (no such member); -EIO (the loop has ended). [any thread but the loop] */
 int rlog_tell(struct rlog *log, uint64_t id, const struct rlog_note *note);
 
@@ -442,7 +442,7 @@ struct rlog_member {
 
 #define RLOG_MEMBERS_MAX 32
 
-/* A member, as in struct rlog_member. */
+/* A member, as in struct rlog_member. One that notes reach through the leader also counts as connected, and not as gone. */
 struct rlog_contact {
 	uint64_t id;
 	enum rlog_member_role role;

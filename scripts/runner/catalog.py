@@ -76,6 +76,7 @@ SECONDS = {
     "test_recover": 45,
     "test_replaced_databases": 10,
     "test_sick_nodes": 50,
+    "test_stalls": 30,
     "test_streamed_transactions": 50,
     "test_strict_reads": 60,
     "test_strict_waits": 35,
