@@ -194,8 +194,9 @@ static int create_by_log(struct wrep *w, const char *name, const struct wrep_new
  * that may be SQLite gets an undecided local file instead (local/undecided.h), on which its busy timeout works. */
 static bool is_created_by_log(struct wrep *w, int flags)
 {
-	/* With --follow-writer=off no open waits long for an election. The copier's write or close does. */
-	if (!w->config.follow_writer && wrep_opens_as(flags, WREP_COPIER))
+	/* With --follow-writer=off only O_EXCL waits long for an election, because its success is a claim. Any other copier waits in
+	 * its write or close. */
+	if (!w->config.follow_writer && wrep_opens_as(flags, WREP_COPIER) && !(flags & O_EXCL))
 		return is_entitled(w);
 	return !wrep_opens_as(flags, WREP_ANY_UPDATER) || is_entitled(w);
 }
