@@ -23,6 +23,7 @@
 #include "core/request.h"
 #include "core/shm.h"
 #include "ops/lookup.h"
+#include "strict_reads.h"
 #include "unnamed.h"
 
 /* SQLite reads what it writes. A program that only writes needs no cache, and without one nobody sees what is refused
@@ -31,12 +32,14 @@
  * With strict reads, every read of a regular file has to reach the daemon (strict.c). */
 static bool bypasses_cache(struct fsd *fs, const struct fsd_handle *handle)
 {
+	struct wrep_file *file = handle->inode->file;
 	const int flags = handle->wrep.flags;
 
 	if (handle->opener != FSD_BY_APPLICATION)
 		return false;
-	if ((fs->strict_reads || fsd_cache_size_is_frozen(handle->inode)) &&
-	    fsd_cache_maps_direct() && wrep_file_is_regular(handle->inode->file))
+	if (fsd_cache_maps_direct() &&
+	    ((fs->strict_reads && wrep_file_may_be_regular(file, flags)) ||
+	     (fsd_cache_size_is_frozen(handle->inode) && wrep_file_is_regular(file))))
 		return true;
 	if ((flags & O_ACCMODE) == O_RDONLY)
 		return false;

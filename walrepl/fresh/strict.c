@@ -2,6 +2,8 @@
 #include "strict_reads.h"
 
 #include "db/db.h"
+#include "kind/role.h"
+#include "reads.h"
 #include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 
@@ -29,4 +31,26 @@ bool wrep_file_has_rollback_journal(struct wrep_file *f)
 	has = !db->local.wal_mode && !wrep_db_is_plain(db);
 	pthread_mutex_unlock(&db->lock);
 	return has;
+}
+
+bool wrep_file_may_be_regular(struct wrep_file *f, int flags)
+{
+	f = wrep_file_now(f);
+	return wrep_file_is_regular(f) ||
+	       (f->kind == WREP_DB && !wrep_file_is_database(f) &&
+		!wrep_opens_as(flags, WREP_SQLITE) &&
+		!wrep_name_is_for_database(f->db->w->config.match, f->name));
+}
+
+int wrep_catch_up_open_file(struct wrep_file *f, struct wrep_op *op)
+{
+	struct wrep_db *db = wrep_file_now(f)->db;
+	bool may_lag;
+
+	if (!db)
+		return 0;
+	pthread_mutex_lock(&db->lock);
+	may_lag = db->opens && !db->txn.kind;
+	pthread_mutex_unlock(&db->lock);
+	return may_lag ? wrep_catch_up_file(f, op) : 0;
 }

@@ -18,6 +18,13 @@ bool wrep_lock_begins_read(const struct wrep_file *f, uint64_t start);
 /* Is it a database with a rollback journal, or an empty file? A lock on such a file keeps the applier out. */
 bool wrep_file_has_rollback_journal(struct wrep_file *f);
 
+/* Is it a regular file, or an empty one that neither its name nor the flags of this open mark as a database? */
+bool wrep_file_may_be_regular(struct wrep_file *f, int flags);
+
+/* As wrep_catch_up_file(), for a request through a handle that is open already, because no writer waits for the readers of a
+ * regular file. 0 at once if nobody has the file open here, or if this node is writing it. */
+int wrep_catch_up_open_file(struct wrep_file *f, struct wrep_op *op);
+
 /* As rlog_remove(), but the member's read lease ends first, because no writer waits for a removed node. That takes up to an
  * election timeout if the member does not answer. -EAGAIN also if the lease outlasts `timeout_ms`. [not raftlog's thread] */
 int wrep_remove_member(struct wrep *w, uint64_t id, unsigned timeout_ms, struct rlog_quorum *left);
