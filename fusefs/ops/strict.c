@@ -414,9 +414,11 @@ static int catch_up(struct fsd_pend *pend)
 	if (call->op == LOOKUP && call->subject != ABOUT_DIRECTORY &&
 	    call->subject != ABOUT_DATABASE)
 		return wrep_catch_up(pend->fs->wrep, pend->new_name, &pend->op);
-	if (call->op != OPEN || !(inode = fsd_inode_find(pend->fs, pend->ino)))
+	if (call->op == LOOKUP || call->op == SETLK || call->subject == ABOUT_DIRECTORY ||
+	    !(inode = fsd_inode_find(pend->fs, pend->ino)))
 		return 0;
-	rv = wrep_catch_up_file(inode->file, &pend->op);
+	rv = call->op == OPEN ? wrep_catch_up_file(inode->file, &pend->op)
+			      : wrep_catch_up_open_file(inode->file, &pend->op);
 	fsd_inode_unref(pend->fs, inode);
 	return rv;
 }
