@@ -152,6 +152,7 @@ int wrep_db_attach(struct wrep_db *db)
 		.shm_fd = db->w->config.shm_fd,
 		.cached_shm = db->w->config.cached_shm,
 		.cluster_locks = db->w->config.cluster_locks,
+		.may_veil = wrep_needs_veils(db->w),
 		.mounted_open = conn_mounted_open,
 		.invalidate = conn_invalidate,
 		.settle = conn_settle,

@@ -19,6 +19,12 @@ void wrep_db_fence(struct wrep_db *db) REQUIRES(db->lock);
 void wrep_db_unfence(struct wrep_db *db) REQUIRES(db->lock);
 /* Let the writers of a database in; its connection goes. */
 void wrep_db_detach(struct wrep_db *db);
+
+/* Are reads strict although the kernel keeps the locks? See fresh/veil.h. [any thread] */
+static inline bool wrep_needs_veils(const struct wrep *w)
+{
+	return w->config.strict_reads && !w->config.cluster_locks;
+}
 /* As wrep_conn_apply_wal(), and notes the frames (held.h). */
 int wrep_db_append(struct wrep_db *db, const struct wrep_conn_txn *txn);
 /* As wrep_conn_checkpoint(). What is copied into the database file is not on the disk yet. */

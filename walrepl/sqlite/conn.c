@@ -51,6 +51,7 @@ struct wrep_conn {
 	sqlite3_stmt *probe; /* a read transaction that parses nothing */
 	bool leaving;	     /* WAL mode: what it takes of the database's locks for that it keeps */
 	bool barred;	     /* it keeps PENDING */
+	bool veiled;	     /* it keeps PENDING, or the wal-index veiled */
 	uint64_t wal_end;    /* of the last transaction that it has appended */
 	int code;	     /* SQLite's last result since the caller's last call */
 	struct wrep_vfs_failure failure; /* beneath it */
@@ -194,7 +195,7 @@ static int attach(struct wrep_conn *c)
 
 static void drop_locks(struct wrep_conn *c, unsigned locks)
 {
-	wrep_vfs_drop(c->vfs, c->barred ? locks & ~(unsigned)WREP_HOLD_PENDING : locks);
+	wrep_vfs_drop(c->vfs, c->barred || c->veiled ? locks & ~(unsigned)WREP_HOLD_PENDING : locks);
 }
 
 static int close_wal_fence(struct wrep_conn *c)
@@ -286,7 +287,7 @@ int wrep_conn_fence_await(struct wrep_conn *c, bool wal_mode, uint64_t ns)
 void wrep_conn_fence_open(struct wrep_conn *c)
 {
 	c->leaving = c->barred = false;
-	wrep_vfs_drop(c->vfs, WREP_HOLD_DATABASE | WREP_HOLD_WAL_WRITE);
+	drop_locks(c, WREP_HOLD_DATABASE | WREP_HOLD_WAL_WRITE);
 }
 
 int wrep_conn_drain(struct wrep_conn *c)
@@ -331,11 +332,41 @@ bool wrep_conn_bar(struct wrep_conn *c)
 	return c->barred;
 }
 
+static void drop_needless_pending(struct wrep_conn *c)
+{
+	if (!c->leaving && !(wrep_vfs_held(c->vfs) & WREP_HOLD_EXCLUSIVE))
+		drop_locks(c, WREP_HOLD_PENDING);
+}
+
 void wrep_conn_unbar(struct wrep_conn *c)
 {
 	c->barred = false;
-	if (!c->leaving && !(wrep_vfs_held(c->vfs) & WREP_HOLD_EXCLUSIVE))
-		wrep_vfs_drop(c->vfs, WREP_HOLD_PENDING);
+	drop_needless_pending(c);
+}
+
+int wrep_conn_veil(struct wrep_conn *c, bool wal_mode)
+{
+	const bool has_left_wal = wrep_vfs_held(c->vfs) & WREP_HOLD_EXCLUSIVE;
+	const int r = wal_mode && may_use_wal(c) && !c->db && !has_left_wal ? attach(c) : 0;
+
+	c->veiled = true;
+	if (r)
+		return r;
+	return c->db ? wrep_vfs_veil(c->vfs, true) : wrep_vfs_hold(c->vfs, WREP_HOLD_PENDING);
+}
+
+int wrep_conn_unveil(struct wrep_conn *c)
+{
+	const int r = wrep_vfs_veil(c->vfs, false);
+
+	c->veiled = r != 0;
+	drop_needless_pending(c);
+	return r;
+}
+
+bool wrep_conn_is_veiled(const struct wrep_conn *c)
+{
+	return c && c->veiled;
 }
 
 bool wrep_conn_fence_closed(const struct wrep_conn *c)

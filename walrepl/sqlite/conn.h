@@ -65,6 +65,12 @@ void wrep_conn_let_in(struct wrep_conn *c);
  * applied or let in meanwhile. False: the lock is not to be had now, or the database is in WAL mode. */
 bool wrep_conn_bar(struct wrep_conn *c);
 void wrep_conn_unbar(struct wrep_conn *c);
+/* Admits no new reader until wrep_conn_unveil(), in either mode and whatever is applied meanwhile. It needs no fence, so a writer
+ * may be in its transaction. `wal_mode`: as for wrep_conn_fence_close(). 0; after -EBUSY or -errno, call it again. */
+int wrep_conn_veil(struct wrep_conn *c, bool wal_mode);
+int wrep_conn_unveil(struct wrep_conn *c); /* 0 or -errno */
+/* Has a veil been asked for? `c` may be NULL. */
+bool wrep_conn_is_veiled(const struct wrep_conn *c);
 bool wrep_conn_fence_closed(const struct wrep_conn *c);
 
 struct wrep_conn_txn {

@@ -26,6 +26,7 @@ struct wrep_conn_host {
 	int data_fd, shm_fd; /* directories of the backing files */
 	bool cached_shm;     /* as in struct wrep_config */
 	bool cluster_locks;  /* the same */
+	bool may_veil;	     /* wrep_conn_veil() may be called */
 	/* As in struct wrep_host; names as in the mount. A file descriptor or -errno. */
 	int (*mounted_open)(void *ctx, const char *name, int flags);
 	/* Drop what the kernel keeps of the WREP_DB or WREP_WAL, before SQLite goes on. */

@@ -33,7 +33,7 @@ struct region {
 struct wrep_shm_mirror {
 	int fd;
 	int error;
-	bool tables_stale;
+	bool tables_stale, is_veiled;
 	size_t region_bytes, region_count;
 	struct region *regions;
 };
@@ -106,8 +106,16 @@ static bool differs(const struct region *r, size_t off, size_t len)
 static int store_range(struct wrep_shm_mirror *m, size_t region, size_t off, size_t len)
 {
 	const struct region *r = &m->regions[region];
-	int rc = rlog_write_all(m->fd, r->mine + off, len, region * m->region_bytes + off);
+	const uint8_t *bytes = r->mine;
+	struct wrep_wal_index_head veiled;
+	int rc;
 
+	if (m->is_veiled && off < tables_offset(region)) {
+		memcpy(veiled.bytes, r->mine, HEAD_BYTES);
+		wrep_wal_index_veil(&veiled, true);
+		bytes = veiled.bytes;
+	}
+	rc = rlog_write_all(m->fd, bytes + off, len, region * m->region_bytes + off);
 	if (!rc)
 		memcpy(r->stored + off, r->mine + off, len);
 	return rc;
@@ -183,14 +191,16 @@ static int read_head(int fd, uint8_t head[HEAD_BYTES])
 static int load(struct wrep_shm_mirror *m)
 {
 	const struct region *r = &m->regions[0];
-	uint8_t head[HEAD_BYTES];
-	int rc = read_head(m->fd, head);
+	struct wrep_wal_index_head head;
+	int rc = read_head(m->fd, head.bytes);
 
 	if (rc)
 		return rc;
-	m->tables_stale |= memcmp(head, r->stored, HEADERS_BYTES) != 0;
-	memcpy(r->stored, head, HEAD_BYTES);
-	memcpy(r->mine, head, HEAD_BYTES);
+	if (m->is_veiled)
+		wrep_wal_index_veil(&head, false);
+	m->tables_stale |= memcmp(head.bytes, r->stored, HEADERS_BYTES) != 0;
+	memcpy(r->stored, head.bytes, HEAD_BYTES);
+	memcpy(r->mine, head.bytes, HEAD_BYTES);
 	for (size_t i = 0; m->tables_stale && !rc && i < m->region_count; i++)
 		rc = load_region(m, i, tables_offset(i));
 	if (!rc)
@@ -203,6 +213,24 @@ int wrep_shm_mirror_load(struct wrep_shm_mirror *m)
 	if (!m->error && m->region_count && !header_is_half_written(&m->regions[0]))
 		m->error = load(m);
 	return m->error;
+}
+
+int wrep_shm_mirror_veil(struct wrep_shm_mirror *m, bool veils)
+{
+	struct wrep_wal_index_head before, after;
+	int rc = read_head(m->fd, before.bytes);
+
+	if (rc)
+		return rc;
+	after = before;
+	wrep_wal_index_veil(&after, veils);
+	m->is_veiled = true;
+	/* Only the changed bytes are ours: a writer may be replacing the header. Its veil goes last, and the marks are ready then. */
+	for (size_t off = HEAD_BYTES; !rc && off-- > 0;)
+		if (after.bytes[off] != before.bytes[off])
+			rc = rlog_write_all(m->fd, &after.bytes[off], 1, off);
+	m->is_veiled = veils || rc;
+	return rc;
 }
 
 void wrep_shm_mirror_reload_tables(struct wrep_shm_mirror *m)

@@ -6,6 +6,8 @@
  * daemon's SQLite works on private memory, and the VFS moves the changes with pread(2) and pwrite(2) wherever SQLite's
  * protocol orders its accesses: at each lock, unlock and memory barrier.
  *
+ * A mirror also lets the daemon's SQLite use a wal-index that is veiled to all others.
+ *
  * One thread uses a mirror. Functions return 0 or -errno. After a failure, store and load only repeat the error until
  * wrep_shm_mirror_take_error() is called.
  */
@@ -17,7 +19,7 @@
 
 struct wrep_shm_mirror;
 
-/* Makes a mirror of the mounted -shm `fd`, which stays the caller's. NULL: out of memory. */
+/* Makes a mirror of the -shm `fd`, which stays the caller's. NULL: out of memory. */
 struct wrep_shm_mirror *wrep_shm_mirror_new(int fd);
 /* Frees the mirror. NULL is allowed. */
 void wrep_shm_mirror_free(struct wrep_shm_mirror *m);
@@ -35,6 +37,10 @@ int wrep_shm_mirror_load(struct wrep_shm_mirror *m);
 /* Has the next load read the hash tables again. Call it after taking the WAL write lock: a writer
  * that rolled back or died has changed them, but not the header. */
 void wrep_shm_mirror_reload_tables(struct wrep_shm_mirror *m);
+
+/* Veils the file's wal-index and keeps it so, or ends that (wrep_wal_index_veil()). The mirror shows no veil. Call it between
+ * SQLite's transactions, with locks that keep the read marks from changing. */
+int wrep_shm_mirror_veil(struct wrep_shm_mirror *m, bool veils);
 
 /* The failure since the last call, or 0. Changes that were not stored are dropped. Call between SQLite's transactions. */
 int wrep_shm_mirror_take_error(struct wrep_shm_mirror *m);

@@ -54,14 +54,15 @@ struct wrep_vfs {
 	bool shared;	/* SQLite holds SHARED */
 	unsigned held;	/* WREP_HOLD_*, conn.c's */
 
-	int shm_fd; /* backing, or with a mirror mounted; -1 while SQLite is not attached to the wal-index */
+	int shm_fd; /* backing, or with host.cached_shm mounted; -1 while SQLite is not attached to the wal-index */
 	int shm_lock_fd;		    /* mounted */
 	unsigned shm_shared, shm_exclusive; /* SQLite's locks, a bit each */
 	bool keep_wal;
+	bool veils;	     /* all bytes behind the write lock are at least shared */
 	uint64_t wal_end;    /* of what this transaction has written to the -wal, or 0 */
 	int transient_error; /* the last open failed for it: wrep_is_shortage(), -EBUSY, or 0 */
 	struct wrep_vfs_failure failure; /* the last one that nobody took */
-	struct wrep_shm_mirror *mirror;	 /* with host.cached_shm; it owns the regions then */
+	struct wrep_shm_mirror *mirror;	 /* or NULL; it owns the regions */
 	void **regions;
 	int region_count, region_size;
 };
@@ -574,9 +575,25 @@ static int regions_per_map(int region_size)
 	return page_size > region_size ? (int)(page_size / region_size) : 1;
 }
 
+/* The locks are shared ones. A reader that cannot recover the wal-index then repeats its attempt for ten seconds, whatever its busy
+ * timeout is. An exclusive lock would give it SQLITE_BUSY at once. */
+int wrep_vfs_veil(struct wrep_vfs *v, bool veils)
+{
+	const off_t first = SHM_LOCK_BASE + SHM_CKPT;
+	int r = veils && !v->veils ? byte_lock(v->shm_lock_fd, F_RDLCK, first, SHM_DMS - first) : 0;
+
+	if (r || veils == v->veils)
+		return r;
+	r = wrep_shm_mirror_veil(v->mirror, veils);
+	v->veils = veils || r;
+	return v->veils ? r : byte_lock(v->shm_lock_fd, F_UNLCK, first, SHM_DMS - first);
+}
+
 /* Close the -shm, with every lock in it. */
 static void vfs_detach(struct wrep_vfs *v)
 {
+	wrep_vfs_veil(v, false);
+	v->veils = false;
 	for (int i = 0; !v->mirror && i < v->region_count; i += regions_per_map(v->region_size))
 		munmap(v->regions[i], (size_t)v->region_size * regions_per_map(v->region_size));
 	wrep_shm_mirror_free(v->mirror);
@@ -612,7 +629,8 @@ static int shm_open_locked(struct wrep_vfs *v)
 			    : openat(v->host.shm_fd, v->shm_name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	wrep_vfs_opened(v, "open of the -shm", v->shm_fd < 0 ? -errno : 0);
 	rc = v->shm_fd < 0 ? SQLITE_CANTOPEN : shm_dead_man_switch(v);
-	if (!rc && v->host.cached_shm && !(v->mirror = wrep_shm_mirror_new(v->shm_fd)))
+	if (!rc && (v->host.cached_shm || v->host.may_veil) &&
+	    !(v->mirror = wrep_shm_mirror_new(v->shm_fd)))
 		rc = SQLITE_IOERR_NOMEM;
 	if (rc)
 		vfs_detach(v);
@@ -717,7 +735,7 @@ static int shm_lock(struct wrep_vfs *v, int first, int n, int flags)
 	int r = 0;
 
 	if (flags & SQLITE_SHM_UNLOCK)
-		type = F_UNLCK;
+		type = v->veils && first != SHM_WRITE ? F_RDLCK : F_UNLCK;
 	else if ((type == F_RDLCK ? v->shm_exclusive : v->shm_shared) & mask)
 		return SQLITE_BUSY; /* the kernel would convert our own lock */
 	else if (v->keep_wal && first == SHM_CKPT)
@@ -738,10 +756,8 @@ static int shm_lock(struct wrep_vfs *v, int first, int n, int flags)
 	assert((v->shm_shared & v->shm_exclusive) == 0);
 	v->shm_shared &= ~mask;
 	v->shm_exclusive &= ~mask;
-	if (type == F_RDLCK)
-		v->shm_shared |= mask;
-	else if (type == F_WRLCK)
-		v->shm_exclusive |= mask;
+	if (flags & SQLITE_SHM_LOCK)
+		*(type == F_RDLCK ? &v->shm_shared : &v->shm_exclusive) |= mask;
 	return SQLITE_OK;
 }
 

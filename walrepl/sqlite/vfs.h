@@ -78,6 +78,10 @@ unsigned wrep_vfs_held(const struct wrep_vfs *v);
 /* Does another connection hold RESERVED? 1, 0 or -errno. */
 int wrep_vfs_has_writer(const struct wrep_vfs *v);
 
+/* Veils the wal-index, to which SQLite is attached, and keeps applications from recovering or checkpointing it; or ends that.
+ * 0; -EBUSY: an application has one of the locks for now; -errno. */
+int wrep_vfs_veil(struct wrep_vfs *v, bool veils);
+
 /* Has SQLite attached to the wal-index? */
 bool wrep_vfs_in_wal(const struct wrep_vfs *v);
 

@@ -20,6 +20,11 @@ int wrep_wal_index_read(int shm_fd, struct wrep_wal_index_head *out);
 /* False also while it is being written. */
 bool wrep_wal_index_is_valid(const struct wrep_wal_index_head *head);
 
+/* Veils the wal-index, or unveils it. SQLite begins no transaction on a veiled one. The two copies of the header differ, which sends it
+ * to a recovery. The read marks lie beyond every frame, which still holds after a writer has replaced the header.
+ * A checkpoint would pass over the readers of those marks, so its lock must be held meanwhile. */
+void wrep_wal_index_veil(struct wrep_wal_index_head *head, bool veils);
+
 /* Compare the wal-index with what is committed in the -wal (`frames` frames of the generation with
  * `salt`). True where it lags, or is of another generation: then the next reader has to recover it
  * (wrep_wal_index_spoil()). False also when there is no valid wal-index. */
