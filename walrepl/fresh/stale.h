@@ -44,6 +44,8 @@ void wrep_stale_declare(struct wrep *w, enum wrep_staleness cause);
 
 /* Does the leader keep this node's lists of readers complete? True without other members. [any thread, any lock] */
 bool wrep_stale_has_lease(struct wrep *w);
+/* When that lease ends; 0: there is none; UINT64_MAX: none is needed. [any thread, any lock] */
+uint64_t wrep_stale_lease_end_ms(struct wrep *w);
 
 /* May a lookup have answered with an outdated name since the node was last fresh? [any thread, no lock but wrep->paths] */
 bool wrep_stale_now(struct wrep *w);
