@@ -57,6 +57,10 @@ struct wrep_fresh {
 	uint64_t greeted[RLOG_MEMBERS_MAX], greeted_ms;
 
 	bool has_barred; /* the applier's: a database may be barred */
+	/* veil.c; only the applier changes them */
+	_Atomic bool is_unveiled; /* applications may begin to read without asking the daemon */
+	bool has_veils;
+	uint64_t veils_due_ms;
 
 	_Atomic unsigned request_arrivals; /* those that applications wait for */
 	_Atomic unsigned name_questions;   /* that this node has yet to answer */

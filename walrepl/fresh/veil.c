@@ -1,0 +1,129 @@
+/* See veil.h. */
+#include "fresh/veil.h"
+
+#include <errno.h>
+#include <sys/param.h>
+#include "base/io.h"
+#include "base/phase.h"
+#include "db/attach.h"
+#include "db/files.h"
+#include "db/users.h"
+#include "delegation/delegation.h"
+#include "fresh/inside.h"
+#include "fresh/reader.h"
+#include "fresh/stale.h"
+#include "scope.h"
+#include "sqlite/conn.h"
+#include "sqlite/formats.h"
+
+#define MARGIN_SHARE 8 /* the veils are due this part of an election timeout before a lease's end */
+#define RETRY_MS 2     /* between attempts at a lock */
+#define LOOK_MS 20     /* between two looks for databases that were opened without the applier */
+
+/* For how long applications may go on reading, unless something happens. 0: the veils are due. */
+static unsigned readable_ms(struct wrep *w)
+{
+	const unsigned session_ms = wrep_delegation_session_ms(w);
+	const uint64_t needed_ms = wrep_now_ms() + session_ms / MARGIN_SHARE;
+	const uint64_t end_ms = wrep_stale_now(w) ? 0 : wrep_stale_lease_end_ms(w);
+
+	return end_ms > needed_ms ? (unsigned)MIN(end_ms - needed_ms, session_ms / 2) : 0;
+}
+
+/* Veils the database if an SQLite may have it open. 0, -EBUSY or -errno. */
+static int veil(struct wrep_db *db)
+{
+	bool is_read, wal_mode;
+	int rc;
+
+	pthread_mutex_lock(&db->lock);
+	is_read = db->opens && !wrep_users_lack_sqlite(db) && (db->conn || db->life == WREP_LIVE);
+	wal_mode = db->local.wal_mode;
+	pthread_mutex_unlock(&db->lock);
+	if (!is_read)
+		return 0;
+	db->w->fresh->has_veils = true;
+	rc = wrep_db_attach(db);
+	return rc ? rc : wrep_conn_veil(db->conn, wal_mode);
+}
+
+/* Unveils the database unless it lacks a commit. 0, -EBUSY or -errno. */
+static int unveil(struct wrep_db *db)
+{
+	bool lags;
+
+	pthread_mutex_lock(&db->lock);
+	lags = !wrep_reader_is_current(db) && db->life == WREP_LIVE;
+	pthread_mutex_unlock(&db->lock);
+	return lags ? -EBUSY : wrep_conn_unveil(db->conn);
+}
+
+/* Returns the milliseconds until the next attempt. */
+static unsigned settle_all(struct wrep *w, bool veils, bool *has_lifted)
+{
+	bool is_busy = false;
+	struct wrep_db *db;
+
+	w->fresh->has_veils = false;
+	WREP_EACH_USED_DB(db, w) {
+		const bool was_veiled = wrep_conn_is_veiled(db->conn);
+
+		if (veils || was_veiled)
+			is_busy |= (veils ? veil(db) : unveil(db)) == -EBUSY;
+		*has_lifted |= was_veiled && !wrep_conn_is_veiled(db->conn);
+		w->fresh->has_veils |= wrep_conn_is_veiled(db->conn);
+	}
+	return is_busy ? RETRY_MS : LOOK_MS;
+}
+
+int wrep_veils_settle(struct wrep *w, bool *has_lifted)
+{
+	struct wrep_fresh *f = w->fresh;
+	const bool was_unveiled = f->is_unveiled;
+	unsigned left_ms;
+	uint64_t now_ms;
+
+	if (!wrep_needs_veils(w) || wrep_stopping(w))
+		return -1;
+	if (!wrep_opened(w))
+		return LOOK_MS;
+	left_ms = readable_ms(w);
+	if (left_ms && !was_unveiled) {
+		f->is_unveiled = true;
+		left_ms = readable_ms(w); /* the lease may have been given up just before */
+	}
+	if (left_ms && !f->has_veils)
+		return (int)left_ms;
+	now_ms = wrep_now_ms();
+	if (now_ms >= f->veils_due_ms || was_unveiled != (left_ms > 0))
+		f->veils_due_ms = now_ms + settle_all(w, !left_ms, has_lifted);
+	f->is_unveiled = left_ms > 0;
+	return (int)(f->veils_due_ms - now_ms);
+}
+
+void wrep_veil_if_due(struct wrep_db *db)
+{
+	if (wrep_needs_veils(db->w) && !wrep_stopping(db->w) && !readable_ms(db->w))
+		veil(db);
+}
+
+size_t wrep_kernel_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, size_t room)
+{
+	struct wrep_db *db;
+	size_t count = 0;
+
+	WREP_EACH_USED_DB(db, w) {
+		LOCK_SCOPE(db->lock);
+
+		if (count < room && db->opens && !db->local.wal_mode && !wrep_db_is_plain(db) &&
+		    wrep_users_lock_byte(db, process, WREP_SHARED_FIRST))
+			numbers[count++] =
+				w->config.host.number_of(w->config.host_ctx, db->files[WREP_DB]);
+	}
+	return count;
+}
+
+bool wrep_veils_are_owed(const struct wrep *w)
+{
+	return w->fresh->is_unveiled && wrep_fresh_has_leases(w->fresh);
+}

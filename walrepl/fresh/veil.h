@@ -1,0 +1,27 @@
+/* Strict reads where the kernel keeps the locks: the daemon *veils* the open databases while its node is stale.
+ *
+ * SQLite begins a read without a request there, so no request can be made to wait. Instead the daemon's connection keeps new readers
+ * out (wrep_conn_veil()), and applies commits behind the veil. Readers that have begun go on.
+ *
+ * A writer stops waiting for this node when its read lease has ended (stale.h). So the veils come first: shortly before the lease
+ * runs out, and before the node tells the leader that it has given one up. The applier sees to them between its jobs.
+ *
+ * The functions do nothing unless wrep_needs_veils().
+ */
+#ifndef WALREPL_FRESH_VEIL_H
+#define WALREPL_FRESH_VEIL_H
+
+#include "db/db.h"
+
+/* Veils or unveils all open databases, as the node's state requires. Sets `*has_lifted` if a veil has gone. Returns the
+ * milliseconds until the next call is due, or -1. [applier, no lock held] */
+int wrep_veils_settle(struct wrep *w, bool *has_lifted);
+/* Veils a database at once if the node's state requires it, before an application can read it. [applier, no lock held] */
+void wrep_veil_if_due(struct wrep_db *db);
+/* As wrep_locks_of(), where the kernel keeps the locks. It finds only SQLite's, on databases with a rollback journal. Slow.
+ * [any thread, no lock but wrep->paths] */
+size_t wrep_kernel_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, size_t room);
+/* Must the leader not yet hear that this node has no lease? [any thread, any lock] */
+bool wrep_veils_are_owed(const struct wrep *w);
+
+#endif
