@@ -149,6 +149,7 @@ walrepl_sources = files(
   'fresh/removal.c',
   'fresh/stale.c',
   'fresh/strict.c',
+  'fresh/veil.c',
   'fresh/watcher.c',
   'fresh/watches.c',
   'inspect/describe.c',

@@ -977,7 +977,7 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 		wrep_db_invalidate(db, WREP_DB, 0, 0);
 	wrep_reader_unbar(db, false);
 	/* The fence is needless now: the lane lagged when this node came to lead, or this was its own late commit. */
-	if (wrep_db_needs_no_fence(db) && !lags)
+	if (wrep_db_needs_no_fence(db) && !lags && !wrep_conn_is_veiled(db->conn))
 		wrep_db_detach(db);
 }
 

@@ -18,6 +18,7 @@
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
 #include "fresh/stale.h"
+#include "fresh/veil.h"
 #include "sqlite/conn.h"
 
 #define LOCKED_MS 250U /* longer than the pause between two attempts of the applier */
@@ -157,8 +158,10 @@ void wrep_reader_unbar(struct wrep_db *db, bool gives_up)
 	if (ends && !wrep_db_is_current(db))
 		keep_promise(db);
 	pthread_mutex_unlock(&db->lock);
-	if (ends)
+	if (ends) {
+		wrep_veil_if_due(db);
 		wrep_conn_unbar(db->conn);
+	}
 }
 
 void wrep_reader_overtakes(struct wrep_db *db)

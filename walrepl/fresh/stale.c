@@ -13,6 +13,7 @@
 #include "fresh/inside.h"
 #include "fresh/probes.h"
 #include "fresh/reader.h"
+#include "fresh/veil.h"
 #include "rest.h"
 #include "scope.h"
 
@@ -153,6 +154,11 @@ bool wrep_stale_has_lease(struct wrep *w)
 {
 	return !wrep_fresh_has_leases(w->fresh) ||
 	       wrep_now_ms() < atomic_load(&w->fresh->stale->lease_until_ms);
+}
+
+uint64_t wrep_stale_lease_end_ms(struct wrep *w)
+{
+	return wrep_fresh_has_leases(w->fresh) ? w->fresh->stale->lease_until_ms : UINT64_MAX;
 }
 
 bool wrep_stale_now(struct wrep *w)
@@ -433,7 +439,7 @@ static void renew(struct wrep_stale *s)
 	note.flags |= s->w->config.strict_reads ? WREP_RENEW_STRICT : 0;
 	note.subject = s->serial;
 	note.version = s->renewed_ms = wrep_now_ms();
-	if (s->view.leader_id)
+	if (s->view.leader_id && !((note.flags & WREP_RENEW_NEW) && wrep_veils_are_owed(s->w)))
 		wrep_fresh_post(s->w, s->view.leader_id, &note);
 	pthread_mutex_unlock(&s->lock);
 }

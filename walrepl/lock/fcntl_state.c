@@ -1,6 +1,7 @@
 /* See fcntl_state.h. fcntl_calls.c takes the locks. Here they end with their descriptors, and the host asks about them. */
 #include "lock/fcntl_state.h"
 
+#include "fresh/veil.h"
 #include "kind/role.h"
 #include "lock/bars.h"
 #include "scope.h"
@@ -182,6 +183,8 @@ size_t wrep_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, size_t ro
 {
 	size_t count = 0;
 
+	if (!w->config.cluster_locks)
+		return wrep_kernel_locks_of(w, process, numbers, room);
 	LOCK_SCOPE(w->locks->lock);
 	for (struct wrep_locked_file *file = w->locks->table.files; file && count < room;
 	     file = file->hh.next) {
