@@ -78,8 +78,9 @@ struct fsd_mode_words fsd_mode_words(const json_t *values, const json_t *other)
 
 const char *fsd_mode_against_strict(const json_t *values)
 {
-	if (fsd_says_at(values, FSD_MODE_LOCKS, "node"))
-		return "--reads=strict needs --locks=cluster, without which SQLite reads without asking the daemon";
+	if (fsd_says_at(values, FSD_MODE_LOCKS, "node") &&
+	    fsd_says_at(values, FSD_MODE_FOLLOW, "on"))
+		return "--reads=strict needs --locks=cluster or --mode=single";
 	if (fsd_at(values, FSD_MODE_ELECTION) &&
 	    fsd_number_at(values, FSD_MODE_ELECTION) < STRICT_ELECTION_MIN_MS)
 		return "--reads=strict needs an --election-timeout of at least 400 ms, because a read lease lasts that long";

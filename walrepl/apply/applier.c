@@ -35,6 +35,7 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "db/table.h"
+#include "fresh/veil.h"
 #include "txn/abort.h"
 #include "txn/sender.h"
 
@@ -175,6 +176,17 @@ static void deal_with(struct wrep *w, struct wrep_work *work)
 	wrep_queue_done(w->queue, work);
 }
 
+/* Returns as wrep_veils_settle(). A veil keeps the daemon's connection, and with it a fence that may be needless. */
+static int settle_veils(struct wrep *w)
+{
+	bool has_lifted = false;
+	const int again_ms = wrep_veils_settle(w, &has_lifted);
+
+	if (has_lifted)
+		wrep_fences_settle(w);
+	return again_ms;
+}
+
 static void *applier_main(void *arg)
 {
 	struct wrep *w = arg;
@@ -183,10 +195,12 @@ static void *applier_main(void *arg)
 	prctl(PR_SET_NAME, "applier");
 	atomic_store(&w->applier->tid, gettid());
 	for (;;) {
+		const int veils_ms = settle_veils(w);
 		bool settles = w->applier->fences_unsettled && !wrep_stopping(w);
-		struct wrep_work *work = wrep_queue_next(w->queue, settles ? RETRY_MS : -1);
+		struct wrep_work *work = wrep_queue_next(w->queue, settles ? RETRY_MS : veils_ms);
 
 		if (work) {
+			settle_veils(w);
 			deal_with(w, work);
 			make_room(w);
 		} else if (wrep_queue_is_closed(w->queue)) {

@@ -739,7 +739,7 @@ bool wrep_fence_settle(struct wrep_db *db)
 		return is_missing && try_to_close(db);
 	if (lags) /* What applies its transactions closes its fence, mostly, and opens it behind the last. */
 		return is_missing;
-	if (may_write)
+	if (may_write && !wrep_conn_is_veiled(db->conn))
 		wrep_db_detach(db);
 	return is_missing && try_to_close(db);
 }

@@ -33,6 +33,7 @@
 #include "delegation/delegation.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
+#include "fresh/veil.h"
 #include "guarded.h"
 #include "local/orphan.h"
 #include "scope.h"
@@ -363,6 +364,7 @@ static int open_database(struct wrep *w, struct wrep_waiter *o, struct wrep_op *
 		wrep_txn_unlock(db);
 	}
 	if (!rc) {
+		wrep_veil_if_due(db);
 		if (op->state == WREP_OP_CREATE && !op->file)
 			op->file = wrep_file_ref(f);
 	} else if (rc == -ENOENT) {

@@ -2,7 +2,8 @@
  * mount's defaults. `--set mode=N` chooses one of enum mode, counted from 0.
  *
  * With `--set cluster-locks=1` all nodes have --locks=cluster. A third of those runs have --reads=strict too, which
- * `--set strict=1` or `=0` forces. */
+ * `--set strict=1` or `=0` forces. Where only the leader writes, `--set strict=1 --set cluster-locks=0` leaves the locks to the
+ * kernel. */
 #include "world/mode.h"
 
 #include "seeds.h"
@@ -86,7 +87,9 @@ void sim_mode_begin(void)
 	if (chosen >= MODES)
 		sim_finding("--set mode takes 0 to %d", MODES - 1);
 	mode = (enum mode)chosen;
-	has_strict_reads = sim_has_cluster_locks() && sim_setting("strict", sim_one_in(3));
+	has_strict_reads = sim_has_cluster_locks()
+				   ? sim_setting("strict", sim_one_in(3))
+				   : mode == LEADER_ONLY && sim_setting("strict", 0);
 	count_mode();
 	for (unsigned i = 0; i < sim_node_count; i++) {
 		follows[i] = mode == MIXED ? sim_one_in(2) : mode != LEADER_ONLY;
