@@ -67,11 +67,6 @@
   {{- end }}
 {{- end }}
 
-{{- $options := .Values.dqlitefs.options | default list | join " " | lower | printf " %s " }}
-{{- if and (eq .Values.mode "single") (regexMatch " --reads?=strict " $options) (not (regexMatch " --locks?=cluster " $options)) }}
-  {{- $errors = append $errors "dqlitefs.options has --reads=strict, which needs --locks=cluster: add that option too." }}
-{{- end }}
-
 {{- if .Values.archive.enabled }}
   {{- if not .Values.archive.image }}
     {{- $errors = append $errors "archive.image is missing: set it to an image with rclone and sh." }}

@@ -136,7 +136,6 @@ def test_optional_values_reach_their_objects():
         ("replicas=2", "/replicas"),
         ("storage.size=10GB", "/storage/size"),
         ("dqlitefs.options={--follow-writer=on}", "which the chart decides"),
-        ("dqlitefs.options={--reads=strict}", "needs --locks=cluster"),
         ("archive.keepDays=0", "/archive/keepDays"),
         ("archive.enabled=true", "archive.image is missing"),
         (f"{ARCHIVE},archive.destination=/backup", "would be lost"),
