@@ -237,7 +237,7 @@ def test_transaction_admits_no_other_path_of_its_process(cluster):
 @pytest.mark.parametrize(
     "options, why",
     [
-        (["--locks=node", "--reads=strict"], "needs --locks=cluster"),
+        (["--mode=any", "--reads=strict"], "needs --locks=cluster"),
         ([*STRICT, "--election-timeout=300"], "at least 400 ms"),
     ],
 )
