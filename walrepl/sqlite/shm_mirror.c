@@ -224,9 +224,8 @@ int wrep_shm_mirror_veil(struct wrep_shm_mirror *m, bool veils)
 		return rc;
 	after = before;
 	wrep_wal_index_veil(&after, veils);
-	m->is_veiled = true;
-	/* Only the changed bytes are ours: a writer may be replacing the header. Its veil goes last, and the marks are ready then. */
-	for (size_t off = HEAD_BYTES; !rc && off-- > 0;)
+	/* Only the changed bytes are ours: a writer may be replacing the header. */
+	for (size_t off = 0; !rc && off < HEAD_BYTES; off++)
 		if (after.bytes[off] != before.bytes[off])
 			rc = rlog_write_all(m->fd, &after.bytes[off], 1, off);
 	m->is_veiled = veils || rc;
