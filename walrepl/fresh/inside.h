@@ -78,6 +78,12 @@ static inline bool wrep_fresh_has_leases(const struct wrep_fresh *f)
 	return atomic_load(&f->has_peers);
 }
 
+/* Must the leader not yet hear that this node has no lease? See veil.h. */
+static inline bool wrep_veils_are_owed(const struct wrep *w)
+{
+	return w->fresh->is_unveiled && wrep_fresh_has_leases(w->fresh);
+}
+
 /* Has the kernel yet to learn that a name has changed? */
 static inline bool wrep_fresh_expires_names(const struct wrep *w)
 {

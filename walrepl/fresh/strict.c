@@ -4,6 +4,7 @@
 #include "db/db.h"
 #include "kind/role.h"
 #include "reads.h"
+#include "scope.h"
 #include "sqlite/formats.h"
 #include "sqlite/wal_index.h"
 
@@ -36,9 +37,11 @@ bool wrep_file_has_rollback_journal(struct wrep_file *f)
 bool wrep_file_may_be_regular(struct wrep_file *f, int flags)
 {
 	f = wrep_file_now(f);
-	return wrep_file_is_regular(f) ||
-	       (f->kind == WREP_DB && !wrep_file_is_database(f) &&
-		!wrep_opens_as(flags, WREP_SQLITE) &&
+	if (f->kind != WREP_DB)
+		return false;
+	LOCK_SCOPE(f->db->lock);
+	return wrep_db_is_plain(f->db) ||
+	       (!f->db->state.sum.page_count && !wrep_opens_as(flags, WREP_SQLITE) &&
 		!wrep_name_is_for_database(f->db->w->config.match, f->name));
 }
 

@@ -10,7 +10,6 @@
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "fresh/inside.h"
-#include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "scope.h"
 #include "sqlite/conn.h"
@@ -47,13 +46,13 @@ static int veil(struct wrep_db *db)
 	return rc ? rc : wrep_conn_veil(db->conn, wal_mode);
 }
 
-/* Unveils the database unless it lacks a commit. 0, -EBUSY or -errno. */
+/* Unveils the database unless a new reader would miss a commit. 0, -EBUSY or -errno. */
 static int unveil(struct wrep_db *db)
 {
 	bool lags;
 
 	pthread_mutex_lock(&db->lock);
-	lags = !wrep_reader_is_current(db) && db->life == WREP_LIVE;
+	lags = wrep_db_lags(db) && !wrep_db_is_barred(db) && db->life == WREP_LIVE;
 	pthread_mutex_unlock(&db->lock);
 	return lags ? -EBUSY : wrep_conn_unveil(db->conn);
 }
@@ -121,9 +120,4 @@ size_t wrep_kernel_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, si
 				w->config.host.number_of(w->config.host_ctx, db->files[WREP_DB]);
 	}
 	return count;
-}
-
-bool wrep_veils_are_owed(const struct wrep *w)
-{
-	return w->fresh->is_unveiled && wrep_fresh_has_leases(w->fresh);
 }

@@ -21,7 +21,5 @@ void wrep_veil_if_due(struct wrep_db *db);
 /* As wrep_locks_of(), where the kernel keeps the locks. It finds only SQLite's, on databases with a rollback journal. Slow.
  * [any thread, no lock but wrep->paths] */
 size_t wrep_kernel_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, size_t room);
-/* Must the leader not yet hear that this node has no lease? [any thread, any lock] */
-bool wrep_veils_are_owed(const struct wrep *w);
 
 #endif
