@@ -13,7 +13,6 @@
 #include "fresh/inside.h"
 #include "fresh/probes.h"
 #include "fresh/reader.h"
-#include "fresh/veil.h"
 #include "rest.h"
 #include "scope.h"
 
