@@ -71,6 +71,10 @@ def assert_no_finding(seeds, cluster, work):
     assert status == 0, output
 
 
+def test_veils_of_a_single_writer_with_strict_reads_harm_no_database():
+    assert_no_finding(5, "mode=2 strict=1 cluster-locks=0 nodes=3", "others=0 seconds=8")
+
+
 def test_handover_lets_the_commit_behind_a_barrier_pass():
     cluster = "barriers=1 nodes=3 mode=0 faults=0 seconds=4 lock-tracing=1"
     assert_no_finding(12, cluster, "others=0 databases=1 database-count=3 modes=48")  # no journal
