@@ -49,7 +49,7 @@ static bool take_over(struct entry *entry, pid_t tid)
 	caller->lookup.name_hash = caller->lookup.found = caller->lookup.found_before = 0;
 	caller->walk.found = 0;
 	caller->wait.sent_back = caller->wait.retry_until_ms = 0;
-	caller->wait.path = FSD_PATH_FRESH;
+	caller->wait.is_unconfirmed = false;
 	entry->tid = tid;
 	return true;
 }

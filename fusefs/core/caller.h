@@ -24,9 +24,6 @@ struct fsd_last_walk {
 	_Atomic uint32_t moves; /* at the first of them */
 };
 
-/* Has a stale node confirmed a name for the thread since its last open? And has a lookup behind that name outlasted the outage? */
-enum fsd_path_trust { FSD_PATH_FRESH, FSD_PATH_UNCONFIRMED, FSD_PATH_OUTLASTED };
-
 /* ops/strict.c's alone: its waits on a stale node. Times are by rlog_clock_ms(). */
 struct fsd_last_wait {
 	_Atomic(const char *) call; /* the one that waits now, as a constant; or NULL */
@@ -34,7 +31,7 @@ struct fsd_last_wait {
 		ended_ms;	    /* of its last waits that followed each other at once */
 	_Atomic uint64_t sent_back; /* the hash of the name whose lookup the kernel is to repeat */
 	_Atomic uint64_t retry_until_ms; /* how long its next GETATTR waits; 0: as usual */
-	_Atomic enum fsd_path_trust path;
+	_Atomic bool is_unconfirmed;	 /* a stale node has answered it since its last open */
 };
 
 struct fsd_caller {

@@ -278,27 +278,6 @@ static uint64_t patience_of(const struct fsd_pend *pend)
 	return intent == FSD_MAY_CREATE_NAME ? own_timeout_ms : FOREVER;
 }
 
-/* Has the kernel the file at `path`? Then it checks the name without a lock, and would drop it after an error. */
-static bool kernel_has_file(struct fsd *fs, fuse_req_t req, const char *path)
-{
-	struct fsd_inode *inode = NULL;
-	struct wrep_file *file;
-	bool has = false;
-
-	if (!fsd_enter_as(fs, req, false))
-		return false;
-	wrep_paths_hold(fs->wrep);
-	if (!wrep_lookup(fs->wrep, path, &file))
-		inode = fsd_inode_of(fs, file);
-	wrep_paths_let_go(fs->wrep);
-	if (inode) {
-		has = fsd_inode_is_looked_up(fs, inode);
-		fsd_inode_unref(fs, inode);
-	}
-	fsd_leave(fs);
-	return has;
-}
-
 /* Lets a request that has timed out linger, or sends it back. False: it may not, and is still to be answered. */
 static bool waits_on(struct fsd_pend *pend)
 {
@@ -307,8 +286,7 @@ static bool waits_on(struct fsd_pend *pend)
 	call.until_ms = patience_of(pend);
 	if (call.until_ms <= rlog_clock_ms())
 		return false;
-	if (call.op == LOOKUP && !call.is_retry &&
-	    !kernel_has_file(pend->fs, pend->req, pend->new_name)) {
+	if (call.op == LOOKUP && !call.is_retry) {
 		call.thread->sent_back = fsd_moved_name_hash(pend->parent, pend->name);
 		call.thread->retry_until_ms = call.until_ms;
 		fuse_reply_err(pend->req, ESTALE);
@@ -339,24 +317,14 @@ static bool is_confirmed(const struct fsd_pend *pend)
 	return call->subject == ABOUT_DIRECTORY;
 }
 
-/* Makes the kernel walk a path again whose beginning only a stale node has confirmed: -ESTALE, or 0. It would not repeat an
- * fstat, so a GETATTR counts only right after a lookup that has lingered. */
+/* Makes the kernel walk the path of an open again if only a stale node has confirmed its beginning: -ESTALE, or 0. */
 static int check_path(const struct call *call)
 {
-	struct fsd_last_wait *thread = call->thread;
-	const bool ends_walk = call->op == OPEN || call->op == OPENDIR ||
-			       (call->op == GETATTR && thread->path == FSD_PATH_OUTLASTED &&
-				rlog_clock_ms() <= thread->ended_ms + SAME_CALL_MS);
-
-	if (!thread->path)
-		return 0;
-	if (call->op == LOOKUP)
-		thread->path = call->until_ms && !call->is_retry ? FSD_PATH_OUTLASTED
-								 : FSD_PATH_UNCONFIRMED;
-	else if (ends_walk || (call->until_ms &&
-			       call->subject == ABOUT_DIRECTORY)) /* that begins a repeated walk */
-		thread->path = FSD_PATH_FRESH;
-	return ends_walk ? -ESTALE : 0;
+	if (call->op == OPEN || call->op == OPENDIR)
+		return atomic_exchange(&call->thread->is_unconfirmed, false) ? -ESTALE : 0;
+	if (call->until_ms && call->subject == ABOUT_DIRECTORY) /* that begins a repeated walk */
+		call->thread->is_unconfirmed = false;
+	return 0;
 }
 
 /* Passes a request that has waited for a fresh node on to its usual handler, or answers it with the error `result`. */
@@ -368,7 +336,7 @@ static void reply(struct fsd_pend *pend, int result)
 	if (result == -ETIMEDOUT && !call->until_ms && waits_on(pend))
 		return;
 	if (result && is_confirmed(pend)) {
-		call->thread->path = FSD_PATH_UNCONFIRMED;
+		call->thread->is_unconfirmed = true;
 		result = 0;
 	} else if (!result) {
 		result = check_path(call);
@@ -566,8 +534,9 @@ static void follow_retry(const struct fsd_pend *args, struct call *call)
 		call->subject = ABOUT_DIRECTORY; /* also the top one */
 	} else if (call->op == LOOKUP && thread->sent_back &&
 		   thread->sent_back == fsd_moved_name_hash(args->parent, args->name)) {
-		thread->sent_back = thread->retry_until_ms = 0;
-		call->is_retry = true;
+		/* Without a GETATTR in between it is the same walk: the kernel has dropped the name that it had. */
+		call->is_retry = !atomic_exchange(&thread->retry_until_ms, 0);
+		thread->sent_back = 0;
 	}
 }
 

@@ -1,5 +1,6 @@
 """With --reads=strict, no call takes a file for missing because the cluster is away."""
 
+import os
 import signal
 import subprocess
 import time
@@ -98,6 +99,21 @@ def test_calls_on_files_wait_and_keep_nothing_else_waiting(cluster):
         await_waiters(node, [*askers, *readers])
     assert [output(process) for process in askers + readers] == ["True", "False", *names]
     assert not node.status()["waiting_reads"]
+
+
+def test_wait_for_the_new_name_of_an_open_file_locks_no_directory(cluster):
+    """The kernel has the file, but not by that name."""
+    other, _, node = cluster.nodes
+    node.path("logs").mkdir()
+    node.path("logs/log").write_text("text")
+    with node.path("logs/log").open():
+        other.path("logs/log").rename(other.path("logs/log.1"))
+        assert os.listdir(node.path("logs")) == ["log.1"]
+        with alone(cluster):
+            reader = start(node, "cat", node.path("logs/log.1"))
+            await_waiters(node, [reader])
+            assert "Connection timed out" in output(start(node, "mkdir", node.path("logs/new")))
+    assert output(reader) == "text"
 
 
 def test_program_that_starts_late_in_an_outage_gets_the_whole_timeout(cluster):
