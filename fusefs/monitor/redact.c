@@ -89,6 +89,7 @@ static const char *const public_keys[] = {
 	"unlisted",
 	"unmounted",
 	"voters_wanted",
+	"waiting_reads",
 	"waits",
 	"why_no_leader",
 	NULL,
@@ -393,6 +394,7 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	redact_archives(json_object_get(status, "archives"), numbers);
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "hasty"));
+	keep_own_processes(user, json_object_get(status, "waiting_reads"));
 	redact_hints(fsd_at(status, "locks.hints"));
 	FSD_EACH(missed, json_object_get(status, "missed_commits"))
 		json_object_update_new(missed, json_pack("{s:n, s:s, s:s, s:n}", "pid", "name",

@@ -1,5 +1,6 @@
 """With --reads=strict, no call takes a file for missing because the cluster is away."""
 
+import json
 import os
 import signal
 import subprocess
@@ -10,6 +11,7 @@ import pytest
 
 from freshness import fresh_nodes, reads
 from harness import PROGRAM, PYTHON, Cluster, SqlError, Workspace, run, sql, until
+from users import BOB, command, open_up, user
 
 TIMEOUT = 3
 
@@ -42,8 +44,8 @@ def alone(cluster):
             other.resume()
 
 
-def start(node, *command):
-    process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+def start(node, *words):
+    process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     node.workspace.children.append(process)
     return process
 
@@ -89,7 +91,7 @@ def test_calls_on_files_wait_and_keep_nothing_else_waiting(cluster):
             ["sh", "-c", f"echo >{node.path('dir/file')}"],
             [PROGRAM, "status", node.path("top")],
         ]
-        refused = [start(node, *command) for command in commands]
+        refused = [start(node, *words) for words in commands]
         databases = [start(node, "sqlite3", node.path(name), "SELECT * FROM t") for name in ("dir/data", "new.db")]
         for process in refused:
             assert "Connection timed out" in output(process), process.args
@@ -126,6 +128,17 @@ def test_program_that_starts_late_in_an_outage_gets_the_whole_timeout(cluster):
             sql(node, "late.db", "SELECT * FROM t")
         assert time.monotonic() - began >= TIMEOUT - 0.1
         assert "rescue copy" in run([PROGRAM, "backup", node.mnt, node.dir / "rescue.tar"]).err
+
+
+def test_user_sees_only_their_own_waiting_processes(cluster):
+    node = cluster.nodes[-1]
+    open_up(node.workspace)
+    with alone(cluster):
+        waiters = [start(node, *who, "cat", node.path("never")) for who in (user(BOB), [])]
+        await_waiters(node, waiters)
+        status = json.loads(run(command(node, user(BOB), "status", "--json")).out)
+        assert [read["pid"] for read in status["waiting_reads"]] == [waiters[0].pid]
+    assert all("No such file" in output(waiter) for waiter in waiters)
 
 
 def test_stopping_ends_the_waits(cluster):
