@@ -22,7 +22,7 @@
 /* For how long applications may go on reading, unless something happens. 0: the veils are due. */
 static unsigned readable_ms(struct wrep *w)
 {
-	const unsigned session_ms = wrep_delegation_session_ms(w);
+	const unsigned session_ms = wrep_delegation_session_range(w).shortest_ms;
 	const uint64_t needed_ms = wrep_now_ms() + session_ms / MARGIN_SHARE;
 	const uint64_t end_ms = wrep_stale_now(w) ? 0 : wrep_stale_lease_end_ms(w);
 

@@ -1,5 +1,7 @@
 """A lease stays sound while the nodes restart with another election timeout."""
 
+import time
+
 import pytest
 from copies import succeeds
 from freshness import fresh_nodes
@@ -7,10 +9,10 @@ from harness import Cluster, Connection, Network, SqlError, sql, until
 from lock_agents import DONE, Agent
 
 
-def start(workspace, timeout_ms):
+def start(workspace, timeout_ms, mode="all"):
     """Returns a cluster whose last node leads, and whose timeout has been lowered to 500 ms on no node yet."""
     network = Network(workspace, 3)
-    options = ["--mode=all", "--reads=strict", "--commit-timeout=2", f"--election-timeout={timeout_ms}"]
+    options = [f"--mode={mode}", "--reads=strict", "--commit-timeout=2", f"--election-timeout={timeout_ms}"]
     cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes()).start()
     cluster.network = network
     cluster.have_lead(cluster.nodes[-1])
@@ -22,7 +24,7 @@ def start(workspace, timeout_ms):
     succeeds("settings", cluster.nodes[-1].mnt, "--election-timeout=500")
     until("all have the change", lambda: all(values["election-timeout"] == "500" for values in stored()))
     for node in cluster.nodes:
-        node.options = ["--mode=all", "--reads=strict", "--commit-timeout=60", "--election-timeout=500"]
+        node.options = [f"--mode={mode}", "--reads=strict", "--commit-timeout=60", "--election-timeout=500"]
     return cluster
 
 
@@ -63,6 +65,19 @@ def test_commit_under_a_shorter_timeout_does_not_pass_the_read_lease_of_the_prev
         with pytest.raises(SqlError):
             reader.value("SELECT n FROM t")
         cluster.network.heal(2)
+
+
+def test_strict_node_with_a_long_timeout_reads_under_short_leases(workspace):
+    cluster = start(workspace, 5000, "single")
+    first, second, last = cluster.nodes
+    sql(last, "a.db", "CREATE TABLE t AS SELECT 1 AS n", busy_ms=20000)
+    restart_in_turn(cluster, [first])
+    until("it knows the short one", lambda: "shortest_ms=500 " in second.log_text())
+    second.pause()  # until the long lease that it may still have is over
+    time.sleep(5)
+    second.resume()
+    fresh_nodes(cluster)
+    assert sql(second, "a.db", "SELECT n FROM t", busy_ms=20000) == "1"
 
 
 def test_longer_timeout_stops_counting_after_the_last_restart(workspace):
