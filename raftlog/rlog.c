@@ -139,6 +139,7 @@ static void configure_server(struct rlog *l, const struct rlog_config *config, u
 		.address = l->self.address,
 		.format_reads = l->self.format_reads,
 		.election_timeout_ms = config->election_timeout_ms,
+		.promise_ms = config->promise_ms,
 		.heartbeat_ms = config->heartbeat_ms,
 		.commit_timeout_ms = config->commit_timeout_ms,
 		.stands_by = config->stands_by,

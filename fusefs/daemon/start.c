@@ -437,6 +437,7 @@ static int open_replica(void *arg)
 			.policy_file = policy_file,
 			.election_timeout_ms = fs->daemon->election_timeout_ms,
 			.previous_timeout_ms = fs->daemon->mode.previous_timeout_ms,
+			.promise_ms = fs->strict_reads ? fs->daemon->mode.previous_timeout_ms : 0,
 			.commit_timeout_ms = st->options->raft.commit_timeout_ms,
 			.stands_by = fs->daemon->stands_by,
 			.is_tiebreaker = fs->daemon->identity.is_tiebreaker,

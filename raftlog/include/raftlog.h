@@ -209,6 +209,9 @@ struct rlog_config {
 		election_timeout_ms; /* 0: RLOG_ELECTION_TIMEOUT_MS; the timer is randomised in [1x, 2x] */
 	/* The longer of this node's election timeouts in its previous run and in this one. 0: it tells the others no timeout. */
 	unsigned previous_timeout_ms;
+	/* A leader's lease may rest on the last answer of this node's previous run. So the node takes no part in an election for
+	 * so long after its start, unless it hears a leader. */
+	unsigned promise_ms;
 	unsigned heartbeat_ms;	    /* 0: the default, 50 */
 	unsigned commit_timeout_ms; /* 0: RLOG_COMMIT_TIMEOUT_MS */
 	unsigned format_reads;	    /* the level that the owner reads; 0: RLOG_FORMAT_LEVEL */

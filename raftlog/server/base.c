@@ -68,7 +68,8 @@ bool rlog_server_leads(const struct rlog_server *s)
 
 bool rlog_server_abstains(const struct rlog_server *s)
 {
-	return !rlog_server_leads(s) && s->io.abstains != NULL && s->io.abstains(s->io.ctx);
+	return !rlog_server_leads(s) && (s->now < s->timing.promised_until_ms ||
+					 (s->io.abstains != NULL && s->io.abstains(s->io.ctx)));
 }
 
 bool rlog_server_ready(const struct rlog_server *s)

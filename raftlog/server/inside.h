@@ -90,6 +90,7 @@ struct rlog_server {
 	struct {
 		unsigned seed, heartbeat_ms, election_timeout_ms, commit_timeout_ms;
 		unsigned shorter_by_ms;	      /* a member's election timeout is so much shorter */
+		uint64_t promised_until_ms;   /* see `promise_ms` of struct rlog_config */
 		uint64_t raft_rests_until_ms; /* libraft gets no timeout before this */
 		uint64_t woke_ms;	      /* the end of the last long gap between turns, or 0 */
 	} timing;

@@ -260,6 +260,8 @@ int rlog_server_new(struct rlog_server **out, const struct rlog_server_config *c
 		rlog_server_free(s);
 		return rv;
 	}
+	if (!rlog_server_sole_voter(s))
+		s->timing.promised_until_ms = now_ms + config->promise_ms;
 	s->refusals.first_term = s->raft.current_term;
 	s->refusals.first_ms = now_ms;
 	*out = s;

@@ -55,6 +55,7 @@ struct rlog_server_config {
 	uint64_t id;
 	const char *address;
 	unsigned election_timeout_ms, heartbeat_ms, commit_timeout_ms; /* 0: the default */
+	unsigned promise_ms; /* as in struct rlog_config */
 	unsigned seed;
 	unsigned format_reads;	/* the level that this node reads; 0: RLOG_FORMAT_LEVEL */
 	bool stands_by;		/* as of struct rlog_config */

@@ -218,6 +218,8 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 	if (rv != 0)
 		return rv;
 	set_follower_timer(s);
+	if (r->state == RAFT_FOLLOWER && r->follower_state.current_leader.id != 0)
+		s->timing.promised_until_ms = 0; /* the election timer keeps the promise now */
 
 	has_entries = (update.flags & RAFT_UPDATE_ENTRIES) != 0;
 	own_barrier = has_entries && update.entries.batch == &r->barrier;

@@ -67,6 +67,20 @@ def test_commit_under_a_shorter_timeout_does_not_pass_the_read_lease_of_the_prev
         cluster.network.heal(2)
 
 
+def test_restarted_voters_elect_nobody_while_the_leader_that_is_cut_off_counts_on_them(workspace):
+    cluster = start(workspace, 5000, "single")
+    first, second, last = cluster.nodes
+    fresh_nodes(cluster)
+    cluster.network.cut(2)
+    for node in first, second:
+        node.kill9()
+    for node in first, second:
+        node.start()
+    until("another node leads", lambda: "leader" in (first.status()["role"], second.status()["role"]))
+    assert not last.status()["reads"]["fresh"]
+    cluster.network.heal(2)
+
+
 def test_strict_node_with_a_long_timeout_reads_under_short_leases(workspace):
     cluster = start(workspace, 5000, "single")
     first, second, last = cluster.nodes
