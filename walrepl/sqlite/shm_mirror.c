@@ -33,7 +33,8 @@ struct region {
 struct wrep_shm_mirror {
 	int fd;
 	int error;
-	bool tables_stale, is_veiled;
+	bool tables_stale;
+	enum wrep_veil veil;
 	size_t region_bytes, region_count;
 	struct region *regions;
 };
@@ -110,9 +111,9 @@ static int store_range(struct wrep_shm_mirror *m, size_t region, size_t off, siz
 	struct wrep_wal_index_head veiled;
 	int rc;
 
-	if (m->is_veiled && off < tables_offset(region)) {
+	if (m->veil && off < tables_offset(region)) {
 		memcpy(veiled.bytes, r->mine, HEAD_BYTES);
-		wrep_wal_index_veil(&veiled, true);
+		wrep_wal_index_veil(&veiled, m->veil);
 		bytes = veiled.bytes;
 	}
 	rc = rlog_write_all(m->fd, bytes + off, len, region * m->region_bytes + off);
@@ -196,8 +197,8 @@ static int load(struct wrep_shm_mirror *m)
 
 	if (rc)
 		return rc;
-	if (m->is_veiled)
-		wrep_wal_index_veil(&head, false);
+	if (m->veil)
+		wrep_wal_index_veil(&head, WREP_VEIL_NONE);
 	m->tables_stale |= memcmp(head.bytes, r->stored, HEADERS_BYTES) != 0;
 	memcpy(r->stored, head.bytes, HEAD_BYTES);
 	memcpy(r->mine, head.bytes, HEAD_BYTES);
@@ -215,20 +216,24 @@ int wrep_shm_mirror_load(struct wrep_shm_mirror *m)
 	return m->error;
 }
 
-int wrep_shm_mirror_veil(struct wrep_shm_mirror *m, bool veils)
+int wrep_shm_mirror_veil(struct wrep_shm_mirror *m, enum wrep_veil veil)
 {
 	struct wrep_wal_index_head before, after;
-	int rc = read_head(m->fd, before.bytes);
+	int rc;
 
+	if (!veil && !m->veil)
+		return 0;
+	rc = read_head(m->fd, before.bytes);
 	if (rc)
 		return rc;
 	after = before;
-	wrep_wal_index_veil(&after, veils);
+	wrep_wal_index_veil(&after, veil);
 	/* Only the changed bytes are ours: a writer may be replacing the header. */
 	for (size_t off = 0; !rc && off < HEAD_BYTES; off++)
 		if (after.bytes[off] != before.bytes[off])
 			rc = rlog_write_all(m->fd, &after.bytes[off], 1, off);
-	m->is_veiled = veils || rc;
+	if (veil || !rc)
+		m->veil = veil;
 	return rc;
 }
 

@@ -16,6 +16,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include "sqlite/wal_index.h"
 
 struct wrep_shm_mirror;
 
@@ -38,9 +39,9 @@ int wrep_shm_mirror_load(struct wrep_shm_mirror *m);
  * that rolled back or died has changed them, but not the header. */
 void wrep_shm_mirror_reload_tables(struct wrep_shm_mirror *m);
 
-/* Veils the file's wal-index and keeps it so, or ends that (wrep_wal_index_veil()). The mirror shows no veil. Call it between
- * SQLite's transactions, with locks that keep the read marks from changing. */
-int wrep_shm_mirror_veil(struct wrep_shm_mirror *m, bool veils);
+/* Veils the file's wal-index and keeps it so, or ends that. The mirror shows no veil. Call it between SQLite's transactions.
+ * To begin or end WREP_VEIL_ALL, hold locks that keep the read marks from changing. */
+int wrep_shm_mirror_veil(struct wrep_shm_mirror *m, enum wrep_veil veil);
 
 /* The failure since the last call, or 0. Changes that were not stored are dropped. Call between SQLite's transactions. */
 int wrep_shm_mirror_take_error(struct wrep_shm_mirror *m);

@@ -580,13 +580,20 @@ static int regions_per_map(int region_size)
 int wrep_vfs_veil(struct wrep_vfs *v, bool veils)
 {
 	const off_t first = SHM_LOCK_BASE + SHM_CKPT;
-	int r = veils && !v->veils ? byte_lock(v->shm_lock_fd, F_RDLCK, first, SHM_DMS - first) : 0;
+	int r, failed;
 
-	if (r || veils == v->veils)
+	if (veils) {
+		/* A checkpoint keeps its lock while it waits for a reader. No recovery can mend the header meanwhile. */
+		r = v->veils ? 0 : byte_lock(v->shm_lock_fd, F_RDLCK, first, SHM_DMS - first);
+		v->veils = !r;
+		failed = wrep_shm_mirror_veil(v->mirror, r ? WREP_VEIL_HEADER : WREP_VEIL_ALL);
+		return failed ? failed : r;
+	}
+	r = v->mirror ? wrep_shm_mirror_veil(v->mirror, WREP_VEIL_NONE) : 0;
+	if (r || !v->veils)
 		return r;
-	r = wrep_shm_mirror_veil(v->mirror, veils);
-	v->veils = veils || r;
-	return v->veils ? r : byte_lock(v->shm_lock_fd, F_UNLCK, first, SHM_DMS - first);
+	v->veils = false;
+	return byte_lock(v->shm_lock_fd, F_UNLCK, first, SHM_DMS - first);
 }
 
 /* Close the -shm, with every lock in it. */

@@ -108,16 +108,17 @@ struct shm_head {
 _Static_assert(sizeof(struct shm_head) == sizeof(struct wrep_wal_index_head), "its layout");
 _Static_assert(offsetof(struct shm_head, h[1].is_init) == WREP_WAL_INDEX_INIT_BYTE(1), "the same");
 
-void wrep_wal_index_veil(struct wrep_wal_index_head *head, bool veils)
+void wrep_wal_index_veil(struct wrep_wal_index_head *head, enum wrep_veil veil)
 {
 	const uint32_t beyond = UINT32_C(1) << 31, not_used = UINT32_MAX;
 	struct shm_head index;
 
 	memcpy(&index, head->bytes, sizeof(index));
-	index.h[1].unused = veils;
+	index.h[1].unused = veil != WREP_VEIL_NONE;
 	for (size_t i = 1; i < WREP_SHM_READERS_COUNT; i++)
 		if (index.marks[i] != not_used)
-			index.marks[i] = veils ? index.marks[i] | beyond : index.marks[i] & ~beyond;
+			index.marks[i] =
+				(index.marks[i] & ~beyond) | (veil == WREP_VEIL_ALL ? beyond : 0);
 	memcpy(head->bytes, &index, sizeof(index));
 }
 
@@ -126,7 +127,7 @@ static bool parse(const struct wrep_wal_index_head *head, struct shm_head *out)
 {
 	struct wrep_wal_index_head plain = *head;
 
-	wrep_wal_index_veil(&plain, false);
+	wrep_wal_index_veil(&plain, WREP_VEIL_NONE);
 	memcpy(out, plain.bytes, sizeof(*out));
 	return memcmp(&out->h[0], &out->h[1], sizeof(out->h[0])) == 0 && header_valid(&out->h[0]);
 }

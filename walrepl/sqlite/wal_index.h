@@ -20,10 +20,17 @@ int wrep_wal_index_read(int shm_fd, struct wrep_wal_index_head *out);
 /* False also while it is being written. */
 bool wrep_wal_index_is_valid(const struct wrep_wal_index_head *head);
 
-/* Veils the wal-index, or unveils it. SQLite begins no transaction on a veiled one. The two copies of the header differ, which sends it
- * to a recovery. The read marks lie beyond every frame, which still holds after a writer has replaced the header.
- * A checkpoint would pass over the readers of those marks, so its lock must be held meanwhile. */
-void wrep_wal_index_veil(struct wrep_wal_index_head *head, bool veils);
+/* How far a wal-index is veiled. SQLite begins no transaction on a veiled one. */
+enum wrep_veil {
+	WREP_VEIL_NONE,
+	/* The two copies of the header differ, which sends SQLite to a recovery. */
+	WREP_VEIL_HEADER,
+	/* The read marks also lie beyond every frame, which still holds after a writer has replaced the header. A checkpoint would
+	 * pass over the readers of those marks, so its lock must be held meanwhile. */
+	WREP_VEIL_ALL,
+};
+
+void wrep_wal_index_veil(struct wrep_wal_index_head *head, enum wrep_veil veil);
 
 /* Compare the wal-index with what is committed in the -wal (`frames` frames of the generation with
  * `salt`). True where it lags, or is of another generation: then the next reader has to recover it

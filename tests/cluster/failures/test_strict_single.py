@@ -158,3 +158,26 @@ def test_former_leader_claims_no_name_even_without_strict_reads(workspace):
             with pytest.raises(OSError) as refusal:
                 claim(there.path(name))
             assert refusal.value.errno in {errno.EROFS, errno.ETIMEDOUT}, name
+
+
+def test_waiting_checkpoint_on_a_former_leader_lets_no_reader_in(cluster, db):
+    """It keeps the locks that the daemon needs for the read marks."""
+    there = cluster.nodes[0]
+    create(there, db, "WAL")
+    with ExitStack() as stack:
+        long, checkpointer, reader = (stack.enter_context(Connection(there, db, busy_ms=60000)) for _ in range(3))
+        long.execute("BEGIN")
+        assert long.value(VALUE) == 0
+        checkpointer.execute("UPDATE t SET n = 1")
+        checkpointer.execute("UPDATE t SET n = 0")
+        assert reader.value(VALUE) == 0
+        checkpointer.send("PRAGMA wal_checkpoint(FULL)")
+        until("the checkpoint has begun", lambda: reader.value("PRAGMA wal_checkpoint") == 1)
+        with cut_off(cluster, there) as writer:
+            count_up(writer, db)
+            with pytest.raises(SqlError, match="locking protocol"):
+                reader.value(VALUE)
+            long.execute("COMMIT")
+            checkpointer.receive()
+        fresh_nodes(cluster)
+        assert reader.value(VALUE) == COMMITS
