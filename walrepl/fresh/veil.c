@@ -15,7 +15,7 @@
 #include "sqlite/conn.h"
 #include "sqlite/formats.h"
 
-#define MARGIN_SHARE 8 /* the veils are due this part of an election timeout before a lease's end */
+#define MARGIN_SHARE 8 /* the veils are due this part of a whole lease before its end */
 #define RETRY_MS 2     /* between attempts at a lock */
 #define LOOK_MS 20     /* between two looks for databases that were opened without the applier */
 

@@ -6,6 +6,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
+from copies import succeeds
 from freshness import fresh_nodes, reads
 from harness import Cluster, Connection, Network, SqlError, Workspace, sql, until
 
@@ -181,3 +182,22 @@ def test_waiting_checkpoint_on_a_former_leader_lets_no_reader_in(cluster, db):
             checkpointer.receive()
         fresh_nodes(cluster)
         assert reader.value(VALUE) == COMMITS
+
+
+def test_node_with_a_longer_election_timeout_reads_under_the_short_leases(workspace):
+    cluster = Cluster(workspace, options=["--mode=single", "--reads=strict", "--election-timeout=500"]).start()
+    cluster.wait_voters()
+    leader, there = cluster.wait_follows(), cluster.followers()[0]
+    create(leader, "a.db", "DELETE")
+
+    def stored():
+        return [node.status()["facts"][node.status()["node"]]["settings"]["cluster"] for node in cluster.nodes]
+
+    until("all have the settings", lambda: all(len(values) == 4 for values in stored()))
+    succeeds("settings", leader.mnt, "--election-timeout=8000")
+    until("all have the change", lambda: all(values["election-timeout"] == "8000" for values in stored()))
+    there.stop()
+    there.options = ["--mode=single", "--reads=strict", "--election-timeout=8000"]
+    there.start()
+    with Connection(there, "a.db", busy_ms=20000) as reader:
+        assert reader.value(VALUE) == 0
