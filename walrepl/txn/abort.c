@@ -23,6 +23,7 @@
 #include "db/users.h"
 #include "record/entry.h"
 #include "scope.h"
+#include "sqlite/conn.h"
 #include "sqlite/formats.h"
 #include "txn/lost.h"
 #include "txn/retry.h"
@@ -142,7 +143,8 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 	char name[WREP_NAME_MAX + 16];
 	int rc = 0;
 
-	wrep_db_detach(db);
+	if (!wrep_conn_is_veiled(db->conn)) /* a veil stays until nobody can read what it covers */
+		wrep_db_detach(db);
 	wrep_db_backing_name(db, WREP_SHM, name);
 	pthread_mutex_lock(&db->lock);
 	if (db->pending || db->life == WREP_RETIRED ||
@@ -152,6 +154,7 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 			wrep_db_bypass_cache(db, false);
 		return false;
 	}
+	wrep_db_unfence(db);
 	wrep_txn_lose(db);
 	/* A revoked writer that has it open could still fill it with outdated pages, for the next reader to play back. */
 	if (db->files[WREP_JOURNAL])
@@ -173,6 +176,7 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 			w->config.host.invalidate(w->config.host_ctx, old[i], 0, 0);
 		wrep_file_unref(old[i]);
 	}
+	wrep_db_detach(db);
 	if (!rc)
 		rc = remove_lost_journal(db);
 	if (rc)

@@ -2,13 +2,14 @@
 
 import errno
 import os
+import time
 from contextlib import ExitStack, contextmanager
 
 import pytest
 
 from copies import succeeds
 from freshness import fresh_nodes, reads
-from harness import Cluster, Connection, Network, SqlError, Workspace, sql, until
+from harness import PATIENCE, Cluster, Connection, Network, SqlError, Workspace, sql, until
 
 VALUE = "SELECT n FROM t"
 COMMITS = 20
@@ -201,3 +202,26 @@ def test_node_with_a_longer_election_timeout_reads_under_the_short_leases(worksp
     there.start()
     with Connection(there, "a.db", busy_ms=20000) as reader:
         assert reader.value(VALUE) == 0
+
+
+def test_reader_gets_nothing_old_while_a_lost_writer_is_revoked(workspace):
+    cluster = start(workspace, "--reads=strict", "--reader-limit=1")
+    cluster.wait_voters()
+    there = cluster.wait_follows()
+    create(there, "a.db", "DELETE")
+    with Connection(there, "a.db", busy_ms=20000) as lost, Connection(there, "a.db") as reader:
+        assert reader.value(VALUE) == 0
+        lost.execute("BEGIN IMMEDIATE")
+        with cut_off(cluster, there) as writer:
+            count_up(writer, "a.db")
+        end = time.monotonic() + PATIENCE
+        with pytest.raises(SqlError, match="SQLITE_IOERR"):
+            while time.monotonic() < end:
+                try:
+                    assert reader.value(VALUE) == COMMITS
+                except SqlError as error:
+                    if "SQLITE_BUSY" not in str(error):
+                        raise
+    fresh_nodes(cluster)
+    with Connection(there, "a.db", busy_ms=20000) as reader:
+        assert reader.value(VALUE) == COMMITS
