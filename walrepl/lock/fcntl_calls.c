@@ -356,6 +356,17 @@ static void ask_holder(const struct attempt *a)
 		wrep_locks_ask(a->db, status.holder, WREP_ASK_WRITES, a->r);
 }
 
+/* A reader that another node's bar keeps out for long asks for the delegation, as a writer would if it got so far. The recall
+ * makes the holder prove its health (apply/witness.h), and the bar ends with a revocation. */
+static void challenge_bar(const struct attempt *a)
+{
+	const struct wrep_lock_request *r = a->r;
+
+	if (a->db && r->wait.bar && r->lock.type == F_RDLCK &&
+	    (r->wait.is_refused || waited_ms(a) >= WREP_BAR_PATIENCE_MS))
+		wrep_delegation_wish(a->w, a->db->id, WREP_WISH_REQUEST);
+}
+
 /* Decides a call that only the daemon's locks block. WREP_AGAIN: it is parked; else -errno. */
 static int meet_daemon(const struct attempt *a, enum intent intent)
 {
@@ -363,6 +374,7 @@ static int meet_daemon(const struct attempt *a, enum intent intent)
 	const bool blocks = a->r->command == WREP_LOCK_WAIT;
 	const bool may_come = intent == PASS || intent == RETRY || ask_for_right(a);
 
+	challenge_bar(a);
 	if (holds_up_applier(a) && (!blocks || intent == WRITE))
 		return blocks ? -EDEADLK : -EAGAIN;
 	if (!blocks && (!may_come || a->r->wait.is_refused || may_deadlock_at_bar(a) ||

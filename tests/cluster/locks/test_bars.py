@@ -12,6 +12,7 @@ from freshness import fresh_nodes, reads
 from harness import PATIENCE, PYTHON, Cluster, Connection, Network, SqlError, Workspace, sql, until
 from late_moves import muted
 from releases import OLDEST
+from small_disks import Disk
 
 OPTIONS = ["--mode=all", "--reads=strict", "--election-timeout=2000", "--commit-timeout=600"]
 VALUE = "SELECT n FROM t"
@@ -189,6 +190,35 @@ def test_bar_ends_with_its_writers_daemon(cluster, connect):
     finally:
         writer.kill9()
         cluster.nodes[1].start()
+
+
+def test_bar_ends_when_its_writers_disk_hangs(workspace, db):
+    """No writer elsewhere gets as far as RESERVED, so the readers have to recall the delegation."""
+    cluster = Cluster(workspace, options=["--mode=all", "--reads=strict"])
+    healthy, _, sick = cluster.nodes
+    disk = Disk(sick)
+    cluster.start().wait_voters()
+    cluster.have_lead(healthy)
+    fresh_nodes(cluster)
+    sql(healthy, db, "CREATE TABLE t AS SELECT 0 AS n", busy_ms=PATIENT)
+    with Connection(healthy, db, PATIENT) as other, Connection(sick, db, PATIENT) as stuck:
+        assert other.value(VALUE) == 0
+        stuck.execute("BEGIN EXCLUSIVE")
+        subprocess.run(["fsfreeze", "--freeze", disk.point], check=True)
+        try:
+            other.execute("UPDATE t SET n = 1")
+        finally:
+            subprocess.run(["fsfreeze", "--unfreeze", disk.point], check=True)
+        assert other.value(VALUE) == 1
+
+
+def test_healthy_writer_keeps_its_lock_however_long_readers_try(connect):
+    reader, writer = connect(2, 3000), connect(1)  # longer than the leader's patience with a recalled holder
+    writer.execute("BEGIN EXCLUSIVE")
+    writer.execute("UPDATE t SET n = 1")
+    is_locked(reader, VALUE)
+    writer.execute("COMMIT")
+    assert reader.value(VALUE) == 1
 
 
 def test_reader_that_has_outlasted_its_nodes_lease_blocks_no_writer(cluster, connect):
