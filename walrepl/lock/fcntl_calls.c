@@ -372,7 +372,9 @@ static int meet_daemon(const struct attempt *a, enum intent intent)
 {
 	const unsigned limit_ms = a->w->config.log.commit_timeout_ms;
 	const bool blocks = a->r->command == WREP_LOCK_WAIT;
-	const bool may_come = intent == PASS || intent == RETRY || ask_for_right(a);
+	const bool may_come = intent == PASS || intent == RETRY
+				      ? !a->r->wait.bar || wrep_stale_expects_leader(a->w)
+				      : ask_for_right(a);
 
 	challenge_bar(a);
 	if (holds_up_applier(a) && (!blocks || intent == WRITE))

@@ -221,6 +221,23 @@ def test_healthy_writer_keeps_its_lock_however_long_readers_try(connect):
     assert reader.value(VALUE) == 1
 
 
+def test_exclusive_does_not_wait_for_an_election_that_cannot_happen(workspace, db):
+    """SQLite holds a mutex meanwhile. The commit timeout is longer than the connection's patience."""
+    cluster = Cluster(workspace, options=OPTIONS).start()
+    cluster.wait_voters()
+    leader, node, other = fresh_nodes(cluster)
+    sql(leader, db, "CREATE TABLE t AS SELECT 0 AS n", busy_ms=PATIENT)
+    with Connection(leader, db, PATIENT) as reader, Connection(node, db) as writer:
+        assert reader.value(VALUE) == 0
+        writer.execute("BEGIN")
+        writer.execute("UPDATE t SET n = 1")
+        other.kill9()
+        leader.kill9()
+        is_locked(writer, "COMMIT")
+        reader.kill9()
+        writer.kill9()  # its close would look up the path
+
+
 def test_reader_that_has_outlasted_its_nodes_lease_blocks_no_writer(cluster, connect):
     writer, reader = connect(1, PATIENT), connect(2)
     begin_reading(reader)
