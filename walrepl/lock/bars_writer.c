@@ -2,6 +2,7 @@
  *
  * A bar lasts while an application here has PENDING or EXCLUSIVE, or waits for the latter. Each call asks the readers anew.
  */
+#include <sys/param.h>
 #include "base/io.h"
 #include "db/permission.h"
 #include "db/table.h"
@@ -281,7 +282,8 @@ static enum answer ask(struct wrep_db *db, const struct wrep_lock_request *r, bo
 	uint64_t nodes[RLOG_MEMBERS_MAX];
 	const unsigned count = wrep_delegation_readers_of(w, db->id, nodes);
 	const unsigned flags = WREP_BAR_HELD | WREP_BAR_ASKS | (is_wal ? WREP_BAR_HASTY : 0);
-	const unsigned lease_ms = wrep_delegation_session_ms(w);
+	/* A healthy node is silent too, while it waits for its reader. */
+	const unsigned lease_ms = MAX(wrep_delegation_session_ms(w), 2 * WREP_BAR_PATIENCE_MS);
 	bool repeats, lacks = false, reads = false;
 	struct wrep_own_bar *bar;
 
