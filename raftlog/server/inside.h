@@ -53,7 +53,8 @@ struct peer {
 	uint64_t matched, matched_order; /* its match index, and which answer brought that */
 
 	/* notes.c */
-	uint64_t note_stream, note_number; /* of its last note */
+	uint64_t note_stream, note_number;	 /* of its last note */
+	uint64_t former_stream, former_until_ms; /* of its previous process */
 	uint64_t relayed_until_ms;
 
 	/* pace.c */

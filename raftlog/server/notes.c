@@ -7,7 +7,8 @@
  *	  follower ── ✗ ── follower     For a while after a PING or its PONG, both count the other as *relayed*.
  *
  * The two ways differ in speed. So each process numbers its notes, and a receiver drops those that a later one has overtaken.
- * That also drops the second copy. Below ROUTES_LEVEL a note has no number, and goes only directly.
+ * That also drops the second copy, and the late notes of a process whose successor has spoken.
+ * Below ROUTES_LEVEL a note has no number, and goes only directly.
  */
 #include "server/inside.h"
 
@@ -17,6 +18,7 @@
 #define ROUTES_LEVEL 11U
 #define PING_MS 250U
 #define RELAYED_MS 1000U /* longer than between two pings of a node that rests */
+#define FORMER_MS 20000U /* longer than a stalled connection lasts */
 
 /* Is `id` a member, or this node's leader? A new node knows only its leader until a snapshot transfer has ended. */
 static bool is_known(const struct rlog_server *s, uint64_t id)
@@ -124,6 +126,23 @@ void rlog_server_take_note(struct rlog_server *s, uint64_t from, const struct rl
 		s->cb.told(s->ctx, from, note);
 }
 
+/* Records a note's place in its sender's order. False: a later one has arrived. */
+static bool is_newest(const struct rlog_server *s, struct peer *p, const struct rlog_route *route)
+{
+	if (route->stream == p->note_stream) {
+		if (route->number <= p->note_number)
+			return false;
+	} else if (route->stream == p->former_stream && s->now < p->former_until_ms) {
+		return false;
+	} else {
+		p->former_stream = p->note_stream;
+		p->former_until_ms = s->now + FORMER_MS;
+	}
+	p->note_stream = route->stream;
+	p->note_number = route->number;
+	return true;
+}
+
 static void arrive(struct rlog_server *s, uint64_t via, const struct rlog_message *m)
 {
 	const struct rlog_route *route = &m->route;
@@ -137,9 +156,7 @@ static void arrive(struct rlog_server *s, uint64_t via, const struct rlog_messag
 		p->relayed_until_ms = s->now + RELAYED_MS;
 		if (route->kind == RLOG_ROUTE_PING)
 			send_signal(s, via, route->from, RLOG_ROUTE_PONG);
-	} else if (route->stream != p->note_stream || route->number > p->note_number) {
-		p->note_stream = route->stream;
-		p->note_number = route->number;
+	} else if (is_newest(s, p, route)) {
 		rlog_server_take_note(s, route->from, &m->note);
 	}
 }

@@ -187,6 +187,22 @@ static void note_is_told_once_and_never_after_a_later_one(void **state)
 	assert_int_equal(told_count, 2);
 }
 
+/* A stalled connection can deliver it after the next process has spoken through the leader. */
+static void late_note_of_the_previous_process_is_dropped(void **state)
+{
+	struct rig *r = stalled(state, RLOG_FORMAT_LEVEL);
+
+	route(r, THIRD, (struct rlog_route){RLOG_ROUTE_NOTE, THIRD, SELF, 7, 5});
+	route(r, OTHER, (struct rlog_route){RLOG_ROUTE_NOTE, THIRD, SELF, 8, 1});
+	route(r, THIRD, (struct rlog_route){RLOG_ROUTE_NOTE, THIRD, SELF, 7, 6});
+	route(r, THIRD, (struct rlog_route){RLOG_ROUTE_NOTE, THIRD, SELF, 8, 1});
+	assert_int_equal(told_count, 2);
+	/* If it was the later one after all, it is not ignored for ever. */
+	rlog_server_now(r->server, r->now += 20000);
+	route(r, THIRD, (struct rlog_route){RLOG_ROUTE_NOTE, THIRD, SELF, 7, 7});
+	assert_int_equal(told_count, 3);
+}
+
 static void note_is_passed_on_only_from_its_sender(void **state)
 {
 	struct rig *r = stalled(state, RLOG_FORMAT_LEVEL);
@@ -218,6 +234,7 @@ int main(void)
 		TEST(previous_release_is_sent_no_route),
 		TEST(member_that_pings_is_relayed_for_a_while),
 		TEST(note_is_told_once_and_never_after_a_later_one),
+		TEST(late_note_of_the_previous_process_is_dropped),
 		TEST(note_is_passed_on_only_from_its_sender),
 	};
 
