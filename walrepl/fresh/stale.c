@@ -363,8 +363,8 @@ bool wrep_stale_expects_leader(struct wrep *w)
 		gone += members[i].role == RLOG_VOTER && members[i].is_gone;
 	}
 	return 2 * gone < voters &&
-	       wrep_now_ms() - s->leader_changed_ms <
-		       (uint64_t)ELECTION_TIMEOUTS * wrep_delegation_session_ms(w);
+	       wrep_now_ms() < s->leader_changed_ms +
+				       (uint64_t)ELECTION_TIMEOUTS * wrep_delegation_session_ms(w);
 }
 
 /* Is another node's commit announced at `at_ms`? Nobody reports a lost one, so that expires after an election timeout. */
