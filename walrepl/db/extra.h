@@ -151,8 +151,8 @@ struct wrep_extra {
 
 	/* ---- changed by fresh/ ---- */
 	struct wrep_question question;
-	uint64_t locked_ms; /* when an application's lock last kept a transaction out; 0: never */
-	bool is_shut;	    /* see reader.h */
+	uint64_t locked_ms;  /* when an application's lock last kept a transaction out; 0: never */
+	uint64_t shut_until; /* the version at which it opens again: see reader.h */
 };
 
 /* Set `db->extra` up for a new database, and free it after the last reference. */

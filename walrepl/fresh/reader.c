@@ -37,9 +37,9 @@ static void tell(struct wrep *w, uint64_t node, enum wrep_fresh_kind kind, uint6
 /* The oldest version that a read can see if it begins now. */
 static uint64_t shown_version(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return wrep_db_is_barred(db) || wrep_reader_is_shut(db) || db->life != WREP_LIVE
-		       ? db->state.version
-		       : db->local.version;
+	if (wrep_reader_is_kept_out(db) || db->life != WREP_LIVE)
+		return db->state.version;
+	return wrep_reader_is_shut(db) ? db->extra->shut_until : db->local.version;
 }
 
 bool wrep_reader_is_current(const struct wrep_db *db)
@@ -116,7 +116,7 @@ void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
 	      !wrep_db_is_kept(db);
 	if (may && may_shut(db->w) && busy_ms >= WREP_CONFIRM_AGAIN_MS && !wrep_db_is_plain(db) &&
 	    (db->local.wal_mode || !wrep_db_is_fenced(db))) {
-		wrep_db_extra(db)->is_shut = true;
+		wrep_db_extra(db)->shut_until = UINT64_MAX;
 		wrep_reader_review(db);
 	}
 	may = may && db->apply.fence == WREP_FENCE_CLOSED &&
@@ -139,9 +139,23 @@ static void keep_promise(struct wrep_db *db) REQUIRES(db->lock)
 	if (wrep_has_no_space(db->w))
 		wrep_stale_declare(db->w, WREP_STALE_NO_SPACE);
 	else if (may_shut(db->w) && wrep_is_ready(db->w))
-		wrep_db_extra(db)->is_shut = true;
+		wrep_db_extra(db)->shut_until = UINT64_MAX;
 	else
 		wrep_stale_declare(db->w, WREP_STALE_LOCKED);
+}
+
+/* A version has been applied to a database that was shut. */
+static void approach_opening(struct wrep_db *db) REQUIRES(db->lock)
+{
+	uint64_t *until = &wrep_db_extra(db)->shut_until;
+
+	if (!wrep_reader_is_shut(db))
+		*until = 0;
+	else if (*until >= db->state.version)
+		*until = db->state.version;
+	else
+		*until += db->local.version % 2;
+	wrep_reader_review(db);
 }
 
 void wrep_reader_unbar(struct wrep_db *db, bool gives_up)
@@ -149,8 +163,8 @@ void wrep_reader_unbar(struct wrep_db *db, bool gives_up)
 	bool ends;
 
 	pthread_mutex_lock(&db->lock);
-	if (db->extra->is_shut && wrep_db_is_current(db))
-		wrep_db_extra(db)->is_shut = false;
+	if (db->extra->shut_until && !gives_up)
+		approach_opening(db);
 	ends = wrep_db_is_barred(db) && !db->local.half_applied &&
 	       (gives_up || wrep_db_is_current(db));
 	if (ends)

@@ -9,6 +9,7 @@
  *
  * PENDING keeps no reader out in WAL mode, and the daemon cannot get it beside a writer that has lost its delegation. With strict
  * reads and cluster locks it then *shuts* the database after the same time: it refuses the first lock of each new transaction itself.
+ * Once the applier gets on again, the node confirms one more version for every two that it applies, so that the files catch up.
  */
 #ifndef WALREPL_FRESH_READER_H
 #define WALREPL_FRESH_READER_H
@@ -21,10 +22,17 @@
 /* Does a read that begins now see everything that was delivered, or wait until it does? */
 bool wrep_reader_is_current(const struct wrep_db *db) REQUIRES(db->lock);
 
-/* Is the database shut? That ends only when its files are current. */
+/* Is the database shut? That ends when its files show all that the node has confirmed. */
 static inline bool wrep_reader_is_shut(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return db->extra->is_shut && !wrep_db_is_current(db);
+	return db->local.version < db->extra->shut_until && !wrep_db_is_current(db);
+}
+
+/* Does the daemon keep new readers out until the files show everything that was delivered? */
+static inline bool wrep_reader_is_kept_out(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return wrep_db_is_barred(db) ||
+	       (wrep_reader_is_shut(db) && db->extra->shut_until >= db->state.version);
 }
 
 /* Answers a writer that waits for a confirmation, after the version of the database or of its files has risen. */

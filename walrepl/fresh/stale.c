@@ -220,7 +220,7 @@ static bool is_barred(struct wrep *w, uint64_t lane)
 	if (!db) /* the parts of a large transaction, which also waits in its database's lane */
 		return true;
 	pthread_mutex_lock(&db->lock);
-	is = wrep_db_is_barred(db) || wrep_reader_is_shut(db);
+	is = wrep_reader_is_kept_out(db);
 	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 	return is;

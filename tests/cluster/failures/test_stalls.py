@@ -1,11 +1,12 @@
 """With strict reads, one link, program or database stops no node, and a lock call waits only for an answer that is near."""
 
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import pytest
 from freshness import fresh_nodes, reads
-from harness import Cluster, Connection, Network, SqlError, Workspace, sql, until
+from harness import Cluster, Connection, Network, SqlError, Workspace, Writer, sql, until
 from late_moves import muted
+from preloads import preloaded
 
 STRICT = ["--mode=all", "--reads=strict"]
 VALUE = "SELECT n FROM t"
@@ -87,6 +88,30 @@ def test_writer_that_cannot_commit_keeps_only_its_database_waiting(cluster, db, 
         assert doomed.value(VALUE) == 0
         doomed.execute("ROLLBACK")
         assert reader.receive()[0][0] == 2
+
+
+def test_shut_database_opens_again_beside_a_writer_that_is_faster_than_its_node(workspace, tmp_path_factory, db):
+    """The node went on confirming commits at once, so its files fell ever further behind."""
+    flag = workspace.base / "slow"
+    slow = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={flag}"]
+    cluster = Cluster(workspace, options=[*STRICT, "--reader-limit=600"], prefixes=[(), (), slow]).start()
+    cluster.have_lead(cluster.nodes[0])
+    leader, _, there = fresh_nodes(cluster)
+    with doomed_writer(cluster, db, "WAL") as doomed, Connection(there, db, timeout=60) as reader:
+
+        def count_rows():
+            with suppress(SqlError):  # SQLite gives up after ten seconds
+                return reader.value("SELECT count(*) FROM rows")
+
+        flag.touch()
+        writer = Writer([leader], db)
+        writer.wait_acks(20)
+        doomed.execute("ROLLBACK")
+        until("a read is let in", count_rows, 40)
+        for _ in range(10):
+            committed = 5 * len(writer.acks())
+            assert until("another read is let in", count_rows, 40) >= committed
+        writer.stop()
 
 
 def test_writer_that_cannot_commit_is_revoked_when_all_names_wait_for_it(cluster, db):
