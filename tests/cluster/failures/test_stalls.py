@@ -35,10 +35,11 @@ def create(node, db, journal):
     sql(node, db, f"PRAGMA journal_mode={journal}; CREATE TABLE t AS SELECT 0 AS n", busy_ms=20000)
 
 
-def test_followers_without_a_link_confirm_commits_and_names_through_the_leader(cluster, db):
+@pytest.mark.parametrize("journal", ["WAL", "DELETE"])
+def test_followers_without_a_link_confirm_commits_and_names_through_the_leader(cluster, db, journal):
     """First the connections stall. After the restart there are none."""
     _, one, other = cluster.nodes
-    create(one, db, "WAL")
+    create(one, db, journal)
 
     def change_on_both():
         with Connection(one, db, busy_ms=20000) as a, Connection(other, db, busy_ms=20000) as b:
