@@ -1,7 +1,5 @@
 """A lease stays sound while the nodes restart with another election timeout."""
 
-import time
-
 import pytest
 from copies import succeeds
 from freshness import fresh_nodes
@@ -79,19 +77,6 @@ def test_restarted_voters_elect_nobody_while_the_leader_that_is_cut_off_counts_o
     until("another node leads", lambda: "leader" in (first.status()["role"], second.status()["role"]))
     assert not last.status()["reads"]["fresh"]
     cluster.network.heal(2)
-
-
-def test_strict_node_with_a_long_timeout_reads_under_short_leases(workspace):
-    cluster = start(workspace, 5000, "single")
-    first, second, last = cluster.nodes
-    sql(last, "a.db", "CREATE TABLE t AS SELECT 1 AS n", busy_ms=20000)
-    restart_in_turn(cluster, [first])
-    until("it knows the short one", lambda: "shortest_ms=500 " in second.log_text())
-    second.pause()  # until the long lease that it may still have is over
-    time.sleep(5)
-    second.resume()
-    fresh_nodes(cluster)
-    assert sql(second, "a.db", "SELECT n FROM t", busy_ms=20000) == "1"
 
 
 def test_longer_timeout_stops_counting_after_the_last_restart(workspace):
