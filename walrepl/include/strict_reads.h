@@ -1,5 +1,5 @@
-/* Strict reads: a node that is stale (reads.h) makes reads wait, and then fail. Any thread may call these functions, with no lock
- * of walrepl held. */
+/* Strict reads: a node that is stale (reads.h) makes reads wait. Any thread may call these functions, with no lock of walrepl
+ * held. */
 #ifndef WALREPL_STRICT_READS_H
 #define WALREPL_STRICT_READS_H
 

@@ -87,7 +87,7 @@ struct wrep_config {
 	bool follow_writer; /* applications may write here while another node leads, and elsewhere while this one does */
 	bool eventual_reads; /* commits of other nodes do not wait for this one, nor do its lookups for the leader */
 	bool cluster_locks; /* the host forwards fcntl locks, and locks on files hold on all nodes */
-	bool strict_reads;  /* with cluster_locks: a stale node refuses reads */
+	bool strict_reads;  /* reads on a stale node wait */
 	struct rlog_config log; /* without cb and ctx, which walrepl fills */
 	struct wrep_host host;
 	void *host_ctx;
