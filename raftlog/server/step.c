@@ -231,7 +231,7 @@ int rlog_server_step(struct rlog_server *s, struct raft_event *event,
 	if (own_barrier) {
 		stage_barrier(s, update.entries.index);
 	} else if (has_entries && !rlog_server_failed(s)) {
-		assert(update.entries.batch >= entries);
+		assert(entries != NULL && update.entries.batch >= entries);
 		stage(s, update.entries.index, records + (update.entries.batch - entries),
 		      update.entries.n);
 	}
