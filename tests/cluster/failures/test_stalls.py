@@ -1,4 +1,4 @@
-"""With strict reads, one link, program or database stops no node, and a lock call waits only for an answer that is near."""
+"""With strict reads, one link, program or database stops no node, and a lock call waits only for a near answer."""
 
 from contextlib import contextmanager, suppress
 

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include "clients/sys.h"
 
 static const char *const outcome_words[] = {
 	[OUTCOME_OPEN] = "not committed",
@@ -248,7 +249,8 @@ static void version_show(struct version *v, unsigned node)
 /* May the node show `v` without having learned that it is replicated? */
 static bool is_early_on(const struct version *v, const struct sim_node *node)
 {
-	return v->is_early && v->node == node->index && v->life == node->life;
+	return (v->is_early || (v->committer && process_is_killed(v->committer))) &&
+	       v->node == node->index && v->life == node->life;
 }
 
 /* Does seeing `v` on this node prove that it is replicated? */

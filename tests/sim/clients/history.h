@@ -97,6 +97,8 @@ struct version {
 	bool is_confirmed;
 	/* Written without a journal and without fsync: its node shows and acknowledges it before it is replicated. */
 	bool is_early;
+	/* Who is in its COMMIT without a journal. If a kill ends that, the version is early too (docs/reference/sqlite.md). */
+	const struct process *committer;
 	/* Part of a transaction over two databases without journals: SQLite undoes it if the other part fails (docs/reference/sqlite.md). */
 	bool is_revocable;
 	unsigned node, life;

@@ -101,6 +101,11 @@ struct process *process_find(struct mount *m, pid_t tid)
 	return NULL;
 }
 
+bool process_is_killed(const struct process *p)
+{
+	return p->is_killed;
+}
+
 /* As from Linux 6.15 on, where a pidfd keeps the status. */
 enum wrep_fate process_fate(pid_t pid)
 {

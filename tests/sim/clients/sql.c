@@ -692,8 +692,11 @@ static int commit(struct connection *c, struct version *v[2], const enum journal
 	for (unsigned i = 0; i < 2 && v[i]; i++) {
 		v[i]->outcome = OUTCOME_UNKNOWN;
 		v[i]->partner = is_pair ? v[!i] : NULL;
+		v[i]->committer = modes[i] >= JOURNAL_MEMORY ? process_self() : NULL;
 	}
 	rc = run_commit(c, v);
+	for (unsigned i = 0; i < 2 && v[i]; i++)
+		v[i]->committer = NULL;
 	outcome = outcome_of_commit(rc, is_pair || !v[1]);
 	/* A daemon that stops may leave the pages in the kernel's cache, with no journal to undo them (docs/reference/sqlite.md). */
 	for (unsigned i = 0; i < 2 && v[i] && rc; i++)

@@ -38,6 +38,7 @@ void processes_begin(void);
 bool process_run(struct sim_node *node, const struct program *program);
 
 struct process *process_self(void); /* NULL in a thread of the daemon */
+bool process_is_killed(const struct process *p);
 struct sim_node *process_node(void);
 enum lock_style process_locks(void);
 bool process_locks_are_unseen(void); /* they are hidden, and its daemon cannot trace them */
