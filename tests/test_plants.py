@@ -35,7 +35,7 @@ SETTINGS = {
     "settings-not-announced": [*BRIEF, "--set=settings=1"],
 }
 # The seed at which a search begins. This only saves time: if the histories change, the search goes on from there.
-FIRST = {"ack-before-majority": 69, "lost-journal": 86, "touch-drops-pages": 68}
+FIRST = {"ack-before-majority": 120, "lost-journal": 163, "touch-drops-pages": 123}
 
 
 def simulate(*words):
