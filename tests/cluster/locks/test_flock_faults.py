@@ -165,7 +165,9 @@ def test_ofd_reader_and_child_of_a_reader_are_refused_too(workspace, agents, com
 
 
 def test_reader_that_holds_up_a_commit_is_refused_a_lock_on_that_database(workspace, agents):
-    here, there = start_cluster(workspace, "--locks=cluster").followers()
+    """Only the leader writes, so a follower's reader blocks no writer."""
+    cluster = start_cluster(workspace, "--mode=single", "--locks=cluster")
+    here, there = cluster.followers()[0], cluster.wait_leader()
     write(there, "a.db", "CREATE TABLE t(x)")
     (reader,) = agents(here, name="a.db")
     begin_reading(reader)
