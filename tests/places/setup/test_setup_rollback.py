@@ -9,7 +9,7 @@ import struct
 import pytest
 from booted import PATIENCE
 from harness import until
-from small_app import UNTRIED, App, failing, killed_at, machines_for_setup, refused, stop_all, wait, was_killed
+from small_app import UNTRIED, USER, App, failing, killed_at, machines_for_setup, refused, stop_all, wait, was_killed
 from sshd import allow_ssh
 
 soak = pytest.mark.soak
@@ -178,7 +178,8 @@ def test_application_stays_on_the_mount_if_its_writes_have_no_room_outside(machi
     app = App(m, "/srv/small/app").start_with_data()
     try:
         app.machine.sh(f"head -c 25M /dev/urandom >{app.quoted}/film")
-        has_written = f'sqlite3 {app.directory}/app.db "SELECT rowid FROM starts" | grep -qx 2'
+        # As the application's user: root's SQLite would own the side files for a moment.
+        has_written = f'setpriv --reuid={USER} sqlite3 {app.directory}/app.db "SELECT rowid FROM starts" | grep -qx 2'
         break_unit(app, "dqlitefs-notify", f"until {has_written}; do sleep 0.1; done; false")
         refused(app.setup(f"--service {app.name} --notify true"), "starts the application there again")
         wait("it serves", lambda: app.assert_serves(True) is None)
