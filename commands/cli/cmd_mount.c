@@ -362,10 +362,6 @@ static bool fit_together(const struct fsd_options *o)
 			     "leads");
 		return false;
 	}
-	if (o->replica.strict_reads && fsd_mode_against_strict(o->shared)) {
-		fsd_complain("%s: change one of them", fsd_mode_against_strict(o->shared));
-		return false;
-	}
 	return true;
 }
 
@@ -664,6 +660,9 @@ static bool take_defaults(struct parsed *p)
 	warn_of_globs("match", o->replica.match);
 	warn_of_globs("local", o->replica.local);
 	warn_of_local_databases(o->replica.local, o->replica.match);
+	/* Only the mode `single` leaves locks to the kernel. In any other, --locks=node means the default. */
+	if (fsd_says_at(o->shared, FSD_MODE_LOCKS, "node") && !fsd_shared_options_are_single(o->shared))
+		json_object_del(o->shared, FSD_MODE_LOCKS);
 	return fsd_token_option_join(&o->member) && fsd_shared_options_expand(o->shared, o->config) && fit_together(o);
 }
 
@@ -694,6 +693,7 @@ static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks
 
 	o->revoked_grace_ms = REVOKED_GRACE_MS;
 	o->name_cache_ms = FSD_SECOND_MS;
+	o->replica.strict_reads = true;
 	o->lasting = json_array();
 	o->shared = json_object();
 	if (take_command_line(argc, argv, &p))

@@ -22,9 +22,7 @@ static const char *mode_of(const json_t *values)
 {
 	if (fsd_says_at(values, FSD_MODE_FOLLOW, "off"))
 		return "single";
-	if (!fsd_at(values, FSD_MODE_FOLLOW) || !fsd_at(values, FSD_MODE_LOCKS))
-		return NULL;
-	return fsd_says_at(values, FSD_MODE_LOCKS, "cluster") ? "all" : "any";
+	return fsd_at(values, FSD_MODE_FOLLOW) ? "all" : NULL;
 }
 
 static void print_value(const char *name, const char *value)

@@ -2,6 +2,7 @@
 #include "cli/shared_options.h"
 
 #include <inttypes.h>
+#include <string.h>
 #include <strings.h>
 #include "base/json.h"
 #include "base/mode_values.h"
@@ -41,8 +42,8 @@ bool fsd_shared_option_take(int option, const char *text, json_t *values)
 
 	switch (option) {
 	case FSD_OPT_MODE:
-		return take_choice(values, "mode", text,
-				   (const char *[]){"single", "all", "any", NULL});
+		return take_choice(values, "mode", strcasecmp(text, "any") ? text : "all",
+				   (const char *[]){"all", "single", NULL});
 	case FSD_OPT_LOCKS:
 		return take_choice(values, FSD_MODE_LOCKS, text,
 				   (const char *[]){"node", "cluster", NULL});
@@ -59,23 +60,27 @@ bool fsd_shared_option_take(int option, const char *text, json_t *values)
 	}
 }
 
+bool fsd_shared_options_are_single(const json_t *values)
+{
+	return fsd_says_at(values, "mode", "single") || fsd_says_at(values, FSD_MODE_FOLLOW, "off");
+}
+
 bool fsd_shared_options_expand(json_t *values, const char *config)
 {
-	const bool is_single = fsd_says_at(values, "mode", "single");
-	const char *locks = fsd_says_at(values, "mode", "all") ? "cluster" : "node";
-	json_auto_t *meant = json_pack("{s:s, s:s*}", FSD_MODE_FOLLOW, is_single ? "off" : "on",
-				       FSD_MODE_LOCKS, is_single ? NULL : locks);
+	const char *mode = fsd_string_at(values, "mode");
+	const char *follow = mode && !strcmp(mode, "single") ? "off" : "on";
 
-	if (!fsd_at(values, "mode"))
-		return true;
-	for (const char *const *name = fsd_mode_names; *name; name++) {
-		if (!fsd_mode_conflicts_in(values, meant, *name))
-			continue;
-		fsd_complain("--mode=%s contradicts --%s=%s: remove one of them%s%s",
-			     fsd_text_at(values, "mode"), *name, fsd_text_at(values, *name),
+	if (mode && fsd_at(values, FSD_MODE_FOLLOW) &&
+	    !fsd_says_at(values, FSD_MODE_FOLLOW, follow)) {
+		fsd_complain("--mode=%s contradicts --follow-writer=%s: remove one of them%s%s",
+			     mode, fsd_text_at(values, FSD_MODE_FOLLOW),
 			     config ? " from the command line or from " : "", config ? config : "");
 		return false;
 	}
+	if (mode)
+		json_object_set_new(values, FSD_MODE_FOLLOW, json_string(follow));
+	if (fsd_says_at(values, FSD_MODE_FOLLOW, "on"))
+		json_object_set_new(values, FSD_MODE_LOCKS, json_string("cluster"));
 	json_object_del(values, "mode");
-	return !json_object_update(values, meant);
+	return true;
 }

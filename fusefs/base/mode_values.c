@@ -6,8 +6,6 @@
 #include "base/json.h"
 #include "base/text.h"
 
-#define STRICT_ELECTION_MIN_MS 400
-
 const char *const fsd_mode_names[] = {FSD_MODE_FOLLOW, FSD_MODE_LOCKS, FSD_MODE_XATTRS,
 				      FSD_MODE_ELECTION, NULL};
 
@@ -56,11 +54,9 @@ static const char *mode_as_options(const json_t *values)
 
 	if (fsd_says_at(values, FSD_MODE_FOLLOW, "off"))
 		return has_cluster_locks ? "--mode=single --locks=cluster" : "--mode=single";
-	if (fsd_says_at(values, FSD_MODE_LOCKS, "node"))
-		return fsd_at(values, FSD_MODE_FOLLOW) ? "--mode=any" : "--locks=node";
-	if (has_cluster_locks)
-		return fsd_at(values, FSD_MODE_FOLLOW) ? "--mode=all" : "--locks=cluster";
-	return "--follow-writer=on";
+	if (fsd_at(values, FSD_MODE_FOLLOW))
+		return "--mode=all";
+	return has_cluster_locks ? "--locks=cluster" : "--locks=node";
 }
 
 struct fsd_mode_words fsd_mode_words(const json_t *values, const json_t *other)
@@ -74,15 +70,4 @@ struct fsd_mode_words fsd_mode_words(const json_t *values, const json_t *other)
 			FSD_APPEND(words.text, "%s--%s=%s", words.text[0] ? " " : "", *name,
 				   fsd_text_at(values, *name));
 	return words;
-}
-
-const char *fsd_mode_against_strict(const json_t *values)
-{
-	if (fsd_says_at(values, FSD_MODE_LOCKS, "node") &&
-	    fsd_says_at(values, FSD_MODE_FOLLOW, "on"))
-		return "--reads=strict needs --locks=cluster or --mode=single";
-	if (fsd_at(values, FSD_MODE_ELECTION) &&
-	    fsd_number_at(values, FSD_MODE_ELECTION) < STRICT_ELECTION_MIN_MS)
-		return "--reads=strict needs an --election-timeout of at least 400 ms, because a read lease lasts that long";
-	return NULL;
 }

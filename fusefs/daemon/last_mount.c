@@ -162,7 +162,7 @@ static const char *mode_of(const struct fsd *fs)
 	if (fs->daemon->identity.is_tiebreaker)
 		return "--role=tiebreaker";
 	if (fs->follow_writer)
-		return fs->cluster_locks ? "--mode=all" : "no --mode";
+		return "--mode=all";
 	return fs->cluster_locks ? "--mode=single --locks=cluster" : "--mode=single";
 }
 

@@ -192,9 +192,8 @@ static void report(struct fsd *fs)
 {
 	json_auto_t *record = known_record(fs);
 	json_auto_t *topic =
-		json_pack("{s:o, s:o, s:b, s:b}", "own", fsd_mode_valid(fs->daemon->mode.own),
-			  "cluster", fsd_mode_valid(fsd_at(record, "values")), "waits",
-			  (int)fs->awaits_mode, "strict", (int)fs->strict_reads);
+		json_pack("{s:o, s:o, s:b}", "own", fsd_mode_valid(fs->daemon->mode.own), "cluster",
+			  fsd_mode_valid(fsd_at(record, "values")), "waits", (int)fs->awaits_mode);
 
 	fsd_facts_put(FSD_MODE_TOPIC, topic, FSD_DAY_MS);
 }
@@ -291,23 +290,6 @@ void fsd_mode_stop(struct fsd *fs)
 
 /* ---- the command -------------------------------------------------------------------------------- */
 
-/* Checks that every member could start with `next`. */
-static int check_members(const struct rlog_status *status, const json_t *next,
-			 char errmsg[FSD_ERRMSG_SIZE])
-{
-	for (const struct rlog_member *m = status->members;
-	     m < status->members + status->member_count; m++) {
-		json_auto_t *topic = topic_of(m);
-		const char *why =
-			fsd_flag_at(topic, "strict") ? fsd_mode_against_strict(next) : NULL;
-
-		if (why)
-			return fsd_fail(errmsg, -EINVAL, "%s: first mount %s without that option",
-					why, m->address);
-	}
-	return 0;
-}
-
 /* The units and configuration files of `setup` have the mode and the election timeout too. */
 static int check_setup(const json_t *now, const json_t *next, char errmsg[FSD_ERRMSG_SIZE])
 {
@@ -338,9 +320,11 @@ static int change(struct fsd *fs, const struct rlog_status *status, json_t *valu
 				"members, and run 'dqlitefs upgrade finalize'",
 				FSD_MODE_LEVEL);
 	json_object_update(next, values);
+	if (fsd_says_at(next, FSD_MODE_LOCKS, "node") && !fsd_says_at(next, FSD_MODE_FOLLOW, "off"))
+		return fsd_fail(
+			errmsg, -EINVAL,
+			"only the mode 'single' leaves locks to each node: add --mode=single");
 	rv = fs->daemon->is_of_setup ? check_setup(now, next, errmsg) : 0;
-	if (!rv)
-		rv = check_members(status, next, errmsg);
 	if (rv)
 		return rv;
 	rv = WREP_OUTDATED;

@@ -21,6 +21,7 @@
 #define MEMBERS_MS 1000 /* after which no further member is asked */
 #define JOINING_MS 4000 /* for the banner of the node to join, which may have just started */
 #define RETRY_US 20000
+#define STRICT_ELECTION_MIN_MS 400u /* a read lease lasts that long */
 
 json_t *fsd_mode_record(const json_t *any)
 {
@@ -102,12 +103,14 @@ struct choosing {
 static json_t *defaults(const struct fsd_start *st)
 {
 	/* A migration, which comes later in the start, lets followers write. */
-	const bool follows = !st->has_identity || st->fs->daemon->identity.lead_follows ||
-			     fsd_migration_is_due(st->data);
+	const bool may_follow = !st->has_identity || st->fs->daemon->identity.lead_follows ||
+				fsd_migration_is_due(st->data);
+	const bool follows =
+		may_follow && !fsd_says_at(st->options->shared, FSD_MODE_FOLLOW, "off");
 
 	return json_pack("{s:s, s:s, s:s, s:o}", FSD_MODE_FOLLOW, follows ? "on" : "off",
-			 FSD_MODE_LOCKS, "node", FSD_MODE_XATTRS, "off", FSD_MODE_ELECTION,
-			 json_sprintf("%u", (unsigned)RLOG_ELECTION_TIMEOUT_MS));
+			 FSD_MODE_LOCKS, follows ? "cluster" : "node", FSD_MODE_XATTRS, "off",
+			 FSD_MODE_ELECTION, json_sprintf("%u", (unsigned)RLOG_ELECTION_TIMEOUT_MS));
 }
 
 static bool is_new(const struct fsd_mode_choice *choice, const char *name)
@@ -179,16 +182,29 @@ static int refuse(const struct choosing *c)
 		given.text, fsd_mode_words(c->cluster, c->refused).text, given.text);
 }
 
-static void apply(struct fsd *fs, const json_t *own)
+static unsigned election_timeout_ms(const struct fsd_options *options, const json_t *own)
+{
+	const unsigned ms = (unsigned)fsd_number_at(own, FSD_MODE_ELECTION);
+
+	if (!options->replica.strict_reads || ms >= STRICT_ELECTION_MIN_MS)
+		return ms;
+	fsd_notice(
+		options, 'W',
+		"this node uses an election timeout of %u ms instead of %u, because a read lease lasts that long",
+		STRICT_ELECTION_MIN_MS, ms);
+	return STRICT_ELECTION_MIN_MS;
+}
+
+static void apply(struct fsd *fs, const struct fsd_options *options, const json_t *own)
 {
 	const uint64_t previous_ms =
 		MIN(fsd_number_at(fs->daemon->mode.copy, "timeout"), FSD_ELECTION_MAX_MS);
 
 	/* While a tiebreaker leads, each server writes as its own mode allows. */
 	fs->follow_writer = !fsd_says_at(own, FSD_MODE_FOLLOW, "off");
-	fs->cluster_locks = fsd_says_at(own, FSD_MODE_LOCKS, "cluster");
+	fs->cluster_locks = fs->follow_writer || fsd_says_at(own, FSD_MODE_LOCKS, "cluster");
 	fs->xattrs = !fsd_says_at(own, FSD_MODE_XATTRS, "off");
-	fs->daemon->election_timeout_ms = (unsigned)fsd_number_at(own, FSD_MODE_ELECTION);
+	fs->daemon->election_timeout_ms = election_timeout_ms(options, own);
 	fs->daemon->mode.previous_timeout_ms =
 		(unsigned)MAX(previous_ms, fs->daemon->election_timeout_ms);
 	fs->awaits_mode =
@@ -206,7 +222,6 @@ int fsd_mode_choose(struct fsd_start *st, bool may_join)
 	json_auto_t *refused = json_object();
 	json_auto_t *banner = may_join && !st->has_raft && st->peer ? ask_peer(st) : NULL;
 	struct choosing c = {st, choice, .wanted = wanted, .ignored = ignored, .refused = refused};
-	const char *why;
 
 	*choice = (struct fsd_mode_choice){.own = json_object(),
 					   .wishes = json_object(),
@@ -227,12 +242,8 @@ int fsd_mode_choose(struct fsd_start *st, bool may_join)
 			choose_value(&c, *name);
 	if (json_object_size(refused))
 		return refuse(&c);
-	why = st->options->replica.strict_reads ? fsd_mode_against_strict(choice->own) : NULL;
-	if (why)
-		return fsd_fail(st->errmsg, -EINVAL, "%s: %s", why,
-				c.cluster ? "see 'dqlitefs help settings'" : "give both");
 	if (json_object_size(ignored))
 		drop_ignored(&c);
-	apply(st->fs, choice->own);
+	apply(st->fs, st->options, choice->own);
 	return 0;
 }

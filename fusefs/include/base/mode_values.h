@@ -4,7 +4,7 @@
  *
  *   {"follow-writer": "off", "locks": "node", "xattrs": "off", "election-timeout": "2500"}
  *
- * The first two are the mode. NULL counts as an empty set. Results are new objects. [any thread]
+ * The first two are the mode; "on" goes with "cluster" alone. NULL counts as an empty set. Results are new objects. [any thread]
  */
 #ifndef FUSEFS_BASE_MODE_VALUES_H
 #define FUSEFS_BASE_MODE_VALUES_H
@@ -20,7 +20,7 @@
 #define FSD_ELECTION_MIN_MS 100
 #define FSD_ELECTION_MAX_MS 3600000
 
-/* The topic of a node's facts: {"own": VALUES in use, "cluster": VALUES stored, "waits": BOOL, "strict": BOOL}. A tiebreaker has
+/* The topic of a node's facts: {"own": VALUES in use, "cluster": VALUES stored, "waits": BOOL}. A tiebreaker has
  * only an election timeout of its own. "waits": it serves no files, because another mode is in effect. */
 #define FSD_MODE_TOPIC "settings"
 
@@ -42,8 +42,5 @@ bool fsd_mode_conflicts(const json_t *a, const json_t *b);
 struct fsd_mode_words {
 	char text[96];
 } fsd_mode_words(const json_t *values, const json_t *other);
-
-/* Why --reads=strict does not work with these values, as a constant; or NULL. */
-const char *fsd_mode_against_strict(const json_t *values);
 
 #endif
