@@ -566,11 +566,6 @@ static bool ask_for_leadership(void *ctx)
 	return fsd_wish_add(ctx);
 }
 
-static void contested(void *ctx)
-{
-	fsd_wish_wake(((struct fsd *)ctx)->daemon->wish);
-}
-
 const struct wrep_host fsd_host_calls = {
 	.mounted_open = mounted_open,
 	.invalidate = invalidate,
@@ -617,7 +612,6 @@ const struct wrep_host fsd_host_calls = {
 	.admits_writers = fsd_deposed_has_ended,
 	.suits_as_leader = suits_as_leader,
 	.ask_for_leadership = ask_for_leadership,
-	.contested = contested,
 };
 
 static int backing_open(void *ctx, const char *name, int flags)
