@@ -201,15 +201,12 @@ static void print_waiting_reads(json_t *waiting)
 		       (double)fsd_number_at(read, "waited_ms") / 1000);
 }
 
-/* Prints the lock mode and the hints. */
-static void print_locks(json_t *locks)
+static void print_hints(json_t *locks)
 {
 	char text[FSD_SHOWN_SIZE];
 	json_t *item;
 	size_t i;
 
-	if (fsd_says_at(locks, "mode", "cluster"))
-		printf("locks    hold across the cluster (--locks=cluster)\n");
 	json_array_foreach(json_object_get(locks, "hints"), i, item)
 	{
 		if (fsd_number_at(item, "pid"))
@@ -226,23 +223,22 @@ static void print_locks(json_t *locks)
 static void print_mode(json_t *status)
 {
 	if (fsd_says_at(status, "mode", "single"))
-		printf("mode     single: only the leader writes\n");
+		printf("mode     single: only the leader writes%s\n",
+		       fsd_says_at(status, "locks.mode", "cluster")
+			       ? ", and locks hold on all nodes (--locks=cluster)"
+			       : "");
 	else if (fsd_says_at(status, "mode", "all"))
 		printf("mode     all: every node writes\n");
-	else
-		printf("mode     none: every node writes, but most locks hold on one node (that is --mode=any)\n");
+	else /* a daemon of release 0.10.0 */
+		printf("mode     any: every node writes, but most locks hold on one node\n");
 }
 
 static void print_follow(json_t *follow)
 {
 	char text[FSD_SHOWN_SIZE];
 
-	if (!fsd_flag_at(follow, "on")) {
-		printf("follow   off: this node writes only while it is the leader (see --follow-writer)\n");
+	if (!fsd_flag_at(follow, "on"))
 		return;
-	}
-	if (fsd_flag_at(follow, "deaf"))
-		printf("follow   not to this node: lock tracing is unavailable, see the daemon log\n");
 	if (fsd_number_at(follow, "pinned_ms"))
 		printf("follow   'dqlitefs transfer' has pinned leadership for another %" PRIu64
 		       " s\n",
@@ -323,7 +319,7 @@ static void print_access(json_t *status)
 	print_delegations(status);
 	print_reads(json_object_get(status, "reads"));
 	print_waiting_reads(json_object_get(status, "waiting_reads"));
-	print_locks(json_object_get(status, "locks"));
+	print_hints(json_object_get(status, "locks"));
 }
 
 static void print_node(json_t *status)
@@ -378,15 +374,13 @@ static void print_node(json_t *status)
 	}
 }
 
-static void print_processes(json_t *list, const char *title, const char *what)
+static void print_restarts(json_t *processes)
 {
 	char name[FSD_SHOWN_SIZE];
-	json_t *process;
-	size_t i;
 
-	json_array_foreach(list, i, process)
-		printf("%-8s %" PRIu64 " (%s): %s\n", title, fsd_number_at(process, "pid"),
-		       fsd_client_text(process, "name", name), what);
+	FSD_EACH(process, processes)
+		printf("restart  %" PRIu64 " (%s): still uses a previous mount\n",
+		       fsd_number_at(process, "pid"), fsd_client_text(process, "name", name));
 }
 
 static void print_revoked(json_t *revoked)
@@ -590,11 +584,8 @@ void fsd_status_print(json_t *status, const char *mountpoint)
 	}
 	print_node(status);
 	print_application(status, mountpoint);
-	print_processes(json_object_get(status, "restart"), "restart",
-			"still uses a previous mount");
+	print_restarts(json_object_get(status, "restart"));
 	print_revoked(json_object_get(status, "revoked"));
-	print_processes(json_object_get(status, "hasty"), "hasty",
-			"retries a refused write without pausing");
 	print_conditions(status);
 	putchar('\n');
 	fsd_print_members(status);

@@ -151,14 +151,6 @@ void fsd_find_revoked_held(struct fsd_inquiry *q)
 							 fsd_number_at(revoked, "unnamed_files")));
 }
 
-void fsd_find_retry_loop(struct fsd_inquiry *q)
-{
-	FSD_EACH(process, fsd_at(q->status, "hasty"))
-		fsd_found(q, NULL,
-			  "process %" PRIu64 " (%s) retries a refused write without pausing",
-			  fsd_number_at(process, "pid"), fsd_text_at(process, "name"));
-}
-
 void fsd_find_assumes_one_machine(struct fsd_inquiry *q)
 {
 	fsd_found_if(q, json_array_size(fsd_at(q->status, "locks.hints")));

@@ -179,9 +179,3 @@ void fsd_find_daemon_older(struct fsd_inquiry *q)
 		fsd_found(q, NULL, "this command is of version %s, and the daemon of %s",
 			  FSD_VERSION, running);
 }
-
-void fsd_find_no_lock_tracing(struct fsd_inquiry *q)
-{
-	fsd_found_if(q, fsd_flag_at(q->status, "follow_writer.on") &&
-				fsd_flag_at(q->status, "follow_writer.deaf"));
-}

@@ -61,7 +61,7 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 
 	pthread_mutex_lock(&all->lock);
 	handle = take_unused(all);
-	if (handle) /* fsd_handles_next_open() reads every record */
+	if (handle) /* fsd_handles_next() reads every record */
 		*handle = (struct fsd_handle){.number = handle->number,
 					      .opener = opener,
 					      .wrep.flags = flags};
@@ -70,9 +70,8 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 		return NULL;
 	if (opener == FSD_BY_READER)
 		all->of_directories++;
-	if (opener == FSD_BY_APPLICATION && atomic_fetch_add(&all->of_apps, 1) == 0 &&
-	    (!wrep_may_write(fs->wrep) || wrep_is_contested(fs->wrep)))
-		fsd_stop_wake(fs->stop); /* daemon/wish.c listens from now on */
+	if (opener == FSD_BY_APPLICATION)
+		all->of_apps++;
 	return handle;
 }
 
@@ -189,15 +188,6 @@ bool fsd_handle_has_lost_stores(const struct fsd_handle *handle)
 {
 	return handle->opener == FSD_BY_APPLICATION && (handle->wrep.flags & O_ACCMODE) == O_RDWR &&
 	       handle->store_losses != handle->inode->store_losses;
-}
-
-bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode)
-{
-	struct fsd_open_handle handle;
-	const bool exists = fsd_handles_next(fs, cursor, &handle);
-
-	*inode = handle.inode;
-	return exists;
 }
 
 long fsd_directory_opens(struct fsd *fs)

@@ -71,16 +71,14 @@ void fsd_handle_note_use(struct fsd_handle *handle);
  * NULL. [any thread, holding no lock] */
 void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req);
 
-/* Walks the files that applications have open, one handle at a time. `*cursor` begins as 0. False: there are no more.
- * [any thread] */
-bool fsd_handles_next_open(struct fsd *fs, uint64_t *cursor, uint64_t *inode);
-/* The same, with more about each. `*cursor` is then the handle's number. */
 struct fsd_open_handle {
 	uint64_t inode;
 	bool is_writable, is_readable;
 	pid_t stale_for;
 	pid_t opener, opener_process; /* as in struct wrep_handle */
 };
+/* Walks the files that applications have open, one handle at a time. `*cursor` begins as 0, and is then the handle's number.
+ * False: there are no more. [any thread] */
 bool fsd_handles_next(struct fsd *fs, uint64_t *cursor, struct fsd_open_handle *out);
 /* May the file have a shared mapping that can be written? That needs a handle with O_RDWR, and keeps it open. [any thread] */
 bool fsd_handles_may_map(struct fsd *fs, uint64_t inode);
@@ -89,8 +87,7 @@ bool fsd_handles_may_map(struct fsd *fs, uint64_t inode);
  * store has long succeeded. Later writes and syncs through the handle must then fail, or the file would have a gap. [any thread] */
 bool fsd_handle_has_lost_stores(const struct fsd_handle *handle);
 
-/* The number of files that applications have open, or are opening. The first one wakes the main loop if a writer could be
- * refused. [any thread] */
+/* The number of files that applications have open, or are opening. [any thread] */
 long fsd_app_opens(struct fsd *fs);
 /* The same, and the main loop wakes when that number next falls to 0. [any thread] */
 long fsd_app_opens_watch(struct fsd *fs);

@@ -21,7 +21,6 @@
 #include "daemon/control.h"
 #include "daemon/facts.h"
 #include "daemon/follow.h"
-#include "daemon/hasty.h"
 #include "daemon/host.h"
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
@@ -62,7 +61,6 @@ static void read_daemon(struct fsd *fs, struct fsd_readings *r)
 	r->missing_config = d->missing_config;
 	r->is_config_empty = d->is_config_empty;
 	r->starts = fsd_starts_json(fs, &r->raft);
-	r->hasty_count = fsd_hasty_processes(r->hasty, rlog_clock_ns());
 	r->paths = fsd_paths_in_use(fs);
 	r->facts = fsd_facts_json(&r->raft);
 	fsd_shared_options_add_current(fs, &r->raft, r->facts);

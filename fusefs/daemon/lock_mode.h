@@ -1,4 +1,5 @@
-/* Does --locks suit this node? Finds the kernel's locks that deserve a hint (core/hints.h). */
+/* Finds a program that locks a directory in the mode `all`. The kernel keeps such a lock to itself, so it holds on one node
+ * only. The first one is logged, and `status` shows it as a hint from then on. */
 #ifndef FUSEFS_DAEMON_LOCK_MODE_H
 #define FUSEFS_DAEMON_LOCK_MODE_H
 

@@ -17,7 +17,6 @@
 #include "base/space.h"
 #include "base/text.h"
 #include "daemon/daemon.h"
-#include "daemon/wish.h"
 #include "mount/kernel.h"
 #include "mount/locktrace.h"
 #include "mount/mountinfo.h"
@@ -389,16 +388,14 @@ static json_t *probe_locks(struct fsd_findings *f)
 	rv = fsd_locktrace_check();
 	if (rv == 0)
 		fsd_findings_add(f, "locks", ok,
-				 "the lock tracepoint reports which programs want "
-				 "to write");
+				 "the lock tracepoint reports when a transaction ends");
 	else
 		fsd_findings_add(
 			f, "locks",
-			limited("with --locks=node, a program on a follower gets \"database is locked\" "
-				"for a database that another node had open first",
-				"give the cluster --locks=cluster, which needs no tracing, or allow "
-				"perf_event_open() and tracefs (CAP_SYS_ADMIN outside of a user "
-				"namespace)"),
+			limited("with --mode=single, transactions without a journal and without "
+				"fsync may be replicated late; the mode all needs no tracing",
+				"allow perf_event_open() and tracefs (CAP_SYS_ADMIN outside of a "
+				"user namespace)"),
 			"the tracepoint filelock:posix_lock_inode is unavailable (%s)",
 			strerror(-rv));
 	return json_boolean(rv == 0);
@@ -413,19 +410,17 @@ json_t *fsd_probe_paths(struct fsd_findings *f, const struct fsd_fuse_support *f
 	return paths_json(shm, transport, log, probe_locks(f));
 }
 
-/* Is the tracepoint usable? The daemon attaches to it only while it needs it, so until that has failed, its rights count. */
+/* Is the tracepoint usable? The daemon attaches to it only while it needs it, so its rights count. */
 static bool has_tracepoint(struct fsd *fs)
 {
 	static _Atomic int known = 1; /* 0 or -errno once it is known */
 	int rv = atomic_load(&known);
-	struct fsd_wish_state wish;
 
 	if (rv > 0)
 		rv = fsd_locktrace_check_rights();
 	if (rv != -EMFILE && rv != -ENFILE && rv != -ENOMEM)
 		atomic_store(&known, rv);
-	fsd_wish_state(fs->daemon->wish, &wish);
-	return rv == 0 && !wish.is_deaf;
+	return rv == 0;
 }
 
 json_t *fsd_paths_in_use(struct fsd *fs)

@@ -58,7 +58,6 @@
 #include "daemon/questions.h"
 #include "daemon/self_check.h"
 #include "daemon/starts.h"
-#include "daemon/wish.h"
 #include "mount/guard.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
@@ -145,8 +144,6 @@ static void start_threads(struct fsd *fs, struct serving *s)
 		fsd_numbers_note_cluster_locks(fs->numbers);
 	fsd_handover_start(fs);
 	fsd_lock_mode_start(fs);
-	if (!fs->daemon->identity.is_tiebreaker)
-		fsd_wish_start(fs->daemon->wish);
 	fsd_follow_start(fs->daemon->follow);
 	fsd_questions_start(fs->daemon->questions, fsd_move, fsd_move_without_clients);
 	fsd_monitor_start(&fs->daemon->monitor, fs->daemon->tls, fs->daemon->state_fd);
@@ -176,8 +173,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 
 	fsd_log('I', "shutting down");
 	deadline_set(fs);
-	/* From here on the node neither asks for leadership nor passes it on, except in the handover below. */
-	fsd_wish_stop(fs->daemon->wish);
+	/* From here on the node does not pass leadership on, except in the handover below. */
 	fsd_application_stop();
 	rlog_status(wrep_log(fs->wrep), &status);
 	if (!fsd_stop_exit_code(fs->stop))
@@ -324,7 +320,6 @@ int fsd_serve(struct fsd *fs, int control_fd)
 	fsd_http_note_serving(&fs->daemon->monitor); /* after an import */
 	fsd_systemd_notify("READY=1");
 	while (!fsd_stop_is_asked(fs->stop)) {
-		fsd_wish_wake(fs->daemon->wish);
 		if (!visible && !fsd_app_opens_watch(fs)) {
 			fsd_log('I', "unmounted");
 			fsd_stop_ask(fs->stop, 0);

@@ -224,13 +224,6 @@ static int begin_cluster(struct fsd_start *st)
 		return rv;
 	fsd_notice(st->options, 'I', "started a new%s cluster",
 		   fsd_bare_imports() ? "" : ", empty");
-	if (!fsd_at(st->options->shared, FSD_MODE_FOLLOW) &&
-	    !fsd_at(st->options->shared, FSD_MODE_LOCKS) && !identity->is_tiebreaker)
-		fsd_notice(
-			st->options, 'I',
-			"the default mode is 'any', in which writers need a busy timeout: mount "
-			"this node again with --mode=all to run the application on each node, or "
-			"with --mode=single to run it on one");
 	return 0;
 }
 
@@ -513,7 +506,7 @@ static void tell_of_lead(struct fsd *fs, const struct fsd_options *options)
 	if (!fs->daemon->identity.lead_follows && !fsd_at(options->shared, FSD_MODE_FOLLOW))
 		fsd_notice(options, 'I',
 			   "leadership does not follow writers, as before the upgrade: with "
-			   "--follow-writer=on programs may write on any node");
+			   "--mode=all programs may write on any node");
 }
 
 static bool knows_itself(const struct fsd *fs, const struct rlog_status *status)

@@ -1,9 +1,4 @@
-/* Programs here want to write, and may not. This node asks for their delegations, or finds out why it gets none.
- *
- * The locks by which SQLite keeps them out are the kernel's, and no request tells of them. So as long as applications have
- * files open on a node that may not write, refused attempts are listened to (mount/locktrace.h). That is the daemon's only
- * trace of refused locks: it also feeds hasty.h and refused_writers.h. With --follow-writer=off it is on for hasty.h alone.
- */
+/* Why programs wait to write on this node, and whether that will end soon. */
 #ifndef FUSEFS_WISH_H
 #define FUSEFS_WISH_H
 
@@ -14,13 +9,6 @@ struct fsd_wish;
 
 /* NULL: out of memory. */
 struct fsd_wish *fsd_wish_new(struct fsd *fs);
-
-/* Begin to listen; ends with fsd_wish_stop(). [main thread] */
-void fsd_wish_start(struct fsd_wish *w);
-void fsd_wish_stop(struct fsd_wish *w);
-
-/* Whether writers can be refused here, or files are open, may have changed. [any thread, under any lock of walrepl] */
-void fsd_wish_wake(struct fsd_wish *w);
 
 /* A request waits for this node to be allowed to write (requests.h). Call it again while the request waits. False: that will
  * not happen soon. [any thread] */

@@ -12,8 +12,6 @@
 #include "reads.h"
 #include "tls.h"
 
-#define FSD_HASTY_MAX 8
-
 struct fsd_trouble {
 	unsigned stuck_seconds;	    /* 0: no request is stuck */
 	unsigned disk_hung_seconds; /* 0: the disk answers */
@@ -32,7 +30,6 @@ struct fsd_space {
 
 /* The writers that this node keeps waiting: daemon/wish.h. */
 struct fsd_wish_state {
-	bool is_deaf;	       /* the kernel does not report file locks */
 	unsigned waits_ms;     /* how long a writer has waited; 0: none waits */
 	const char *waits_for; /* why, if one waits */
 };
@@ -97,8 +94,6 @@ struct fsd_readings {
 	json_t *starts;	  /* daemon/starts.h */
 	json_t *machines; /* the names of each of `raft.members`: daemon/machine_names.h */
 	json_t *tour;	  /* as the status has it: daemon/app/tours.h */
-	pid_t hasty[FSD_HASTY_MAX]; /* processes that try to write without a pause */
-	size_t hasty_count;
 	struct {
 		bool is_disk_full, is_drained;
 		char zone[FSD_ZONE_SIZE];

@@ -393,7 +393,6 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	redact_archives(json_object_get(status, "archivers"), numbers);
 	redact_archives(json_object_get(status, "archives"), numbers);
 	keep_own_processes(user, json_object_get(status, "restart"));
-	keep_own_processes(user, json_object_get(status, "hasty"));
 	keep_own_processes(user, json_object_get(status, "waiting_reads"));
 	redact_hints(fsd_at(status, "locks.hints"));
 	FSD_EACH(missed, json_object_get(status, "missed_commits"))

@@ -209,25 +209,12 @@ static json_t *damage_json(const struct wrep_health *health)
 			 fsd_number_json(health->last_damage_at));
 }
 
-static json_t *processes_json(const pid_t *pids, size_t count)
-{
-	json_t *list = json_array();
-	char name[32];
-
-	for (size_t i = 0; i < count; i++) {
-		fsd_process_name(pids[i], name, sizeof(name));
-		json_array_append_new(list, json_pack("{s:i, s:o}", "pid", pids[i], "name",
-						      fsd_bytes_json(name)));
-	}
-	return list;
-}
-
-/* No node requests leadership, but scripts may read the keys of such requests. */
+/* Scripts may read the keys that have constant values. */
 static json_t *follow_json(const struct fsd *fs, const struct fsd_readings *r)
 {
 	return json_pack("{s:b, s:b, s:b, s:i, s:i, s:i, s:o, s:o, s:o, s:o, s:o, s:o, s:[]}", "on",
-			 (int)fs->follow_writer, "drained", (int)r->is_drained, "deaf",
-			 (int)r->wish.is_deaf, "asked", 0, "got", 0, "got_after_ms", 0, "waits_ms",
+			 (int)fs->follow_writer, "drained", (int)r->is_drained, "deaf", 0, "asked",
+			 0, "got", 0, "got_after_ms", 0, "waits_ms",
 			 fsd_number_json(r->wish.waits_ms), "waits_for",
 			 r->wish.waits_ms ? json_string(r->wish.waits_for) : json_null(), "given",
 			 fsd_number_json(r->follow.given), "given_to",
@@ -385,7 +372,7 @@ static json_t *node_json(const struct fsd_monitor *m, const struct fsd_readings 
 		fsd_number_json(r->raft.delivered_index), "log", log_json(&r->raft), "format",
 		format_json(&r->raft), "fetch", fetch_json(&r->health), "damage",
 		damage_json(&r->health), "refused", refused_json(&r->raft), "network",
-		network_json(m, r), "hasty", processes_json(r->hasty, r->hasty_count),
+		network_json(m, r), "hasty", json_array() /* scripts may read it */,
 		"follow_writer", follow_json(m->fs, r), "members", members_json(r), "voters_wanted",
 		(int)r->raft.voters_wanted, "disk_full", (int)r->health.disk_full, "hidden_xattrs",
 		(int)(r->health.has_xattrs && !m->fs->xattrs));

@@ -81,10 +81,7 @@ static bool parse_lock(const char *line, const struct fsd_locked_file *file, str
 	return parse_line(line, file->device, lock) && lock->number == file->number;
 }
 
-void fsd_locks_each(unsigned device,
-		    void (*each)(void *arg, uint64_t number, pid_t pid,
-				 const struct wrep_bytes *bytes),
-		    void *arg)
+void fsd_locks_each(unsigned device, void (*each)(void *arg, uint64_t number, pid_t pid), void *arg)
 {
 	bool at_once;
 	char *text = read_locks(&at_once), *rest = text, *line;
@@ -92,8 +89,7 @@ void fsd_locks_each(unsigned device,
 
 	while ((line = strsep(&rest, "\n")))
 		if (parse_line(line, device, &lock))
-			each(arg, lock.number, lock.pid > 0 ? lock.pid : 0,
-			     &(struct wrep_bytes){lock.first, lock.last});
+			each(arg, lock.number, lock.pid > 0 ? lock.pid : 0);
 	free(text);
 }
 

@@ -28,10 +28,7 @@ pid_t fsd_lock_recent_owner(const struct fsd_locked_file *file, const struct wre
 
 /* Calls `each` for the locks of any style that are held on files and directories of the device. `pid` is 0 for an OFD lock. The
  * locks of processes that the daemon cannot see are missing. Reads the locks of the whole machine, once. [any thread] */
-void fsd_locks_each(unsigned device,
-		    void (*each)(void *arg, uint64_t number, pid_t pid,
-				 const struct wrep_bytes *bytes),
-		    void *arg);
+void fsd_locks_each(unsigned device, void (*each)(void *arg, uint64_t number, pid_t pid), void *arg);
 
 /* What the process has of the file. Asks about the files of that process alone. [any thread] */
 enum wrep_hold fsd_hold_of(const struct fsd_locked_file *file, pid_t pid);

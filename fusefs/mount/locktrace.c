@@ -1,8 +1,7 @@
-/* One perf event for each CPU, with a ring of its own. The filter of an event cannot be changed, so
- * fsd_locktrace_add_granted() opens a second one that writes to the same ring.
+/* One perf event for each CPU, with a ring of its own.
  *
  *   page 0                          pages 1 .. RING_PAGES
- *   perf_event_mmap_page            records: header | u32 pid, tid | u64 time | u32 size, the tracepoint's own bytes
+ *   perf_event_mmap_page            records: header | u32 pid, tid | u32 size, the tracepoint's own bytes
  *   data_tail (ours) .. data_head (the kernel's), which count bytes since the beginning
  *
  * Where in its bytes a field lies the kernel says in a file, beside the tracepoint's number. The file is in
@@ -20,7 +19,6 @@
  */
 #include "mount/locktrace.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/perf_event.h>
@@ -32,16 +30,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
-#include <sys/eventfd.h>
 #include <sys/ioctl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
-#include <time.h>
 #include <unistd.h>
 #include "clock.h"
 #include "guarded.h"
 #include "mount/kernel.h"
-#include "scope.h"
 
 #define RING_PAGES \
 	8u /* some 250 calls, on each CPU, before the thread that waits must have read them */
@@ -63,12 +58,12 @@ struct layout {
 };
 
 struct ring {
-	int fd, granted_fd;		   /* -1: none */
+	int fd;				   /* -1: none */
 	struct perf_event_mmap_page *head; /* NULL: none */
 	uint64_t enabled_ns;		   /* the event's time at the last look */
 };
 
-#define NO_RING ((struct ring){.fd = -1, .granted_fd = -1})
+#define NO_RING ((struct ring){.fd = -1})
 
 struct fsd_lockrings {
 	struct layout layout;
@@ -83,10 +78,7 @@ struct fsd_locktrace {
 	pthread_mutex_t lock; /* readers, one after the other; calls `each` */
 	_Atomic bool on;
 	struct fsd_lockrings *rings GUARDED_BY(lock);
-	int64_t suspended_ns GUARDED_BY(lock); /* how long the machine has been, in all */
-	int waiter; /* an epoll of all rings, and of `waker`; whoever calls on, off and wait */
-	int waker;
-	unsigned device;
+	int waiter; /* an epoll of all rings; whoever calls on, off and wait */
 	void (*each)(void *ctx, const struct wrep_lock_call *call);
 	void *ctx;
 };
@@ -188,25 +180,9 @@ static uint64_t value_of(const uint8_t *bytes, struct field field)
 struct sample {
 	struct perf_event_header header;
 	uint32_t pid, tid;
-	uint64_t at_ns;
 	uint32_t size;
 	uint8_t bytes[RECORD_BYTES_MAX];
 };
-
-/* Converts a sample's CLOCK_MONOTONIC time to rlog_clock_ns(), which gains on it at each suspend. A
- * delay between the two readings makes the difference look smaller, so the largest one counts. */
-static uint64_t by_own_clock(struct fsd_locktrace *t, uint64_t monotonic_ns) REQUIRES(t->lock)
-{
-	const uint64_t own_ns = rlog_clock_ns();
-	struct timespec now;
-	int64_t ahead_ns;
-
-	clock_gettime(CLOCK_MONOTONIC, &now);
-	ahead_ns = (int64_t)own_ns - (now.tv_sec * (int64_t)RLOG_NS_PER_S + now.tv_nsec);
-	if (ahead_ns > t->suspended_ns)
-		t->suspended_ns = ahead_ns;
-	return monotonic_ns + (uint64_t)t->suspended_ns;
-}
 
 static void tell(struct fsd_locktrace *t, const struct sample *s) REQUIRES(t->lock)
 {
@@ -218,9 +194,7 @@ static void tell(struct fsd_locktrace *t, const struct sample *s) REQUIRES(t->lo
 		.type = (int)value_of(s->bytes, layout->type),
 		.is_close = value_of(s->bytes, layout->flags) & BY_CLOSE,
 		.pid = (int32_t)s->pid > 0 ? (pid_t)s->pid : 0,
-		.tid = (pid_t)s->tid,
 		.result = (int)value_of(s->bytes, layout->result),
-		.at_ns = by_own_clock(t, s->at_ns),
 	};
 
 	if (!(value_of(s->bytes, layout->flags) & NOT_A_LOCK))
@@ -275,14 +249,6 @@ void fsd_locktrace_read(struct fsd_locktrace *t)
 	pthread_mutex_unlock(&t->lock);
 }
 
-void fsd_locktrace_wake(struct fsd_locktrace *t)
-{
-	const uint64_t one = 1;
-
-	while (write(t->waker, &one, sizeof(one)) < 0 && errno == EINTR)
-		;
-}
-
 /* ---- on and off ------------------------------------------------------------------------------- */
 
 struct fsd_locktrace *fsd_locktrace_new(void)
@@ -292,25 +258,22 @@ struct fsd_locktrace *fsd_locktrace_new(void)
 	if (!t)
 		return NULL;
 	t->waiter = -1;
-	t->waker = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	pthread_mutex_init(&t->lock, NULL);
 	return t;
 }
 
-/* Opens a disabled event. `wakes`: each record ends a wait. A descriptor; -ENODEV: there is no such CPU now; -errno. */
-static int open_event(const struct layout *layout, int cpu, const char *filter, bool wakes)
+/* Opens a disabled event. Each record ends a wait. A descriptor; -ENODEV: there is no such CPU now; -errno. */
+static int open_event(const struct layout *layout, int cpu, const char *filter)
 {
 	struct perf_event_attr attr = {
 		.type = PERF_TYPE_TRACEPOINT,
 		.size = sizeof(attr),
 		.config = layout->id,
 		.sample_period = 1,
-		.sample_type = PERF_SAMPLE_TID | PERF_SAMPLE_TIME | PERF_SAMPLE_RAW,
+		.sample_type = PERF_SAMPLE_TID | PERF_SAMPLE_RAW,
 		.read_format = PERF_FORMAT_TOTAL_TIME_ENABLED,
-		.use_clockid = 1,
-		.clockid = CLOCK_MONOTONIC,
 		.disabled = 1,
-		.wakeup_events = wakes,
+		.wakeup_events = 1,
 	};
 	const int fd = (int)syscall(SYS_perf_event_open, &attr, -1, cpu, -1, PERF_FLAG_FD_CLOEXEC);
 	int rv;
@@ -327,7 +290,7 @@ static int open_event(const struct layout *layout, int cpu, const char *filter, 
 /* Opens and maps the ring of a CPU, and adds it to `waiter`. 0, or as open_event(). */
 static int open_ring(const struct fsd_lockrings *r, int cpu, int waiter, struct ring *ring)
 {
-	const int fd = open_event(&r->layout, cpu, r->filter, true);
+	const int fd = open_event(&r->layout, cpu, r->filter);
 	struct epoll_event event = {.events = EPOLLIN};
 	void *map;
 
@@ -348,8 +311,6 @@ static void close_ring(const struct fsd_lockrings *r, struct ring *ring)
 		munmap(ring->head, (1 + RING_PAGES) * r->page_bytes);
 	if (ring->fd >= 0)
 		close(ring->fd);
-	if (ring->granted_fd >= 0)
-		close(ring->granted_fd);
 	*ring = NO_RING;
 }
 
@@ -392,32 +353,24 @@ static int open_rings(const char *filter, int waiter, struct fsd_lockrings **out
 	return rv;
 }
 
-static int open_waiter(struct fsd_locktrace *t)
-{
-	struct epoll_event event = {.events = EPOLLIN};
-
-	if (t->waiter >= 0)
-		return 0;
-	t->waiter = epoll_create1(EPOLL_CLOEXEC);
-	if (t->waiter < 0 || epoll_ctl(t->waiter, EPOLL_CTL_ADD, t->waker, &event) < 0)
-		return -errno;
-	return 0;
-}
-
-static int switch_on(struct fsd_locktrace *t, unsigned device, const char *filter,
+int fsd_locktrace_on(struct fsd_locktrace *t, unsigned device, uint64_t byte,
 		     void (*each)(void *ctx, const struct wrep_lock_call *call), void *ctx)
 {
+	char filter[FILTER_BYTES];
 	struct fsd_lockrings *rings;
-	int rv = open_waiter(t);
+	int rv;
 
-	if (rv)
-		return rv;
+	if (t->waiter < 0)
+		t->waiter = epoll_create1(EPOLL_CLOEXEC);
+	if (t->waiter < 0)
+		return -errno;
+	snprintf(filter, sizeof(filter), "s_dev == %u && fl_start <= %llu && fl_end >= %llu",
+		 device, (unsigned long long)byte, (unsigned long long)byte);
 	rv = open_rings(filter, t->waiter, &rings);
 	if (rv)
 		return rv;
 	/* Reading is turned on before recording, so that no record is older than what is set here. */
 	pthread_mutex_lock(&t->lock);
-	t->device = device;
 	t->each = each;
 	t->ctx = ctx;
 	t->rings = rings;
@@ -428,71 +381,6 @@ static int switch_on(struct fsd_locktrace *t, unsigned device, const char *filte
 			rv = -errno;
 	if (rv)
 		fsd_locktrace_off(t);
-	return rv;
-}
-
-int fsd_locktrace_on(struct fsd_locktrace *t, unsigned device, uint64_t byte,
-		     void (*each)(void *ctx, const struct wrep_lock_call *call), void *ctx)
-{
-	char filter[FILTER_BYTES];
-
-	snprintf(filter, sizeof(filter), "s_dev == %u && fl_start <= %llu && fl_end >= %llu",
-		 device, (unsigned long long)byte, (unsigned long long)byte);
-	return switch_on(t, device, filter, each, ctx);
-}
-
-int fsd_locktrace_on_attempts(struct fsd_locktrace *t, unsigned device,
-			      void (*each)(void *ctx, const struct wrep_lock_call *call), void *ctx)
-{
-	char filter[FILTER_BYTES];
-
-	snprintf(filter, sizeof(filter),
-		 "s_dev == %u && ((ret != 0 && (fl_start == %u || fl_start == %u)) || "
-		 "fl_start == %u || fl_start == %u)",
-		 device, WREP_WAL_WRITER_BYTE, WREP_WRITER_BYTE, WREP_WAL_CHECKPOINT_BYTE,
-		 WREP_WAL_RECOVER_BYTE);
-	return switch_on(t, device, filter, each, ctx);
-}
-
-void fsd_locktrace_drop_granted(struct fsd_locktrace *t)
-{
-	LOCK_SCOPE(t->lock);
-	for (unsigned cpu = 0; t->rings && cpu < t->rings->count; cpu++) {
-		struct ring *ring = &t->rings->rings[cpu];
-
-		if (ring->granted_fd >= 0)
-			close(ring->granted_fd);
-		ring->granted_fd = -1;
-	}
-}
-
-int fsd_locktrace_add_granted(struct fsd_locktrace *t, uint64_t number, uint64_t byte)
-{
-	char filter[FILTER_BYTES];
-	int rv = 0;
-
-	snprintf(filter, sizeof(filter),
-		 "s_dev == %u && i_ino == %llu && ret == 0 && fl_start <= %llu && fl_end >= %llu",
-		 t->device, (unsigned long long)number, (unsigned long long)byte,
-		 (unsigned long long)byte);
-	pthread_mutex_lock(&t->lock);
-	assert(t->rings);
-	for (unsigned cpu = 0; cpu < t->rings->count && !rv; cpu++) {
-		struct ring *ring = &t->rings->rings[cpu];
-		const int fd = ring->head ? open_event(&t->rings->layout, (int)cpu, filter, false)
-					  : -ENODEV;
-
-		assert(ring->granted_fd < 0);
-		ring->granted_fd = fd < 0 ? -1 : fd;
-		if (fd < 0)
-			rv = fd == -ENODEV ? 0 : fd;
-		else if (ioctl(fd, PERF_EVENT_IOC_SET_OUTPUT, ring->fd) < 0 ||
-			 ioctl(fd, PERF_EVENT_IOC_ENABLE, 0) < 0)
-			rv = -errno;
-	}
-	pthread_mutex_unlock(&t->lock);
-	if (rv)
-		fsd_locktrace_drop_granted(t);
 	return rv;
 }
 
@@ -549,8 +437,6 @@ void fsd_locktrace_free(struct fsd_locktrace *t)
 	fsd_locktrace_off(t);
 	if (t->waiter >= 0)
 		close(t->waiter);
-	if (t->waker >= 0)
-		close(t->waker);
 	pthread_mutex_destroy(&t->lock);
 	free(t);
 }
@@ -608,7 +494,6 @@ static void renew(struct fsd_locktrace *t)
 void fsd_locktrace_wait(struct fsd_locktrace *t, int timeout_ms)
 {
 	struct epoll_event events[16];
-	uint64_t count;
 	int ready;
 
 	do {
@@ -621,82 +506,5 @@ void fsd_locktrace_wait(struct fsd_locktrace *t, int timeout_ms)
 	} while (ready == 0 && timeout_ms != 0);
 	if (ready < 0 && errno != EINTR)
 		return;
-	while (read(t->waker, &count, sizeof(count)) < 0 && errno == EINTR)
-		;
 	fsd_locktrace_read(t);
-}
-
-/* ---- telling writers from readers --------------------------------------------------------------- */
-
-#define DEFERRED 1 /* the kernel's FILE_LOCK_DEFERRED, of F_SETLKW */
-
-/* The record of the thread's checkpoints. A new thread replaces the oldest record. */
-static struct fsd_checkpoint *checkpoint_of(struct fsd_attempts *a, pid_t tid)
-{
-	struct fsd_checkpoint *c;
-
-	for (unsigned i = 0; i < FSD_ATTEMPTS_MAX; i++)
-		if (a->checkpoints[i].tid == tid)
-			return &a->checkpoints[i];
-	c = &a->checkpoints[a->checkpoints_next++ % FSD_ATTEMPTS_MAX];
-	*c = (struct fsd_checkpoint){.tid = tid};
-	return c;
-}
-
-static void later(uint64_t *ns, uint64_t at_ns)
-{
-	if (at_ns > *ns)
-		*ns = at_ns;
-}
-
-static bool is_checkpointing(const struct fsd_attempts *a, pid_t tid)
-{
-	for (unsigned i = 0; i < FSD_ATTEMPTS_MAX; i++)
-		if (a->checkpoints[i].tid == tid)
-			return a->checkpoints[i].begun_ns > a->checkpoints[i].ended_ns;
-	return false;
-}
-
-/* Takes back the last refusal of a thread that has turned out to be a reader. */
-static void take_back(struct fsd_attempts *a, pid_t tid)
-{
-	for (unsigned i = a->refused_count; i-- > 0;) {
-		if (a->refused[i] != tid)
-			continue;
-		a->refused[i] = a->refused[--a->refused_count];
-		a->files[i] = a->files[a->refused_count];
-		return;
-	}
-}
-
-void fsd_attempts_call(struct fsd_attempts *a, const struct wrep_lock_call *call)
-{
-	if (!call) /* that of an end may be among them */
-		memset(a->checkpoints, 0, sizeof(a->checkpoints));
-	if (!call || call->pid == a->own)
-		return;
-	if (call->first == WREP_WAL_CHECKPOINT_BYTE) {
-		if (call->type == F_UNLCK)
-			later(&checkpoint_of(a, call->tid)->ended_ns, call->at_ns);
-		else if (!call->result && call->last == WREP_WAL_CHECKPOINT_BYTE)
-			later(&checkpoint_of(a, call->tid)->begun_ns, call->at_ns);
-	} else if (call->first == WREP_WAL_RECOVER_BYTE) {
-		if (call->type == F_RDLCK)
-			take_back(a, call->tid);
-	} else if (call->type == F_WRLCK && call->result && !is_checkpointing(a, call->tid) &&
-		   a->refused_count < FSD_ATTEMPTS_MAX) {
-		a->files[a->refused_count] = call->number;
-		a->refused[a->refused_count++] = call->tid;
-		a->waits |= call->result == DEFERRED;
-	}
-}
-
-unsigned fsd_attempts_take(struct fsd_attempts *a, bool *waits)
-{
-	unsigned count = a->refused_count;
-
-	*waits = count && a->waits;
-	a->refused_count = 0;
-	a->waits = false;
-	return count;
 }

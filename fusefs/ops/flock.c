@@ -11,7 +11,6 @@
 #include "base/process.h"
 #include "core/admission.h"
 #include "core/handle.h"
-#include "core/hints.h"
 #include "core/inode.h"
 #include "core/mapped.h"
 #include "core/request.h"
@@ -31,25 +30,9 @@ static int start_flock(struct fsd_pend *pend)
 	return wrep_flock(pend->fs->wrep, inode->id, inode->file, pend->flags, &pend->op);
 }
 
-/* Logs a lock that is refused or holds within one node only, which programs must not take for one that excludes the others. */
-static void report_scope(const struct fsd_pend *pend, struct wrep_file *file, int result)
-{
-	static struct fsd_log_limit limit;
-
-	if (result == -EROFS) {
-		fsd_log_limited(
-			&limit, 'W',
-			"flock refused: the file is new, and this node cannot create it on the "
-			"other nodes now; create it on a node that may write name=%s",
-			wrep_file_name(file));
-	} else if (!result && !(pend->flags & LOCK_UN)) {
-		if (fsd_hint_is_open(pend->fs, FSD_HINT_FLOCK) && wrep_file_is_database(file))
-			fsd_hint_give(pend->fs, FSD_HINT_FLOCK, pend->tid, wrep_file_name(file));
-	}
-}
-
 static void reply_flock(struct fsd_pend *pend, int result)
 {
+	static struct fsd_log_limit limit;
 	struct fsd_handle *handle = pend->handle;
 	struct wrep_file *file = handle->inode->file;
 
@@ -59,7 +42,12 @@ static void reply_flock(struct fsd_pend *pend, int result)
 		handle->flock_process = pend->tid ? fsd_process_of(pend->tid) : 0;
 		handle->has_flock = true;
 	}
-	report_scope(pend, file, result);
+	if (result == -EROFS)
+		fsd_log_limited(
+			&limit, 'W',
+			"flock refused: the file is new, and this node cannot create it on the "
+			"other nodes now; create it on a node that may write name=%s",
+			wrep_file_name(file));
 	fuse_reply_err(pend->req, result == -EROFS ? ENOLCK : -result);
 }
 

@@ -191,77 +191,6 @@ static void calls_without_room_are_told_as_lost(void **state)
 	assert_true(lost_count > 0);
 }
 
-/* Of SQLite's writers' byte only those that were refused; of the checkpointer's all; of others none. */
-static void attempts_to_write_are_told(void **state)
-{
-	struct flock l = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_len = 1};
-	const off_t bytes[] = {WREP_WAL_WRITER_BYTE, WREP_WRITER_BYTE, 200};
-	const int rv = fsd_locktrace_on_attempts(trace, minor(about.st_dev), each, trace);
-	int status;
-	pid_t pid;
-
-	if (rv == -EPERM || rv == -EACCES || rv == -ENOENT || rv == -ENOSYS)
-		skip();
-	assert_int_equal(rv, 0);
-	stay_on_this_processor();
-	/* (First, as SQLite does: the kernel tells of one behind another as of both.) */
-	l.l_start = WREP_WAL_CHECKPOINT_BYTE;
-	assert_int_equal(fcntl(fd, F_SETLK, &l), 0);
-	for (unsigned i = 0; i < 3; i++) {
-		l.l_start = bytes[i];
-		assert_int_equal(fcntl(fd, F_SETLK, &l), 0);
-	}
-	pid = fork();
-	for (unsigned i = 0; !pid && i < 3; i++) {
-		l.l_start = bytes[i];
-		if (fcntl(fd, F_SETLK, &l) == 0 || errno != EAGAIN)
-			_exit(1);
-	}
-	if (!pid)
-		_exit(0);
-	waitpid(pid, &status, 0);
-	assert_int_equal(status, 0);
-	fsd_locktrace_wake(trace);
-	fsd_locktrace_wait(trace, -1);
-	assert_int_equal(call_count, 3);
-	for (unsigned i = 0, refused = 0; i < 3; i++) {
-		if (calls[i].pid != pid) {
-			assert_int_equal(calls[i].first, WREP_WAL_CHECKPOINT_BYTE);
-			assert_int_equal(calls[i].result, 0);
-			continue;
-		}
-		assert_int_equal(calls[i].first, bytes[refused++]);
-		assert_int_equal(calls[i].result, -EAGAIN);
-		assert_int_equal(calls[i].tid, pid);
-	}
-	l.l_type = F_UNLCK;
-	l.l_start = l.l_len = 0;
-	assert_int_equal(fcntl(fd, F_SETLK, &l), 0);
-}
-
-static void granted_calls_of_one_file_are_told_while_they_are_added(void **state)
-{
-	const int rv = fsd_locktrace_on_attempts(trace, minor(about.st_dev), each, trace);
-
-	if (rv == -EPERM || rv == -EACCES || rv == -ENOENT || rv == -ENOSYS)
-		skip();
-	assert_int_equal(rv, 0);
-	assert_int_equal(fsd_locktrace_add_granted(trace, about.st_ino + 1, BYTE), 0);
-	assert_int_equal(lock(F_WRLCK, BYTE), 0); /* another file is meant */
-	fsd_locktrace_drop_granted(trace);
-	assert_int_equal(fsd_locktrace_add_granted(trace, about.st_ino, BYTE), 0);
-	assert_int_equal(lock(F_RDLCK, BYTE + 10), 0); /* another byte */
-	assert_int_equal(lock(F_RDLCK, BYTE), 0);
-	fsd_locktrace_drop_granted(trace);
-	assert_int_equal(lock(F_UNLCK, BYTE), 0);
-	assert_int_equal(lock(F_UNLCK, BYTE + 10), 0);
-	fsd_locktrace_read(trace);
-	assert_int_equal(call_count, 1);
-	assert_int_equal(calls[0].type, F_RDLCK);
-	assert_int_equal(calls[0].first, BYTE);
-	assert_int_equal(calls[0].result, 0);
-}
-
 static void what_is_off_tells_nothing(void **state)
 {
 	switch_on();
@@ -321,9 +250,6 @@ int main(void)
 						end),
 		cmocka_unit_test_setup_teardown(end_of_a_process_is_told, begin, end),
 		cmocka_unit_test_setup_teardown(calls_without_room_are_told_as_lost, begin, end),
-		cmocka_unit_test_setup_teardown(attempts_to_write_are_told, begin, end),
-		cmocka_unit_test_setup_teardown(
-			granted_calls_of_one_file_are_told_while_they_are_added, begin, end),
 		cmocka_unit_test_setup_teardown(what_is_off_tells_nothing, begin, end),
 		cmocka_unit_test_setup_teardown(calls_are_told_again_after_a_processor_was_offline,
 						begin, end),

@@ -46,7 +46,6 @@ void fsd_find_commit_missed(struct fsd_inquiry *q);
 void fsd_find_cannot_open(struct fsd_inquiry *q);
 void fsd_find_revoked_in_use(struct fsd_inquiry *q);
 void fsd_find_revoked_held(struct fsd_inquiry *q);
-void fsd_find_retry_loop(struct fsd_inquiry *q);
 void fsd_find_assumes_one_machine(struct fsd_inquiry *q);
 void fsd_find_damage_found(struct fsd_inquiry *q);
 
@@ -93,7 +92,6 @@ void fsd_find_config_empty(struct fsd_inquiry *q);
 void fsd_find_own_file_lost(struct fsd_inquiry *q);
 void fsd_find_restart_pending(struct fsd_inquiry *q);
 void fsd_find_daemon_older(struct fsd_inquiry *q);
-void fsd_find_no_lock_tracing(struct fsd_inquiry *q);
 
 /* options.c */
 void fsd_find_options_differ(struct fsd_inquiry *q);
