@@ -1,6 +1,6 @@
 /* What the two sides of a bar share. The mutex of the lock table guards all of it.
  *
- * Their notes may be lost, repeated and reordered. One that is repeated also goes through the leader.
+ * Their notes may be lost, repeated and reordered.
  *
  *	0     1      2            10      18      26       34      42
  *	kind  flags  database ID  serial  number  version  sender  receiver
@@ -35,7 +35,7 @@ struct wrep_bar_note {
 	uint64_t number;  /* of a question, which its answer repeats */
 	uint64_t version; /* STATE: readers that are let in should wait for this one */
 	uint64_t node;	  /* the other one */
-	bool by_leader;	  /* it goes, or came, through the leader */
+	bool by_leader; /* a copy goes through the leader, so that it precedes the leader's next verdict */
 };
 
 /* A member that this node's writers have asked. */

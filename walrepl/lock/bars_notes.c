@@ -4,16 +4,6 @@
 
 #define NOTE_BYTES 50
 
-static bool is_connected(struct wrep *w, uint64_t node)
-{
-	struct rlog_contact members[RLOG_MEMBERS_MAX];
-
-	for (unsigned i = rlog_contacts(w->log, members); i-- > 0;)
-		if (members[i].id == node)
-			return members[i].connected;
-	return false;
-}
-
 void wrep_bar_post(struct wrep *w, const struct wrep_bar_note *note)
 {
 	const uint64_t leader = w->locks->bars->leader;
@@ -26,8 +16,7 @@ void wrep_bar_post(struct wrep *w, const struct wrep_bar_note *note)
 	rlog_put64(out.bytes + 34, w->node_id);
 	rlog_put64(out.bytes + 42, note->node);
 	rlog_post(w->log, note->node, &out);
-	if (leader && leader != w->node_id && leader != note->node &&
-	    (note->by_leader || !is_connected(w, note->node)))
+	if (note->by_leader && leader && leader != w->node_id && leader != note->node)
 		rlog_post(w->log, leader, &out);
 }
 
@@ -49,8 +38,7 @@ bool wrep_bar_receive(struct wrep *w, uint64_t from, const struct rlog_note *byt
 				      .serial = rlog_get64(p + 10),
 				      .number = rlog_get64(p + 18),
 				      .version = rlog_get64(p + 26),
-				      .node = sender,
-				      .by_leader = sender != from};
+				      .node = sender};
 	if (receiver != w->node_id && sender == from)
 		rlog_post(w->log, receiver, bytes);
 	return receiver == w->node_id;

@@ -276,8 +276,7 @@ static void query(struct wrep *w, struct wrep_foreign_bar *bar, struct wrep_lock
 						 .id = bar->id,
 						 .serial = bar->serial,
 						 .number = ++all->last_number,
-						 .node = bar->node,
-						 .by_leader = !is_first});
+						 .node = bar->node});
 }
 
 bool wrep_bar_keeps_out(const struct wrep_db *db, struct wrep_lock_request *r, uint64_t shown)

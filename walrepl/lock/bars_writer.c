@@ -298,7 +298,7 @@ static enum answer ask(struct wrep_db *db, const struct wrep_lock_request *r, bo
 		if (b->answer == ASKED && repeats)
 			miss(w, wrep_bar_peer(w, b->node), lease_ms);
 		if (b->answer == UNASKED || (b->answer == ASKED && repeats)) {
-			tell(w, bar, b->node, flags, b->answer == ASKED);
+			tell(w, bar, b->node, flags, false);
 			b->answer = ASKED;
 		}
 		lacks |= b->answer == ASKED && !is_waived(w, b->node);
@@ -396,7 +396,7 @@ static void renew(struct wrep *w, uint64_t id)
 	LOCK_SCOPE(w->locks->lock);
 	bar = find(w, id);
 	for (unsigned i = 0; bar && i < count; i++)
-		tell(w, bar, barred_of(bar, nodes[i])->node, WREP_BAR_HELD, true);
+		tell(w, bar, barred_of(bar, nodes[i])->node, WREP_BAR_HELD, false);
 }
 
 void wrep_own_bars_tick(struct wrep *w)
