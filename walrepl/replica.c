@@ -4,6 +4,7 @@
  * (apply/). Here is the order in which all of them begin and end, and how a snapshot, a view and a peer find the
  * room that deals with them.
  */
+#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -167,8 +168,6 @@ static void on_standing(struct wrep *w)
 	sequence = restrict_writers(w);
 	pthread_mutex_unlock(&w->lock);
 	wrep_view_queue(w, sequence);
-	if (w->config.host.contested)
-		w->config.host.contested(w->config.host_ctx);
 }
 
 static void on_delegation(struct wrep *w, uint64_t id)
@@ -479,6 +478,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 	bool marked = false;
 	int rc;
 
+	assert(config->cluster_locks || !config->follow_writer);
 	if (!w)
 		return -ENOMEM;
 	rc = w->state && w->queue && w->config.log.dir ? wrep_conn_init() : -ENOMEM;

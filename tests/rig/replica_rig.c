@@ -748,6 +748,7 @@ void start(void)
 		.replicates_files = true,
 		.commit_interval_ms = 5000, /* the tests decide when a regular file is committed */
 		.follow_writer = !is_single,
+		.cluster_locks = !is_single,
 		.log = {.id = SELF, .dir = "unused"},
 		.host = {.mounted_open = host_open,
 			 .invalidate = host_invalidate,

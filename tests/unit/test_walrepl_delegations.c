@@ -242,7 +242,7 @@ static bool waits_for(const struct node *writer, uint64_t file, uint64_t reader)
 static void try_to_write(struct node *n, uint64_t file)
 {
 	if (!holds(n->id, file)) {
-		wrep_claims_wish(&n->claims, file, WREP_WISH_RETRIES);
+		wrep_claims_wish(&n->claims, file, WREP_WISH_REQUEST);
 		return;
 	}
 	check(n->claims.delivered >= last_commit[file]);
@@ -297,7 +297,7 @@ static void run_round(void)
 	wait_ms(3000);
 	check(!table.entries);
 	EACH_NODE(n)
-		check(!n->claims.by_id && !n->claims.held && !n->claims.contested);
+		check(!n->claims.by_id && !n->claims.held);
 	end(NULL);
 }
 
@@ -426,49 +426,22 @@ static void lone_writer_that_pauses_gets_no_quantum(void **state)
 	assert_true(keeps_after_commit(0, false));
 }
 
-/* The clock is the test's, so these are counts of steps. */
-static void sleeping_writers_leave_the_database_busy_and_wait_briefly(void **state)
-{
-	static const unsigned sleeps[] = {1, 2, 5, 10, 15, 20, 25, 25, 25, 50, 50, 100};
-	uint64_t wakes_ms[NODES + 1] = {0};
-	unsigned refusals[NODES + 1] = {0}, total = 0;
-
-	begin(TIMEOUT_MS);
-	EACH_NODE(n)
-		open_now(n->id, 1);
-	for (int i = 0; i < 3000; i++) {
-		EACH_NODE(n) {
-			if (now_ms < wakes_ms[n->id])
-				continue;
-			try_to_write(n, 1);
-			assert_in_range(refusals[n->id], 0, 7); /* 78 ms */
-			if (holds(n->id, 1))
-				refusals[n->id] = 0;
-			else
-				wakes_ms[n->id] = now_ms + sleeps[refusals[n->id]++];
-		}
-		advance(100);
-	}
-	EACH_NODE(n) {
-		assert_in_range(n->files[1].commits, 500, 1500);
-		total += n->files[1].commits;
-	}
-	assert_in_range(total, 2250, 3000);
-}
-
+/* Each of its lock calls fails at once, as beside a long transaction. */
 static void writer_that_retries_once_a_second_is_not_starved(void **state)
 {
 	begin(TIMEOUT_MS);
 	open_now(1, 1);
 	open_now(2, 1);
-	for (int i = 0; i < 2500 && !nodes[2].files[1].commits; i++) {
+	for (int i = 0; i < 3500 && !nodes[2].files[1].commits; i++) {
 		try_to_write(&nodes[1], 1);
-		if (i % 1000 == 0)
+		if (i % 1000 == 0) {
 			try_to_write(&nodes[2], 1);
+			wish(2, holds(2, 1) ? WREP_WISH_SERVED : WREP_WISH_FAILED);
+		}
 		advance(100);
 	}
 	assert_int_equal(nodes[2].files[1].commits, 1);
-	assert_in_range(nodes[1].files[1].commits, 1500, 2500);
+	assert_in_range(nodes[1].files[1].commits, 2500, 3000);
 }
 
 static void silent_holder_loses_it_and_learns_that_when_it_is_back(void **state)
@@ -505,7 +478,7 @@ static unsigned wait_for_turn(unsigned pause_ms, unsigned limit_ms)
 
 	for (; ms < limit_ms && !holds(3, 1); ms++) {
 		if (ms % pause_ms == 0)
-			wrep_claims_wish(&nodes[3].claims, 1, WREP_WISH_RETRIES);
+			wrep_claims_wish(&nodes[3].claims, 1, WREP_WISH_REQUEST);
 		advance(100);
 	}
 	return ms;
@@ -518,7 +491,7 @@ static void leader_that_hears_no_majority_takes_nothing_away(void **state)
 	open_now(1, 1);
 	nodes[1].is_cut = true;
 	for (unsigned ms = 0; ms < 2 * TIMEOUT_MS; ms++) {
-		wrep_claims_wish(&nodes[1].claims, 1, WREP_WISH_RETRIES);
+		wrep_claims_wish(&nodes[1].claims, 1, WREP_WISH_REQUEST);
 		advance(100);
 		assert_false(holds(1, 1));
 	}
@@ -535,7 +508,7 @@ static void stuck_holder_loses_it_and_asks_again_only_when_it_has_caught_up(void
 	assert_in_range(wait_for_turn(10, 9999), 1, TIMEOUT_MS / 2);
 	try_to_write(&nodes[3], 1);
 	for (unsigned ms = 0; ms < 1000; ms++) {
-		wrep_claims_wish(&nodes[2].claims, 1, WREP_WISH_RETRIES);
+		wrep_claims_wish(&nodes[2].claims, 1, WREP_WISH_REQUEST);
 		advance(100);
 		assert_true(holds(3, 1) && !holds(2, 1));
 	}
@@ -731,7 +704,7 @@ static void late_commit_follows_an_idle_holder_and_precedes_the_next(void **stat
 	wait_ms(10);
 	check(wrep_table_admit(&table, 3, 1) == 0 && !holds(2, 1));
 	wrep_table_appended(&table, 1, last_index + 1);
-	wrep_claims_wish(&nodes[2].claims, 1, WREP_WISH_BLOCKS);
+	wrep_claims_wish(&nodes[2].claims, 1, WREP_WISH_REQUEST);
 	wait_ms(100);
 	check(wrep_claims_state(&nodes[2].claims, 1) == WREP_CLAIM_GRANTED);
 	last_index++;
@@ -749,8 +722,6 @@ int main(void)
 			opener_is_alone_although_the_kernel_reports_the_last_close_late, end),
 		cmocka_unit_test_teardown(holder_commits_without_a_message, end),
 		cmocka_unit_test_teardown(writers_that_never_pause_take_turns, end),
-		cmocka_unit_test_teardown(sleeping_writers_leave_the_database_busy_and_wait_briefly,
-					  end),
 		cmocka_unit_test_teardown(writer_that_retries_once_a_second_is_not_starved, end),
 		cmocka_unit_test_teardown(silent_holder_loses_it_and_learns_that_when_it_is_back,
 					  end),

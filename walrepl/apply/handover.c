@@ -49,14 +49,12 @@ static struct activity activity_of(struct wrep_db *db)
 	return a;
 }
 
-/* Has a transaction begun that has written nothing yet? Only the daemon's own lock table tells that cheaply. */
+/* Has a transaction begun that has written nothing yet? */
 static bool has_locked_writer(struct wrep_db *db)
 {
 	const struct wrep_config *config = &db->w->config;
 	struct wrep_file *f;
 
-	if (!config->cluster_locks)
-		return false;
 	LOCK_SCOPE(db->lock);
 	f = db->files[db->local.wal_mode ? WREP_SHM : WREP_DB];
 	return f && db->opens && !wrep_db_is_fenced(db) && !wrep_db_is_plain(db) &&
@@ -70,7 +68,8 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 {
 	const struct activity before = db ? activity_of(db) : (struct activity){0};
 	const uint64_t grants = wrep_grants(w);
-	const bool is_writing = before.is_writing || (db && has_locked_writer(db));
+	const bool is_writing =
+		before.is_writing || (db && wrep_delegating(w) && has_locked_writer(db));
 	const struct wrep_claim_step s = wrep_delegation_step(w, id, is_writing);
 	const bool is_hot = s.is_hot || before.commits;
 	bool is_busy = false;

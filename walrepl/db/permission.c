@@ -31,21 +31,6 @@ int wrep_delegation_ask(const struct wrep_db *db)
 	return -EROFS;
 }
 
-void wrep_writer_refused(struct wrep_file *f, bool blocks)
-{
-	f = wrep_file_now(f);
-	if (f->db)
-		wrep_delegation_wish(f->db->w, f->db->id,
-				     blocks ? WREP_WISH_BLOCKS : WREP_WISH_RETRIES);
-}
-
-bool wrep_lacks_delegation(struct wrep_file *f)
-{
-	const struct wrep_db *db = wrep_file_now(f)->db;
-
-	return db && wrep_delegating(db->w) && !wrep_db_may_begin(db);
-}
-
 unsigned wrep_delegation_readers(const struct wrep_db *db, uint64_t out[RLOG_MEMBERS_MAX])
 {
 	return wrep_db_is_plain(db) ? 0 : wrep_delegation_readers_of(db->w, db->id, out);

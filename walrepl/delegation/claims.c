@@ -14,12 +14,9 @@
 
 /* When a node asks for a file's delegation, and how long it keeps one that is recalled.
  *
- * A refused SQLite sleeps before it tries again, and the node sees only the attempts. So it predicts the next attempt from
- * the last pause. It wants the delegation until then, and keeps it until then, because otherwise the writer would never
- * find the fence open. These times decide only who writes next, never what is committed.
- *
- * SQLite's busy handler sleeps as sleeps_ms says (sqliteDefaultBusyCallback()). Built without usleep(), it sleeps for whole
- * seconds, and so do many programs' own retry loops.
+ * A waiting request repeats its wish. If its lock call fails, SQLite sleeps before it tries again, and the node predicts that
+ * attempt from the last pause. It wants the delegation until then, and keeps it until then, because otherwise the writer would
+ * never find the fence open. These times decide only who writes next, never what is committed.
  */
 
 #define FORGET_MS 2000	  /* an attempt after a longer pause is a new writer's */
@@ -27,33 +24,27 @@
 #define GROWTH_MAX_MS 50  /* a sleep is at most this much longer than the one before */
 #define LONG_SLEEP_MS 300 /* other nodes write during a sleep of this length ... */
 #define EARLY_MS 150	  /* ... until so long before its end */
-#define BLOCKS_MS 1250	  /* a writer that waits in the lock call gives no sign of life */
 #define REQUEST_MS 100	  /* the host repeats a waiting request sooner than this */
 #define HOT_MS 2	  /* a writer that commits again within this time is not pausing */
 /* Writers that do not pause keep a recalled delegation for a quantum that pays for the handover. With this one, three
  * nodes come round within 100 ms. */
 #define QUANTUM_MS 15
 #define QUANTUM_TRIPS 10
-#define HANDOVER_MS 4 /* from the decision to release until the next holder's fence is open ... */
-#define HANDOVER_TRIPS 3 /* ... including the last commit, and the age of the recall */
-#define SLEEP_MAX_MS 100
+#define HANDOVER_MS 4  /* from the decision to release until the next holder's fence is open */
 #define EXPECTED_MS 20 /* for a transaction that has read to begin writing */
 #define FEW_FAILURES 2 /* after so many in a row, a writer is taken to retry until it succeeds */
 
 /* The timing of a file's writers on this node, which decides when it asks for the delegation and for how long it keeps it.
  * All zero at first. */
 struct turn {
-	enum wrep_wish wish;
+	bool sleeps; /* the writer is an SQLite between two attempts, and no request */
 	uint64_t since_ms, tried_ms; /* the first and the last attempt of the waiting writers */
-	unsigned attempts;
-	uint64_t next_ms;   /* the earliest time of the next one */
-	uint64_t wakes_ms;  /* a writer that sleeps for long is not expected before */
-	uint64_t until_ms;  /* the next attempt is expected by then */
-	uint64_t held_ms;   /* when the node got the delegation */
-	uint64_t wrote_ms;  /* its last commit */
-	uint64_t began_ms;  /* its first commit since `held_ms`; until then that time */
-	unsigned trip_ms;   /* as of the last recall */
-	uint64_t needed_ms; /* a release before this time would leave the file idle */
+	uint64_t wakes_ms;	     /* a writer that sleeps for long is not expected before */
+	uint64_t until_ms;	     /* the next attempt is expected by then */
+	uint64_t held_ms;	     /* when the node got the delegation */
+	uint64_t wrote_ms;	     /* its last commit */
+	uint64_t began_ms;	     /* its first commit since `held_ms`; until then that time */
+	unsigned trip_ms;	     /* as of the last recall */
 	/* Lock calls that have waited and failed since the last commit: how many, the last one's end, and the pause after it. */
 	unsigned failures;
 	uint64_t failed_ms, slept_ms;
@@ -61,8 +52,6 @@ struct turn {
 	uint64_t ended_ms;    /* the end of the last such transaction that committed */
 	bool pauses; /* it follows a pause and no other writer waits here, so it needs no quantum */
 };
-
-static const uint8_t sleeps_ms[] = {1, 2, 5, 10, 15, 20, 25, 25, 25, 50, 50, SLEEP_MAX_MS};
 
 static uint64_t lesser(uint64_t a, uint64_t b)
 {
@@ -75,42 +64,21 @@ static bool is_waiting(const struct turn *t, uint64_t now_ms)
 	return now_ms < t->until_ms && (t->wrote_ms < t->tried_ms || t->held_ms < t->tried_ms);
 }
 
-static uint64_t sleep_behind(unsigned attempt)
-{
-	return sleeps_ms[lesser(attempt, sizeof sleeps_ms - 1)];
-}
-
-/* The sleep that follows attempt number `attempt`, from 0. If the last pause was not SQLite's, the next is as long. */
-static uint64_t next_sleep(unsigned attempt, uint64_t pause)
-{
-	const uint64_t usual = attempt ? sleep_behind(attempt - 1) : 0;
-
-	if (pause + 1 >= usual && pause <= usual + HANDOVER_MS)
-		return sleep_behind(attempt);
-	return lesser(pause, SLEEP_MAX_MS);
-}
-
-/* Notes a refused writer, and predicts its next attempt. */
-static void turn_wish(struct turn *t, enum wrep_wish wish, uint64_t now_ms)
+/* Notes a request that waits for the delegation. */
+static void turn_wish(struct turn *t, uint64_t now_ms)
 {
 	const bool is_new =
 		!t->tried_ms || now_ms - t->tried_ms > FORGET_MS || t->wrote_ms > t->tried_ms;
-	const uint64_t pause = is_new ? 0 : now_ms - t->tried_ms;
-	uint64_t until = now_ms + pause + lesser(2 * pause, GROWTH_MAX_MS) + LATE_MS;
+	const uint64_t until = now_ms + REQUEST_MS;
 
-	if (wish != WREP_WISH_RETRIES)
-		until = now_ms + (wish == WREP_WISH_BLOCKS ? BLOCKS_MS : REQUEST_MS);
 	if (t->failures && t->tried_ms <= t->failed_ms)
 		t->slept_ms = now_ms - t->failed_ms;
 	if (is_new)
 		t->since_ms = now_ms;
 	if (is_new || until > t->until_ms)
 		t->until_ms = until;
-	t->wakes_ms =
-		wish == WREP_WISH_RETRIES && pause > LONG_SLEEP_MS ? now_ms + pause - EARLY_MS : 0;
-	t->attempts = is_new ? 0 : t->attempts + 1;
-	t->next_ms = wish == WREP_WISH_RETRIES ? now_ms + next_sleep(t->attempts, pause) : 0;
-	t->wish = wish;
+	t->wakes_ms = 0;
+	t->sleeps = false;
 	t->tried_ms = now_ms;
 	t->wrote_ms = lesser(t->wrote_ms, now_ms - 1);
 }
@@ -125,10 +93,11 @@ static void turn_answered(struct turn *t, bool fails, uint64_t now_ms)
 	t->failures = t->failures && t->slept_ms <= FORGET_MS ? t->failures + 1 : 1;
 	t->failed_ms = now_ms;
 	if (t->failures <= FEW_FAILURES) {
-		t->until_ms += sleep_behind(t->failures - 1);
+		t->until_ms +=
+			t->failures; /* SQLite's busy handler first sleeps 1 ms, and then 2 */
 		return;
 	}
-	t->wish = WREP_WISH_RETRIES;
+	t->sleeps = true;
 	t->until_ms = now_ms + t->slept_ms + lesser(2 * t->slept_ms, GROWTH_MAX_MS) + LATE_MS;
 	t->wakes_ms = t->slept_ms > LONG_SLEEP_MS ? now_ms + t->slept_ms - EARLY_MS : 0;
 }
@@ -136,7 +105,7 @@ static void turn_answered(struct turn *t, bool fails, uint64_t now_ms)
 /* Forgets a waiting SQLite, after the last application has closed the file. */
 static void turn_forget_sqlite(struct turn *t)
 {
-	if (t->wish != WREP_WISH_REQUEST)
+	if (t->sleeps)
 		t->until_ms = t->tried_ms = 0;
 }
 
@@ -154,21 +123,6 @@ static void turn_committed(struct turn *t, uint64_t now_ms)
 	t->wrote_ms = now_ms;
 	t->expected_ms = 0;
 	t->failures = 0;
-}
-
-/* Notes a recall for a writer that wakes in `wake_ms`, at a distance of `trip_ms`. */
-static void turn_recalled(struct turn *t, unsigned wake_ms, unsigned trip_ms, uint64_t now_ms)
-{
-	const uint64_t handover_ms = HANDOVER_MS + (uint64_t)HANDOVER_TRIPS * trip_ms;
-
-	t->trip_ms = trip_ms;
-	t->needed_ms = wake_ms > handover_ms ? now_ms + wake_ms - handover_ms : 0;
-}
-
-/* In how many milliseconds the waiting writer tries again; 0: very soon, or it is not known. */
-static uint16_t turn_wake_ms(const struct turn *t, uint64_t now_ms)
-{
-	return t->next_ms > now_ms + HANDOVER_MS ? (uint16_t)(t->next_ms - now_ms) : 0;
 }
 
 /* Should the node ask for the delegation now? */
@@ -222,15 +176,13 @@ static void turn_ended(struct turn *t, uint64_t now_ms)
 /* How long to keep a recalled delegation. 0: release it; otherwise ask again after so many milliseconds, or after a commit. */
 static unsigned turn_keeps_ms(const struct turn *t, bool is_writing, uint64_t now_ms)
 {
-	const uint64_t ends_ms = quantum_end_ms(t);
-
 	if (now_ms < t->expected_ms)
 		return 1;
 	if (t->wrote_ms < t->held_ms && !is_writing)
 		return turn_is_wanted(t, now_ms) ? 1 : 0;
 	if ((t->pauses && t->wrote_ms >= t->held_ms) || (!is_writing && !is_hot(t, now_ms)))
 		return 0;
-	return now_ms < ends_ms || (now_ms < t->needed_ms && now_ms < ends_ms + SLEEP_MAX_MS);
+	return now_ms < quantum_end_ms(t);
 }
 
 /* ---- claims ------------------------------------------------------------------------------------- */
@@ -277,7 +229,6 @@ struct wrep_claim {
 	/* The last report. A verdict that has not seen `holds_seq` says nothing about the delegation. */
 	uint8_t reported;
 	uint64_t holds_seq;
-	bool is_contested; /* it counts in `contested` */
 };
 
 static struct wrep_claim *find(const struct wrep_claims *c, uint64_t id)
@@ -369,8 +320,7 @@ static void report(struct wrep_claims *c, struct wrep_claim *claim, uint8_t rene
 	struct wrep_message m = {.kind = WREP_MSG_REPORT,
 				 .flags = flags | renewal,
 				 .id = claim->id,
-				 .index = c->delivering,
-				 .wake_ms = turn_wake_ms(&claim->turn, c->now_ms)};
+				 .index = c->delivering};
 	const uint64_t seq = wrep_session_send(c->session, &m);
 
 	if ((m.flags ^ claim->reported) & WREP_REPORT_HOLDS)
@@ -403,12 +353,9 @@ static bool awaits_index(const struct wrep_claim *claim)
 /* Reports the claim if it has changed, and notes its next deadline. Follows every change. May free the claim. */
 static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 {
-	const bool is_contested = claim->open && (claim->use & WREP_USE_DATABASE) &&
-				  (claim->state != WREP_CLAIM_HELD || claim->is_shared);
 	const uint64_t wish_ms = turn_next_change(&claim->turn, c->now_ms);
 
 	assert(claim->state != WREP_CLAIM_NONE || !(claim->is_recalled || claim->is_shared));
-	assert(!claim->is_contested || c->contested > 0);
 	assert(claim->reader_count <= 0 || claim->readers);
 	if (claim->first_commit_until_ms <= c->now_ms)
 		claim->first_commit_until_ms = 0;
@@ -419,8 +366,6 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 	if (claim->owes_report && claim->closing_until_ms > c->now_ms)
 		note_due(c, claim->closing_until_ms);
 	note_due(c, claim->first_commit_until_ms);
-	c->contested += (unsigned)(is_contested - claim->is_contested);
-	claim->is_contested = is_contested;
 	if (awaits_index(claim) && claim->index > c->delivered &&
 	    (!c->awaited || claim->index < c->awaited))
 		c->awaited = claim->index;
@@ -533,7 +478,7 @@ void wrep_claims_created(struct wrep_claims *c, uint64_t id, bool expects_commit
 {
 	struct wrep_claim *claim = find_or_add(c, id);
 
-	turn_wish(&claim->turn, WREP_WISH_REQUEST, c->now_ms);
+	turn_wish(&claim->turn, c->now_ms);
 	enter(c, claim, WREP_CLAIM_HELD);
 	claim->reader_count = 0;
 	claim->use |= WREP_USE_WRITABLE;
@@ -557,12 +502,9 @@ void wrep_claims_wish(struct wrep_claims *c, uint64_t id, enum wrep_wish wish)
 	else if (wish == WREP_WISH_ENDED)
 		turn_ended(&claim->turn, c->now_ms);
 	else if (claim->state != WREP_CLAIM_HELD)
-		turn_wish(&claim->turn, wish, c->now_ms);
+		turn_wish(&claim->turn, c->now_ms);
 	else
 		claim->turn.pauses = false;
-	/* The holder is to know of each long sleep, so that it can go on writing meanwhile. */
-	if (turn_wake_ms(&claim->turn, c->now_ms) && (flags_of(c, claim) & WREP_REPORT_WANTS))
-		claim->reported &= (uint8_t)~WREP_REPORT_WANTS;
 	settle(c, claim);
 }
 
@@ -643,7 +585,7 @@ static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
 	if (claim->state ==
 	    WREP_CLAIM_GRANTED) /* a new leader may lack the entry that the last one named */
 		claim->index = m->index;
-	turn_recalled(&claim->turn, m->wake_ms, m->trip_ms, c->now_ms);
+	claim->turn.trip_ms = m->trip_ms;
 	if (is_recalled && (m->flags & WREP_VERDICT_TIMED) && !claim->renew_ms) {
 		claim->renewed_ms = c->now_ms;
 		claim->renew_ms = c->now_ms + RENEW_MS;

@@ -21,11 +21,9 @@
 #include <stdint.h>
 #include "delegation/session.h"
 
-/* The kind of writer that waits. */
+/* What a writer tells its file's claim. */
 enum wrep_wish {
 	WREP_WISH_REQUEST, /* a request, which is repeated at the grant */
-	WREP_WISH_RETRIES, /* SQLite, which sleeps and tries again */
-	WREP_WISH_BLOCKS,  /* SQLite, which waits in the lock call */
 	/* A lock call that has waited as a request is answered. */
 	WREP_WISH_SERVED, /* its writer goes on */
 	WREP_WISH_FAILED, /* its writer gets SQLITE_BUSY, and may sleep and try again */
@@ -61,11 +59,10 @@ struct wrep_claims {
 	bool may_hold;
 	bool is_fresh;
 	bool is_sole_writer; /* no other node writes, so no open has to wait */
-	bool wants_all; /* it cannot see refused writers, so it asks for every database that is open for writing */
+	bool wants_all; /* it leads without delegating, and holds every writable database to learn its readers */
 	/* Results. */
 	uint64_t awaited;	 /* call wrep_claims_tick() once this entry is delivered; 0: none */
 	unsigned held;		 /* claims that are not NONE */
-	unsigned contested;	 /* open databases whose writers may meet a fence */
 	uint64_t grants;	 /* so far */
 	uint64_t opens_given_up; /* so far */
 	/* Private. */

@@ -15,11 +15,10 @@
 
 struct wrep_delegations {
 	_Atomic bool delegates;
-	_Atomic int standing;	   /* enum wrep_writers */
-	_Atomic uint64_t awaited;  /* as in `claims` */
-	_Atomic uint64_t grants;   /* as in `claims` */
-	_Atomic bool is_contested; /* `claims` counts some */
-	_Atomic bool stands_by, is_blind;
+	_Atomic int standing;	  /* enum wrep_writers */
+	_Atomic uint64_t awaited; /* as in `claims` */
+	_Atomic uint64_t grants;  /* as in `claims` */
+	_Atomic bool stands_by;
 	unsigned timeout_ms;
 	_Atomic unsigned shortest_ms, longest_ms; /* of all nodes' `timeout_ms` */
 
@@ -67,17 +66,10 @@ static void enter(const struct wrep *w, struct wrep_delegations *d) ACQUIRES(d->
 	refresh(w, d);
 }
 
-static void leave(const struct wrep *w, struct wrep_delegations *d) RELEASES(d->lock)
+static void leave(struct wrep_delegations *d) RELEASES(d->lock)
 {
-	const struct wrep_host *host = &w->config.host;
-	const bool is_contested = d->claims.contested;
-	const bool is_news = is_contested != d->is_contested;
-
 	d->awaited = d->claims.awaited;
-	d->is_contested = is_contested;
 	pthread_mutex_unlock(&d->lock);
-	if (is_news && d->delegates && host->contested)
-		host->contested(w->config.host_ctx);
 }
 
 static void post(void *ctx, uint64_t to, const struct wrep_message *m)
@@ -139,11 +131,11 @@ static void leave_and_tell(struct wrep *w, struct wrep_delegations *d) RELEASES(
 	uint64_t id;
 
 	while ((id = wrep_claims_next_changed(&d->claims))) {
-		leave(w, d);
+		leave(d);
 		w->up->delegation_changed(w, id);
 		pthread_mutex_lock(&d->lock);
 	}
-	leave(w, d);
+	leave(d);
 }
 
 /* ---- may this node write? ------------------------------------------------------------------------ */
@@ -202,7 +194,7 @@ void wrep_delegations_review(struct wrep *w)
 	/* Before its barrier, a leader may lack commits that the previous one has acknowledged. */
 	d->claims.is_sole_writer = leads && !delegates && d->view.ready;
 	set_claims(&d->claims, is_fit && (leads || (delegates && is_eligible)),
-		   leads && (d->is_blind || !delegates));
+		   leads && !delegates);
 	if (delegates && !d->delegates && wrep_writers_may_go_on(w))
 		wrep_claims_adopt(&d->claims);
 	else if (!delegates && !leads && d->claims.held)
@@ -235,16 +227,6 @@ int wrep_stand_by(struct wrep *w, bool stands_by)
 	if (!rc)
 		w->delegations->stands_by = stands_by;
 	return rc;
-}
-
-void wrep_is_blind(struct wrep *w, bool on)
-{
-	w->delegations->is_blind = on;
-}
-
-bool wrep_is_contested(const struct wrep *w)
-{
-	return w->delegations->is_contested;
 }
 
 uint64_t wrep_grants(const struct wrep *w)
@@ -455,7 +437,7 @@ void wrep_delegations_viewed(struct wrep *w, const struct rlog_view *view)
 		d->leaderless_ms = d->claims.now_ms;
 	follow_view(w, d);
 	has_recovered = finish_recovery(d);
-	leave(w, d);
+	leave(d);
 	wrep_delegations_review(w);
 	if (has_recovered)
 		w->up->holders_lost(w);
@@ -495,7 +477,7 @@ void wrep_delegations_tick(struct wrep *w)
 	if (d->sessions.term)
 		revoked = watch_members(w, d, status.last_index);
 	has_recovered = finish_recovery(d);
-	leave(w, d);
+	leave(d);
 	if (revoked)
 		wrep_logf(w, 'W',
 			  "a node did not answer a recall in time, and loses the write delegation: "
@@ -758,7 +740,7 @@ void wrep_delegation_use(struct wrep *w, uint64_t id, unsigned use)
 
 	enter(w, d);
 	wrep_claims_use(&d->claims, id, use);
-	leave(w, d);
+	leave(d);
 }
 
 void wrep_delegation_unuse(struct wrep *w, uint64_t id)
@@ -767,7 +749,7 @@ void wrep_delegation_unuse(struct wrep *w, uint64_t id)
 
 	enter(w, d);
 	wrep_claims_unuse(&d->claims, id);
-	leave(w, d);
+	leave(d);
 }
 
 bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id)
@@ -787,7 +769,7 @@ void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_f
 
 	enter(w, d);
 	wrep_claims_opened(&d->claims, id, use, is_first);
-	leave(w, d);
+	leave(d);
 }
 
 void wrep_delegation_closing(struct wrep *w, uint64_t id)
@@ -796,7 +778,7 @@ void wrep_delegation_closing(struct wrep *w, uint64_t id)
 
 	enter(w, d);
 	wrep_claims_closing(&d->claims, id);
-	leave(w, d);
+	leave(d);
 }
 
 void wrep_delegation_closed(struct wrep *w, uint64_t id)
@@ -805,7 +787,7 @@ void wrep_delegation_closed(struct wrep *w, uint64_t id)
 
 	enter(w, d);
 	wrep_claims_closed(&d->claims, id);
-	leave(w, d);
+	leave(d);
 }
 
 void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own, bool like_sqlite)
@@ -819,7 +801,7 @@ void wrep_delegation_created(struct wrep *w, uint64_t id, bool is_own, bool like
 	/* A single node that replays its log has no creator to wait for. */
 	if (d->sessions.term && (is_own || rlog_contacts(w->log, members) > 1))
 		wrep_table_created(&d->table, id);
-	leave(w, d);
+	leave(d);
 }
 
 void wrep_delegation_wish(struct wrep *w, uint64_t id, enum wrep_wish wish)
@@ -830,7 +812,7 @@ void wrep_delegation_wish(struct wrep *w, uint64_t id, enum wrep_wish wish)
 		return;
 	enter(w, d);
 	wrep_claims_wish(&d->claims, id, wish);
-	leave(w, d);
+	leave(d);
 }
 
 bool wrep_delegation_committed(struct wrep *w, uint64_t id)
@@ -852,7 +834,7 @@ void wrep_delegation_doubt(struct wrep *w, uint64_t id, bool begins)
 
 	enter(w, d);
 	wrep_claims_doubt(&d->claims, id, begins);
-	leave(w, d);
+	leave(d);
 }
 
 enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id)
@@ -893,7 +875,7 @@ struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is
 	enter(w, d);
 	step = wrep_claims_step(&d->claims, id, is_writing);
 	d->grants = d->claims.grants;
-	leave(w, d);
+	leave(d);
 	return step;
 }
 
@@ -914,7 +896,7 @@ void wrep_delegation_release(struct wrep *w, uint64_t id)
 	enter(w, d);
 	wrep_claims_release(&d->claims, id);
 	was_last = !d->claims.may_hold && !d->claims.held;
-	leave(w, d);
+	leave(d);
 	if (was_last) /* no transaction is left that may go on */
 		wrep_delegations_review(w);
 }

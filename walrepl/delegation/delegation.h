@@ -35,6 +35,8 @@ void wrep_delegations_delivered(struct wrep *w, uint64_t index);
 void wrep_delegations_review(struct wrep *w);
 /* What w->standing.writers is to be while the node delegates. */
 enum wrep_writers wrep_delegations_standing(const struct wrep *w);
+/* A number that grows with each delegation that this node gets. */
+uint64_t wrep_grants(const struct wrep *w);
 /* Is this node the leader, and certain that no node holds the file? */
 bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id);
 

@@ -18,7 +18,7 @@
 /* The messages between a node and the leader about delegations and leases. They travel as notes of raftlog.
  *
  *	0     1      2      4        12   20   28  36     44    52       54       56
- *	kind  flags  count  session  seq  ack  id  index  node  wake_ms  trip_ms  readers: count x 8 bytes
+ *	kind  flags  count  session  seq  ack  id  index  node  unused   trip_ms  readers: count x 8 bytes
  *
  * All numbers are little-endian. Pure.
  */
@@ -69,8 +69,6 @@ struct wrep_message {
 	uint64_t seq; /* counts the messages of this direction, from 1 */
 	uint64_t ack; /* the last `seq` of the other direction that the sender has processed */
 	uint64_t id, index, node;
-	/* In a report and a recall: the waiting writer is expected to try again in so many milliseconds. */
-	uint16_t wake_ms;
 	/* From a node: its round trip to the leader. In a recall: the longer one of holder and successor. */
 	uint16_t trip_ms;
 	unsigned reader_count;

@@ -12,6 +12,7 @@
 #include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include "hash.h"
 
 #define NOBODY (-1)
@@ -24,12 +25,10 @@ struct wrep_table_entry {
 	/* Masks of slots, as reported. */
 	uint32_t open, fresh, writable, opening, wants;
 	uint32_t informed; /* of `wants`: those that were told who the holder is */
-	uint32_t wakes_ms
-		[RLOG_MEMBERS_MAX]; /* of `wants`: the next attempt, in the low bits of the clock */
 	int8_t holder, last_holder;
 	/* What the holder was told; 0 flags: nothing yet. */
 	uint8_t told_flags;
-	uint32_t told_readers, told_wakes_ms;
+	uint32_t told_readers;
 	uint64_t grant_seq;
 	/* The readers that it knows for certain, and those that it will know once it has seen `confirm_seq`. */
 	uint32_t confirmed, confirming;
@@ -171,17 +170,14 @@ static int successor(const struct wrep_table_entry *e)
 	return next_of(e, slots);
 }
 
-/* Tells the holder when to release, so that the successor's writer finds the fence open as it wakes. */
-static void describe_recall(const struct wrep_table *t, const struct wrep_table_entry *e,
-			    struct wrep_message *m)
+/* The longer round trip of the holder and its successor, by which the holder sizes its quantum. */
+static uint16_t handover_trip_ms(const struct wrep_table *t, const struct wrep_table_entry *e)
 {
-	const struct wrep_peer *holder = &t->sessions->peers[e->holder];
-	const struct wrep_peer *next = &t->sessions->peers[successor(e)];
-	const uint32_t wake_ms = e->told_wakes_ms - (uint32_t)t->now_ms;
+	const struct wrep_peer *peers = t->sessions->peers;
+	const int next = successor(e);
 
-	assert(e->holder != NOBODY && successor(e) != NOBODY);
-	m->wake_ms = wake_ms <= UINT16_MAX ? (uint16_t)wake_ms : 0;
-	m->trip_ms = holder->trip_ms > next->trip_ms ? holder->trip_ms : next->trip_ms;
+	assert(e->holder != NOBODY && next != NOBODY);
+	return MAX(peers[e->holder].trip_ms, peers[next].trip_ms);
 }
 
 static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry *e, int slot,
@@ -199,7 +195,7 @@ static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry
 	if (slot == e->holder)
 		m.reader_count = nodes_of(t, e->told_readers, m.readers);
 	if (flags & WREP_VERDICT_RECALLED)
-		describe_recall(t, e, &m);
+		m.trip_ms = handover_trip_ms(t, e);
 	return wrep_sessions_send(t->sessions, (unsigned)slot, &m);
 }
 
@@ -208,7 +204,6 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 {
 	const uint32_t own = bit(e->holder), readers = e->fresh & ~own;
 	const int next = successor(e);
-	const uint32_t wakes_ms = next != NOBODY ? e->wakes_ms[next] : 0;
 	const uint8_t flags = WREP_VERDICT_GRANTED | (e->open & ~own ? WREP_VERDICT_SHARED : 0) |
 			      (next != NOBODY ? WREP_VERDICT_RECALLED : 0);
 	uint8_t once = e->opening & own ? WREP_VERDICT_OPENED : 0;
@@ -219,8 +214,7 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 	e->confirming &= readers;
 	if (!e->confirm_seq && readers != e->confirmed)
 		once |= WREP_VERDICT_CONFIRM;
-	if (!once && flags == e->told_flags && readers == e->told_readers &&
-	    wakes_ms == e->told_wakes_ms)
+	if (!once && flags == e->told_flags && readers == e->told_readers)
 		return;
 	t->recalls += (flags & ~e->told_flags & WREP_VERDICT_RECALLED) != 0;
 	/* A withdrawn recall keeps its time, or writers that wait only briefly would never get their turn. */
@@ -228,7 +222,6 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 		start_timing(t, e);
 	e->told_flags = flags;
 	e->told_readers = readers;
-	e->told_wakes_ms = wakes_ms;
 	e->opening &= ~own;
 	seq = send_verdict(t, e, e->holder, flags | once);
 	if (is_new)
@@ -330,7 +323,6 @@ void wrep_table_report(struct wrep_table *t, unsigned member, const struct wrep_
 	} else if (m->flags & WREP_REPORT_HOLDS) {
 		send_verdict(t, e, slot, 0); /* it has lost it */
 	}
-	e->wakes_ms[slot] = (uint32_t)t->now_ms + m->wake_ms;
 	set_bit(&e->open, slot, m->flags & WREP_REPORT_OPEN);
 	set_bit(&e->fresh, slot, m->flags & WREP_REPORT_FRESH);
 	set_bit(&e->opening, slot, m->flags & WREP_REPORT_OPENING);

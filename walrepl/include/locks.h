@@ -28,10 +28,6 @@
 int wrep_flock(struct wrep *w, uint64_t number, struct wrep_file *file, int operation,
 	       struct wrep_op *op);
 
-/* Does an application's fcntl lock on these bytes hold across the cluster with `cluster_locks`, by a lease? SQLite's locks
- * need none, on a database or an empty file. */
-bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes);
-
 /* Notes a close of a descriptor of the handle, so that requests with LOCK_NB wait a moment for its
  * lock. The kernel tells of the last close only after close(2) has returned. */
 void wrep_flock_closing(struct wrep *w, const struct wrep_handle *handle);

@@ -86,7 +86,7 @@ struct wrep_config {
 	bool is_first_since_boot; /* no program of an earlier mount of this data directory is alive */
 	bool follow_writer; /* applications may write here while another node leads, and elsewhere while this one does */
 	bool eventual_reads; /* commits of other nodes do not wait for this one, nor do its lookups for the leader */
-	bool cluster_locks; /* the host forwards fcntl locks, and locks on files hold on all nodes */
+	bool cluster_locks; /* the host forwards fcntl locks, and locks on files hold on all nodes; `follow_writer` needs it */
 	bool strict_reads;  /* reads on a stale node wait */
 	struct rlog_config log; /* without cb and ctx, which walrepl fills */
 	struct wrep_host host;
@@ -404,17 +404,6 @@ int wrep_file_open(struct wrep_file *f, int flags, bool internal, struct wrep_op
 bool wrep_may_write(const struct wrep *w);
 /* Does each file have a delegation of its own? Otherwise only the leader writes. [any thread, under any lock] */
 bool wrep_delegating(const struct wrep *w);
-/* A writer's lock call on this database, or on its -shm, was refused: the node asks for the delegation. `blocks`: the
- * writer waits in the call instead of trying again. [any thread] */
-void wrep_writer_refused(struct wrep_file *f, bool blocks);
-/* Does this node lack the delegation of the database that has this file? [any thread] */
-bool wrep_lacks_delegation(struct wrep_file *f);
-/* Is a database open whose writers may meet the write fence, so that the host has to look for refused ones? [any thread] */
-bool wrep_is_contested(const struct wrep *w);
-/* The host cannot see refused writers. Then the leader takes every database that is open for writing on it. [any thread] */
-void wrep_is_blind(struct wrep *w, bool on);
-/* A number that grows with each delegation that this node gets. [any thread] */
-uint64_t wrep_grants(const struct wrep *w);
 /* Does this node lead, has it all that was committed before, and find writers the databases unlocked? That comes a moment
  * after its election, and stays so while they pause for a transfer. [any thread] */
 bool wrep_leads(struct wrep *w);

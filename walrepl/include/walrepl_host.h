@@ -18,10 +18,8 @@ struct wrep_lock_call {
 	uint64_t first, last; /* the bytes */
 	int type;	      /* F_RDLCK, F_WRLCK, F_UNLCK */
 	pid_t pid;	      /* of the process; 0: of another pid namespace, or it has ended */
-	pid_t tid;	      /* of its thread */
 	int result;	      /* 0: done; -EAGAIN: another one's is in the way; -errno */
 	bool is_close;	      /* no call, but the close of a descriptor */
-	uint64_t at_ns;	      /* when, by rlog_clock_ns() */
 };
 
 #define WREP_PROCESS_SIZE 64
@@ -190,9 +188,6 @@ struct wrep_host {
 	bool (*suits_as_leader)(void *ctx, uint64_t id);
 	/* A request waits for this node to be allowed to write. False: that will not happen soon, as with NULL. [the `waits` thread] */
 	bool (*ask_for_leadership)(void *ctx);
-	/* wrep_is_contested(), wrep_delegating() or wrep_may_write() may have changed. May be NULL. [any thread, even under a
-	 * database's lock] */
-	void (*contested)(void *ctx);
 };
 
 #endif

@@ -131,6 +131,9 @@ int wrep_flock_share_file(struct wrep_file *file, struct wrep_op *op);
 /* The id of a replicated regular file, or of an empty one that may become one under any name; with `cluster_locks` also that
  * of a database. Else 0. */
 uint64_t wrep_flock_shared_id(struct wrep_file *file);
+/* Does an application's fcntl lock on these bytes hold across the cluster with `cluster_locks`, by a lease? SQLite's locks
+ * need none, on a database or an empty file. */
+bool wrep_lease_is_needed(struct wrep_file *file, const struct wrep_bytes *bytes);
 /* Makes `l` local or cluster-wide, like all other locks on its file, also while that turns into a database or out of one. */
 void wrep_flock_choose_scope(struct wrep_flocks *all, struct wrep_flock *l) REQUIRES(*all->lock);
 /* Makes a local lock hold across the cluster, if its file allows that by now. */
