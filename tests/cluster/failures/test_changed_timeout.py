@@ -10,7 +10,7 @@ from lock_agents import DONE, Agent
 def start(workspace, timeout_ms, mode="all"):
     """Returns a cluster whose last node leads, and whose timeout has been lowered to 500 ms on no node yet."""
     network = Network(workspace, 3)
-    options = [f"--mode={mode}", "--reads=strict", "--commit-timeout=2", f"--election-timeout={timeout_ms}"]
+    options = [f"--mode={mode}", "--commit-timeout=2", f"--election-timeout={timeout_ms}"]
     cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes()).start()
     cluster.network = network
     cluster.have_lead(cluster.nodes[-1])
@@ -22,7 +22,7 @@ def start(workspace, timeout_ms, mode="all"):
     succeeds("settings", cluster.nodes[-1].mnt, "--election-timeout=500")
     until("all have the change", lambda: all(values["election-timeout"] == "500" for values in stored()))
     for node in cluster.nodes:
-        node.options = [f"--mode={mode}", "--reads=strict", "--commit-timeout=60", "--election-timeout=500"]
+        node.options = [f"--mode={mode}", "--commit-timeout=60", "--election-timeout=500"]
     return cluster
 
 

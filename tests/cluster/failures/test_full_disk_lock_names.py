@@ -30,7 +30,7 @@ def scene(workspace, tmp_path_factory):
     libraries = ":".join(str(preloaded(tmp_path_factory, name)) for name in faults)
     prefix = ["env", f"LD_PRELOAD={libraries}", f"SHORT_WHILE={flag}", f"FILLS_WHILE={flag.with_name('fills')}"]
     prefix.append(f"FULL={flag.with_name('no_names')}")
-    cluster = Cluster(workspace, options=["--locks=cluster"], prefixes=[(), (), prefix])
+    cluster = Cluster(workspace, prefixes=[(), (), prefix])
     healthy, _, full = cluster.nodes
     disk = Disk(full)
     cluster.start().wait_voters()

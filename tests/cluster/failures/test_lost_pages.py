@@ -198,7 +198,7 @@ def test_writer_of_a_previous_mount_cannot_commit_by_removing_a_later_journal(wo
 @pytest.fixture
 def contained(workspace):
     """A single node that sees no application's process."""
-    node = Cluster(workspace, 1, options=["--locks=node"], prefixes=[CONTAINED]).start().wait_follows()
+    node = Cluster(workspace, 1, options=["--mode=single"], prefixes=[CONTAINED]).start().wait_follows()
     for db in "a.db", "b.db":
         sql(node, db, "CREATE TABLE t(x)", busy_ms=5000)
     return node
@@ -315,7 +315,7 @@ def test_unseen_writer_that_stops_syncing_after_a_spill_finds_no_later_journal(c
     "emptied", [["lost-commits"], ["lost-commits", "mounts"]], ids=["earlier-release", "full-disk"]
 )
 def test_unseen_writer_of_an_unrecorded_mount_finds_no_later_journal(workspace, kill_at, emptied):
-    node = Cluster(workspace, 1, options=["--locks=node"], prefixes=[CONTAINED]).start().wait_follows()
+    node = Cluster(workspace, 1, options=["--mode=single"], prefixes=[CONTAINED]).start().wait_follows()
     sql(node, "a.db", "CREATE TABLE t(x)", busy_ms=5000)
     sql(node, "b.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x)", busy_ms=5000)
     writer = stop_at_commit(node, kill_at, "delete")
@@ -331,7 +331,7 @@ def test_unseen_writer_of_an_unrecorded_mount_finds_no_later_journal(workspace, 
 
 def test_dead_mount_of_another_node_is_not_suspected_after_an_upgrade(workspace):
     """Other tests may have dead mounts that bar journals, so this reads the records."""
-    node, other = (Cluster(workspace, 1, options=["--locks=node"], prefix=name).start().wait_follows() for name in "ab")
+    node, other = (Cluster(workspace, 1, options=["--mode=single"], prefix=name).start().wait_follows() for name in "ab")
     pins = [os.open(one.mnt, os.O_PATH) for one in (node, other)]
     try:
         own, foreign = (os.minor(os.fstat(pin).st_dev) for pin in pins)

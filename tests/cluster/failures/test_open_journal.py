@@ -129,7 +129,7 @@ def test_waiting_calls_fail_when_another_node_leads(workspace):
 
 def test_journal_outlasts_a_change_of_leader(workspace):
     """The other nodes restart without the failed commit, and elect one of themselves."""
-    cluster = Cluster(workspace, options=["--mode=all", "--commit-timeout=1"]).start()
+    cluster = Cluster(workspace, options=["--commit-timeout=1"]).start()
     node = cluster.wait_follows()
     writer = start_journals(node)
     for follower in cluster.followers():
@@ -194,7 +194,7 @@ def test_failed_close_of_the_last_writer_rolls_back(workspace):
 
 def test_commit_interval_decides_when_an_open_file_is_replicated(workspace):
     """The default interval passes for the later write too, which its node must still hold back."""
-    cluster = Cluster(workspace, options=["--mode=all"]).start()
+    cluster = Cluster(workspace).start()
     patient, default, reader = cluster.nodes
     patient.stop()
     patient.options.append("--commit-interval=3600")

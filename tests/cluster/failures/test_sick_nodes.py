@@ -149,7 +149,7 @@ def test_commit_of_a_dead_leader_precedes_the_next_transaction(workspace, db, tm
     """The successor's node gets the delegation before it has applied that commit."""
     hold = tmp_path_factory.mktemp("hold")
     holding = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={hold}"]
-    cluster = Cluster(workspace, 4, ["--locks=cluster", f"--reads={reads}"], prefixes=[(), holding, (), ()])
+    cluster = Cluster(workspace, 4, [f"--reads={reads}"], prefixes=[(), holding, (), ()])
     leader, healthy, *others = cluster.nodes
     # The transaction must outwait a split vote, which costs the others up to two election timeouts.
     for node in cluster.nodes:

@@ -1,4 +1,4 @@
-"""With strict reads, one link, program or database stops no node, and a lock call waits only for a near answer."""
+"""One link, program or database stops no node, and a lock call waits only for a near answer."""
 
 from contextlib import contextmanager, suppress
 
@@ -8,7 +8,6 @@ from harness import Cluster, Connection, Network, SqlError, Workspace, Writer, s
 from late_moves import muted
 from preloads import preloaded
 
-STRICT = ["--mode=all", "--reads=strict"]
 VALUE = "SELECT n FROM t"
 
 
@@ -16,7 +15,7 @@ VALUE = "SELECT n FROM t"
 def shared():
     with Workspace() as workspace:
         network = Network(workspace, 3)
-        options = [*STRICT, "--reader-limit=600"]
+        options = ["--reader-limit=600"]
         cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
         cluster.network = network
         yield cluster.start()
@@ -95,7 +94,7 @@ def test_shut_database_opens_again_beside_a_writer_that_is_faster_than_its_node(
     """The node went on confirming commits at once, so its files fell ever further behind."""
     flag = workspace.base / "slow"
     slow = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={flag}"]
-    cluster = Cluster(workspace, options=[*STRICT, "--reader-limit=600"], prefixes=[(), (), slow]).start()
+    cluster = Cluster(workspace, options=["--reader-limit=600"], prefixes=[(), (), slow]).start()
     cluster.have_lead(cluster.nodes[0])
     leader, _, there = fresh_nodes(cluster)
     with doomed_writer(cluster, db, "WAL") as doomed, Connection(there, db, timeout=60) as reader:
@@ -130,7 +129,7 @@ def test_writer_that_cannot_commit_is_revoked_when_all_names_wait_for_it(cluster
 @pytest.mark.parametrize("journal, reads_option", [("WAL", "fresh"), ("DELETE", "strict")])
 def test_lock_call_does_not_wait_for_an_election_that_cannot_happen(workspace, db, journal, reads_option):
     """SQLite holds a mutex meanwhile. Each of the daemon's own limits is longer than the connection's patience."""
-    options = ["--mode=all", f"--reads={reads_option}", "--election-timeout=4000", "--commit-timeout=120"]
+    options = [f"--reads={reads_option}", "--election-timeout=4000", "--commit-timeout=120"]
     cluster = Cluster(workspace, options=options).start()
     leader, node, other = fresh_nodes(cluster)
     create(leader, db, journal)

@@ -1,4 +1,4 @@
-"""With --reads=strict, a node that cannot prove that it is current makes reads wait. Those of databases then fail."""
+"""A node that cannot prove that it is current makes reads wait. Those of databases then fail."""
 
 import fcntl
 import json
@@ -27,7 +27,6 @@ from harness import (
 )
 from preloads import preloaded
 
-STRICT = ["--locks=cluster", "--reads=strict"]
 VALUE = "SELECT n FROM t"
 
 
@@ -35,7 +34,7 @@ VALUE = "SELECT n FROM t"
 def shared():
     with Workspace() as workspace:
         network = Network(workspace, 3)
-        options = [*STRICT, "--election-timeout=2000", "--commit-timeout=8"]
+        options = ["--election-timeout=2000", "--commit-timeout=8"]
         cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
         cluster.network = network
         yield cluster.start()
@@ -54,7 +53,7 @@ def cluster(shared):
 def single():
     """In this mode a follower's reader blocks no writer, so it can delay a commit on a healthy node."""
     with Workspace() as workspace:
-        options = [*STRICT, "--mode=single", "--election-timeout=2000", "--commit-timeout=8"]
+        options = ["--mode=single", "--locks=cluster", "--election-timeout=2000", "--commit-timeout=8"]
         yield Cluster(workspace, options=options).start()
 
 
@@ -234,16 +233,9 @@ def test_transaction_admits_no_other_path_of_its_process(cluster):
         assert process.communicate("\n", 60)[1].endswith(f"Connection timed out: '{there.path('own')}'\n")
 
 
-@pytest.mark.parametrize(
-    "options, why",
-    [
-        (["--mode=any", "--reads=strict"], "needs --locks=cluster"),
-        ([*STRICT, "--election-timeout=300"], "at least 400 ms"),
-    ],
-)
-def test_options_that_cannot_keep_the_promise_are_refused(workspace, options, why):
-    result = run(Node(workspace, "n1", options=options).command())
-    assert result.code == 2 and why in result.err, result
+def test_election_timeout_that_is_too_short_for_a_read_lease_is_raised(workspace):
+    node = Node(workspace, "n1", options=["--election-timeout=300"]).start()
+    assert "an election timeout of 400 ms instead of 300" in node.log_text()
 
 
 @pytest.mark.soak

@@ -26,7 +26,7 @@ def start(workspace, *options):
 @pytest.fixture(scope="module")
 def shared():
     with Workspace() as workspace:
-        yield start(workspace, "--reads=strict")
+        yield start(workspace)
 
 
 @pytest.fixture
@@ -186,7 +186,7 @@ def test_waiting_checkpoint_on_a_former_leader_lets_no_reader_in(cluster, db):
 
 
 def test_node_with_a_longer_election_timeout_reads_under_the_short_leases(workspace):
-    cluster = Cluster(workspace, options=["--mode=single", "--reads=strict", "--election-timeout=500"]).start()
+    cluster = Cluster(workspace, options=["--mode=single", "--election-timeout=500"]).start()
     cluster.wait_voters()
     leader, there = cluster.wait_follows(), cluster.followers()[0]
     create(leader, "a.db", "DELETE")
@@ -198,14 +198,14 @@ def test_node_with_a_longer_election_timeout_reads_under_the_short_leases(worksp
     succeeds("settings", leader.mnt, "--election-timeout=8000")
     until("all have the change", lambda: all(values["election-timeout"] == "8000" for values in stored()))
     there.stop()
-    there.options = ["--mode=single", "--reads=strict", "--election-timeout=8000"]
+    there.options = ["--mode=single", "--election-timeout=8000"]
     there.start()
     with Connection(there, "a.db", busy_ms=20000) as reader:
         assert reader.value(VALUE) == 0
 
 
 def test_reader_gets_nothing_old_while_a_lost_writer_is_revoked(workspace):
-    cluster = start(workspace, "--reads=strict", "--reader-limit=1")
+    cluster = start(workspace, "--reader-limit=1")
     cluster.wait_voters()
     there = cluster.wait_follows()
     create(there, "a.db", "DELETE")

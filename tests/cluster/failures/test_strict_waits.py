@@ -1,4 +1,4 @@
-"""With --reads=strict, no call takes a file for missing because the cluster is away."""
+"""No call takes a file for missing because the cluster is away."""
 
 import json
 import os
@@ -19,7 +19,7 @@ TIMEOUT = 3
 @pytest.fixture(scope="module")
 def shared():
     with Workspace() as workspace:
-        options = ["--locks=cluster", "--reads=strict", f"--commit-timeout={TIMEOUT}"]
+        options = [f"--commit-timeout={TIMEOUT}"]
         yield Cluster(workspace, options=options).start()
 
 

@@ -98,7 +98,6 @@ def test_interrupted_run_leaves_nothing(workspace, number, soak):
         (["--workload", "bystanders"], "a workload that writes"),
         (["--workload", "sql,bystanders"], "needs the workload counters"),
         (["--setup", "--workload", "posix"], "posix writes on every node"),
-        (["--setup", "--locks", "cluster"], "no cluster locks"),
     ],
 )
 def test_run_that_would_prove_nothing_is_refused(options, why):

@@ -76,7 +76,7 @@ def start_slow(workspace, tmp_path_factory, *options):
 
 
 def test_holder_on_a_node_with_eventual_reads_opens_all(workspace, tmp_path_factory):
-    cluster = start_slow(workspace, tmp_path_factory, "--reads=eventual", "--follow-writer=on")
+    cluster = start_slow(workspace, tmp_path_factory, "--reads=eventual")
     writer, (other,) = cluster.leader(), cluster.followers()
     content = os.urandom(MIB) * 8
     copier = begin_copy(cluster, writer, content)

@@ -85,7 +85,7 @@ def test_names_changed_before_a_snapshot_transfer_are_told_apart(cluster, pair):
 
 def test_write_that_waited_on_a_stale_node_spares_the_renamed_file(workspace):
     network = Network(workspace, 3)
-    options = ["--commit-timeout", "100", "--election-timeout", "1000"]
+    options = ["--commit-timeout", "100", "--election-timeout", "1000", "--reads=fresh"]
     cluster = Cluster(workspace, hosts=network.hosts, prefixes=network.prefixes(), options=options).start()
     here, there, _ = fresh_nodes(cluster)
     shell(here, "mkdir dir a b; for name in open cut dir/log a/job b/job; do printf old >$name; done")

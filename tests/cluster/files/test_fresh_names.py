@@ -11,7 +11,7 @@ from contextlib import closing
 
 import pytest
 from freshness import fresh_nodes, reads
-from harness import run, until
+from harness import Cluster, run, until
 
 ROUNDS = 8
 
@@ -157,8 +157,8 @@ def test_lookups_that_hold_the_directory_delay_no_change(shared_cluster, places)
     assert reads(leader)["timeouts"] == timeouts
 
 
-def test_node_without_a_leader_serves_what_it_has(cluster):
-    leader, survivor, other = fresh_nodes(cluster)
+def test_node_with_fresh_reads_and_without_a_leader_serves_what_it_has(workspace):
+    leader, survivor, other = fresh_nodes(Cluster(workspace, options=["--reads=fresh"]).start())
     leader.path("file").write_text("kept")
     assert survivor.path("file").read_text() == "kept"
     other.kill9()

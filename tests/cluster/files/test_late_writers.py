@@ -16,7 +16,7 @@ def three():
     """The last node is always stale."""
     with Workspace() as workspace:
         network = Network(workspace, 3)
-        options = "--locks=cluster", "--commit-timeout", "60"
+        options = "--commit-timeout", "60"
         cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
         cluster.nodes[2].options = [*cluster.nodes[2].options, "--reads=eventual"]
         cluster.network = network

@@ -74,13 +74,13 @@ def test_writes_behind_a_truncation_on_a_full_disk_bar_the_rename_too(node, tmp_
     assert writer.value(f"rename('{node.path('file')}', '{node.path('final')}')") == ("EIO" if is_lost else None)
 
 
-@pytest.mark.parametrize("locks", ["node", "cluster"])
-def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, locks):
+@pytest.mark.parametrize("mode", ["single", "all"])
+def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, mode):
     """The lease outlasts the commits' timeout. One commit is the unlock's own, and two have failed before it.
 
     `unlocked` and `ranged` take their locks only after they have lost a write.
     """
-    options = "--commit-timeout=1", "--election-timeout=3000", "--commit-interval=5", f"--locks={locks}"
+    options = "--commit-timeout=1", "--election-timeout=3000", "--commit-interval=5", f"--mode={mode}"
     cluster = Cluster(workspace, options=options).start()
     node = cluster.wait_follows()
     wait_unwatched(cluster)
@@ -107,6 +107,6 @@ def test_unlock_reports_the_writes_that_were_lost_under_it(workspace, locks):
     again = "flock(lock, LOCK_EX); write(open('abc'[me], O_WRONLY), b'next'); flock(lock, LOCK_UN)"
     assert together(writers, again) == [None] * 3
     assert [unlocked.value("flock(fd, LOCK_EX) or flock(fd, LOCK_UN)") for _ in range(2)] == ["EIO", None]
-    if locks == "cluster":
+    if mode == "all":
         assert [ranged.value("lockf(fd, LOCK_EX) or lockf(fd, LOCK_UN)") for _ in range(2)] == ["EIO", None]
     assert together([unlocked, ranged], "close(fd)") == ["EIO"] * 2

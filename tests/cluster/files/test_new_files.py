@@ -41,8 +41,8 @@ def is_locked(node, db):
 
 
 def test_creation_within_a_transaction_that_a_pause_waits_for_reaches_all_nodes(workspace):
-    """With --locks=cluster the writer that detects the pause would wait for its end."""
-    node, other, _ = Cluster(workspace, options=["--locks=node"]).start().nodes
+    """In the mode all, the writer that detects the pause would wait for its end."""
+    node, other, _ = Cluster(workspace, options=["--mode=single"]).start().nodes
     for db in "long.db", "probe.db":
         sql(node, db, "CREATE TABLE t(a)")
     with Connection(node, "long.db") as writer:

@@ -18,7 +18,7 @@ from preloads import preloaded
 def test_local_directory_needs_no_difference(parent):
     rounds = 200
     with tempfile.TemporaryDirectory(dir=parent) as directory:
-        result = run([CHECK, "--cluster-locks", "--rounds", rounds, directory], 200)
+        result = run([CHECK, "--rounds", rounds, directory], 200)
     assert result.code == 0 and result.out.endswith(f"\n{rounds} passed, 0 failed\n"), result.out
     assert "rounds used" not in result.out
 
@@ -34,6 +34,7 @@ def test_two_winners_of_a_name_are_found(tmp_path, tmp_path_factory):
 def test_cluster_without_faults_is_explained(cluster):
     """The calls are the same in every run, as the simulator's seeds are. Their timing is not."""
     check_cluster(cluster, 10, "--seed", "1")
+    check_cluster(cluster, 6, "--seed", "101")
 
 
 @pytest.mark.soak
@@ -68,28 +69,11 @@ def test_cache_that_the_kernel_keeps_too_long_is_found(workspace, deaf_kernel, k
     until("a round is not explained", lambda: re.search(rf"^!.* p\d+ +{finding}", run(command, 200).out, re.M), 380)
 
 
-def check_strict_cluster(workspace, rounds, *options):
-    cluster = Cluster(workspace, options=["--locks=cluster", "--reads=strict"]).start()
-    check_cluster(cluster, rounds, "--cluster-locks", "--strict-reads", *options)
-
-
-@pytest.mark.soak
-def test_cluster_with_strict_reads_is_explained_without_stale_reads(workspace):
-    check_strict_cluster(workspace, 6, "--seed", "101")
-
-
-@pytest.mark.soak
-@pytest.mark.limit(700)
-def test_cluster_with_strict_reads_is_explained_for_new_seeds(workspace):
-    check_strict_cluster(workspace, 500)
-
-
 @pytest.mark.soak
 @pytest.mark.limit(300)
-@pytest.mark.parametrize("option", ["--strict-reads", "--cluster-locks"])
-def test_mounts_that_lack_a_promised_option_are_found(workspace, option):
-    cluster = Cluster(workspace, options=["--locks=node", *["--reads=eventual"] * (option == "--strict-reads")]).start()
-    command = [CHECK, "--dqlitefs", "--rounds", "10", option, *(node.mnt for node in cluster.nodes)]
+def test_mounts_with_eventual_reads_are_found(workspace):
+    cluster = Cluster(workspace, options=["--reads=eventual"]).start()
+    command = [CHECK, "--dqlitefs", "--rounds", "10", *(node.mnt for node in cluster.nodes)]
     until("a round is not explained", lambda: "no order of the calls explains" in run(command, 200).out, 280)
 
 

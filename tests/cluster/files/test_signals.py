@@ -35,29 +35,21 @@ result = outcome(eval(sys.argv[2]))
 signal.setitimer(signal.ITIMER_REAL, 0)
 print(result)
 """
-SETTINGS = ["node dev_fuse seen", "cluster io_uring seen", "cluster dev_fuse unseen"]
-MORE_SETTINGS = [
-    "node io_uring seen",
-    "node io_uring unseen",
-    "node dev_fuse unseen",
-    "cluster dev_fuse seen",
-    "cluster io_uring unseen",
-]
+SETTINGS = ["dev_fuse seen", "io_uring seen", "dev_fuse unseen", pytest.param("io_uring unseen", marks=pytest.mark.soak)]
 
 
-@pytest.fixture(scope="module", params=SETTINGS + [pytest.param(s, marks=pytest.mark.soak) for s in MORE_SETTINGS])
+@pytest.fixture(scope="module", params=SETTINGS)
 def three(request):
     """`unseen`: the applications are outside the daemons' PID namespaces."""
-    locks, transport, sight = request.param.split()
+    transport, sight = request.param.split()
     options = ["--fuse-uring=off"] if transport == "dev_fuse" else over_io_uring()
     if not options:
         pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
     with Workspace() as workspace:
-        cluster = Cluster(workspace, options=[f"--locks={locks}", *options])
+        cluster = Cluster(workspace, options=options)
         for node in cluster.nodes if sight == "unseen" else []:
             assert run(["mount", "--bind", "--make-shared", node.dir, node.dir]).code == 0
             node.prefix = [*OF_ITS_OWN, "--propagation=unchanged"]
-        cluster.has_cluster_locks = locks == "cluster"
         yield cluster.start()
 
 
@@ -85,9 +77,8 @@ def test_calls_under_a_timer_outlast_a_pause(three):
         "libc.rename(b'f', b'g')": opened,
         "libc.unlink(b'f')": opened,
         "libc.open(b'../closed.db', os.O_RDWR)": "",
+        "lock(fd, fcntl.F_SETLK, 2**30 + 1)": "fd = os.open('../open.db', os.O_RDWR)",  # SQLite's RESERVED
     }
-    if three.has_cluster_locks:  # SQLite's RESERVED
-        calls["lock(fd, fcntl.F_SETLK, 2**30 + 1)"] = "fd = os.open('../open.db', os.O_RDWR)"
     programs = {
         call: prepare(node, f"os.mkdir('{i}'); os.chdir('{i}'); {preparation}", call)
         for i, (call, preparation) in enumerate(calls.items())
@@ -145,13 +136,13 @@ signal.setitimer(signal.ITIMER_REAL, 0)
 
 @pytest.mark.soak
 def test_posix_workload_under_a_fast_timer_is_explained(three):
-    check_cluster(three, 3, "--timer", "--seed", "201", *["--cluster-locks"] * three.has_cluster_locks)
+    check_cluster(three, 3, "--timer", "--seed", "201")
 
 
 @pytest.mark.soak
 @pytest.mark.limit(300)
 def test_posix_workload_under_a_fast_timer_is_explained_for_new_seeds(three):
-    check_cluster(three, 100, "--timer", *["--cluster-locks"] * three.has_cluster_locks)
+    check_cluster(three, 100, "--timer")
 
 
 def test_fatal_signal_after_a_handled_one_ends_a_wait(cluster):
@@ -168,7 +159,7 @@ def test_fatal_signal_after_a_handled_one_ends_a_wait(cluster):
 def test_free_lock_is_granted_under_a_timer_that_is_faster_than_the_network(workspace, monkeypatch):
     monkeypatch.syspath_prepend(TOP / "tests" / "bench")
     network = importlib.import_module("network").DelayingNetwork(workspace, 3)
-    cluster = Cluster(workspace, options=["--locks=cluster"], hosts=network.hosts, prefixes=network.prefixes()).start()
+    cluster = Cluster(workspace, hosts=network.hosts, prefixes=network.prefixes()).start()
     restarts = "signal.siginterrupt(signal.SIGALRM, False)"
     calls = {
         "libc.flock(fd, fcntl.LOCK_EX)": restarts,

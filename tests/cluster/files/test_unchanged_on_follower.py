@@ -7,7 +7,7 @@ from harness import Cluster, Writer, run, until
 SCRIPT = "mkdir -p a/b; install -d -o 701 -g 801 -m 750 . a/b; chown -hR 701:801 .; chmod -R o-rwx ."
 
 
-@pytest.mark.parametrize("reads", ["fresh", "eventual"])
+@pytest.mark.parametrize("reads", ["strict", "eventual"])
 def test_only_real_changes_fail(workspace, reads):
     cluster = Cluster(workspace, 2, ["--mode=single", f"--reads={reads}"]).start()
     leader, (follower,) = cluster.wait_leader(), cluster.followers()
