@@ -39,7 +39,7 @@ LOSSYFS = os.environ.get("LOSSYFS", str(TOP / "build" / "tests" / "lossy" / "los
 WORKERS = Path(__file__).resolve().parents[1] / "workers"
 SQLITE3 = shutil.which("sqlite3") or "sqlite3"
 PYTHON = sys.executable
-# Any node writes, as for a user who gives no option. A test that needs a follower to refuse writes passes this.
+# Without an option, every node writes. A test that needs a follower to refuse writes passes this.
 LEADER_ONLY = "--follow-writer=off"
 # The newest format level, to which a log rises unless it is held.
 LEVEL = int(re.search(r"define RLOG_FORMAT_LEVEL (\d+)", (TOP / "raftlog/include/format.h").read_text())[1])
@@ -147,12 +147,6 @@ def fallbacks():
     """The options that DQLITEFS_PASSTHROUGH and DQLITEFS_IO_URING ask for, for all nodes of a run."""
     names = {"passthrough": "DQLITEFS_PASSTHROUGH", "io-uring": "DQLITEFS_IO_URING"}
     return [f"--{option}={os.environ[name]}" for option, name in names.items() if os.environ.get(name)]
-
-
-def lock_mode():
-    """The option that DQLITEFS_LOCKS asks for, for all nodes of a run whose test does not choose a mode."""
-    wish = os.environ.get("DQLITEFS_LOCKS")
-    return [f"--locks={wish}"] if wish else []
 
 
 def transport():
@@ -614,7 +608,6 @@ class Node:
         if self.program == PROGRAM:  # the former one does not know it
             command += ["--no-protect"]  # its directories will be removed
             command += ["--forget=all"]  # `options` has all that the node is to have
-            command += lock_mode()
             if "--fuse-uring=on" not in self.options:  # that test is about the fast path
                 command += fallbacks()
         command += self.options + self.credential(join)
