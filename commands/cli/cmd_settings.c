@@ -13,7 +13,7 @@ static bool parse(int argc, char **argv, json_t *values)
 	while ((c = fsd_next_option(argc, argv)) != -1)
 		if (!fsd_shared_option_take(c, optarg, values))
 			return false;
-	if (fsd_says_at(values, "mode", "single") && !fsd_at(values, FSD_MODE_LOCKS))
+	if (fsd_shared_options_are_single(values) && !fsd_at(values, FSD_MODE_LOCKS))
 		json_object_set_new(values, FSD_MODE_LOCKS, json_string("node"));
 	return fsd_shared_options_expand(values, NULL);
 }

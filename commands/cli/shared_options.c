@@ -33,13 +33,28 @@ static bool take_switch(json_t *values, const char *name, const char *text)
 	return take_choice(values, name, is_on < 0 ? text : words[!is_on], words);
 }
 
-bool fsd_shared_option_take(int option, const char *text, json_t *values)
+/* The shortest timeout of any member limits the read leases of all, so neither --reads nor --role makes an exception. */
+static bool take_election_timeout(json_t *values, const char *text)
 {
 	static const struct fsd_duration_range range = {.bare_unit_ms = 1,
 							.min_ms = FSD_ELECTION_MIN_MS,
 							.max_ms = FSD_ELECTION_MAX_MS};
+	constexpr uint64_t lease_ms = 400;
 	uint64_t ms;
 
+	if (!fsd_option_duration(FSD_MODE_ELECTION, text, &range, &ms))
+		return false;
+	if (ms < lease_ms) {
+		fsd_complain("--election-timeout=%s counts as %" PRIu64
+			     " ms, which read leases need",
+			     text, lease_ms);
+		ms = lease_ms;
+	}
+	return !json_object_set_new(values, FSD_MODE_ELECTION, json_sprintf("%" PRIu64, ms));
+}
+
+bool fsd_shared_option_take(int option, const char *text, json_t *values)
+{
 	switch (option) {
 	case FSD_OPT_MODE:
 		return take_choice(values, "mode", strcasecmp(text, "any") ? text : "all",
@@ -52,9 +67,7 @@ bool fsd_shared_option_take(int option, const char *text, json_t *values)
 	case FSD_OPT_XATTRS:
 		return take_switch(values, FSD_MODE_XATTRS, text);
 	case FSD_OPT_ELECTION_TIMEOUT:
-		return fsd_option_duration(FSD_MODE_ELECTION, text, &range, &ms) &&
-		       !json_object_set_new(values, FSD_MODE_ELECTION,
-					    json_sprintf("%" PRIu64, ms));
+		return take_election_timeout(values, text);
 	default:
 		return false;
 	}

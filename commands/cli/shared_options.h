@@ -11,7 +11,7 @@ bool fsd_shared_option_take(int option, const char *text, json_t *values);
 /* Do they name the mode `single`, in either spelling? */
 bool fsd_shared_options_are_single(const json_t *values);
 
-/* Replaces --mode by the values that it stands for. `single` leaves the locks open. `config` is the file that was read, or NULL.
+/* Replaces --mode by the values that it stands for. `all` overrides the locks, and `single` leaves them open. `config` is the file that was read, or NULL.
  * False after a complaint. */
 bool fsd_shared_options_expand(json_t *values, const char *config);
 

@@ -21,7 +21,6 @@
 #define MEMBERS_MS 1000 /* after which no further member is asked */
 #define JOINING_MS 4000 /* for the banner of the node to join, which may have just started */
 #define RETRY_US 20000
-#define STRICT_ELECTION_MIN_MS 400u /* a read lease lasts that long */
 
 json_t *fsd_mode_record(const json_t *any)
 {
@@ -103,14 +102,12 @@ struct choosing {
 static json_t *defaults(const struct fsd_start *st)
 {
 	/* A migration, which comes later in the start, lets followers write. */
-	const bool may_follow = !st->has_identity || st->fs->daemon->identity.lead_follows ||
-				fsd_migration_is_due(st->data);
-	const bool follows =
-		may_follow && !fsd_says_at(st->options->shared, FSD_MODE_FOLLOW, "off");
+	const bool follows = !st->has_identity || st->fs->daemon->identity.lead_follows ||
+			     fsd_migration_is_due(st->data);
 
 	return json_pack("{s:s, s:s, s:s, s:o}", FSD_MODE_FOLLOW, follows ? "on" : "off",
-			 FSD_MODE_LOCKS, follows ? "cluster" : "node", FSD_MODE_XATTRS, "off",
-			 FSD_MODE_ELECTION, json_sprintf("%u", (unsigned)RLOG_ELECTION_TIMEOUT_MS));
+			 FSD_MODE_LOCKS, "node", FSD_MODE_XATTRS, "off", FSD_MODE_ELECTION,
+			 json_sprintf("%u", (unsigned)RLOG_ELECTION_TIMEOUT_MS));
 }
 
 static bool is_new(const struct fsd_mode_choice *choice, const char *name)
@@ -182,20 +179,7 @@ static int refuse(const struct choosing *c)
 		given.text, fsd_mode_words(c->cluster, c->refused).text, given.text);
 }
 
-static unsigned election_timeout_ms(const struct fsd_options *options, const json_t *own)
-{
-	const unsigned ms = (unsigned)fsd_number_at(own, FSD_MODE_ELECTION);
-
-	if (!options->replica.strict_reads || ms >= STRICT_ELECTION_MIN_MS)
-		return ms;
-	fsd_notice(
-		options, 'W',
-		"this node uses an election timeout of %u ms instead of %u, because a read lease lasts that long",
-		STRICT_ELECTION_MIN_MS, ms);
-	return STRICT_ELECTION_MIN_MS;
-}
-
-static void apply(struct fsd *fs, const struct fsd_options *options, const json_t *own)
+static void apply(struct fsd *fs, const json_t *own)
 {
 	const uint64_t previous_ms =
 		MIN(fsd_number_at(fs->daemon->mode.copy, "timeout"), FSD_ELECTION_MAX_MS);
@@ -204,7 +188,7 @@ static void apply(struct fsd *fs, const struct fsd_options *options, const json_
 	fs->follow_writer = !fsd_says_at(own, FSD_MODE_FOLLOW, "off");
 	fs->cluster_locks = fs->follow_writer || fsd_says_at(own, FSD_MODE_LOCKS, "cluster");
 	fs->xattrs = !fsd_says_at(own, FSD_MODE_XATTRS, "off");
-	fs->daemon->election_timeout_ms = election_timeout_ms(options, own);
+	fs->daemon->election_timeout_ms = (unsigned)fsd_number_at(own, FSD_MODE_ELECTION);
 	fs->daemon->mode.previous_timeout_ms =
 		(unsigned)MAX(previous_ms, fs->daemon->election_timeout_ms);
 	fs->awaits_mode =
@@ -237,13 +221,18 @@ int fsd_mode_choose(struct fsd_start *st, bool may_join)
 	c.is_alone = !json_array_size(fsd_at(choice->copy, "peers"));
 	c.cluster = fsd_at(choice->copy, "record.values");
 	json_object_update(wanted, choice->given);
-	for (const char *const *name = fsd_mode_names; *name; name++)
-		if (!is_tiebreaker || !strcmp(*name, FSD_MODE_ELECTION))
-			choose_value(&c, *name);
+	if (!is_tiebreaker) {
+		choose_value(&c, FSD_MODE_FOLLOW);
+		if (fsd_says_at(choice->own, FSD_MODE_FOLLOW, "on"))
+			json_object_set_new(wanted, FSD_MODE_LOCKS, json_string("cluster"));
+		choose_value(&c, FSD_MODE_LOCKS);
+		choose_value(&c, FSD_MODE_XATTRS);
+	}
+	choose_value(&c, FSD_MODE_ELECTION);
 	if (json_object_size(refused))
 		return refuse(&c);
 	if (json_object_size(ignored))
 		drop_ignored(&c);
-	apply(st->fs, st->options, choice->own);
+	apply(st->fs, choice->own);
 	return 0;
 }
