@@ -7,11 +7,11 @@ from pathlib import Path
 
 import inputs
 import trees
-from harness import LEADER_ONLY, PATIENCE, PYTHON, Cluster, run
+from harness import PATIENCE, PYTHON, Cluster, run
 from tools import TOOLS
 
 HERE = Path(__file__).resolve().parent
-MODES = {"node": ["--locks=node"], "cluster": ["--locks=cluster"], "leader-only": [LEADER_ONLY]}
+MODES = {"all": [], "single": ["--mode=single"]}
 CASES_AT_ONCE = 4
 
 # With these, git writes the same bytes in every run.
@@ -83,13 +83,13 @@ def compare_trees(cases, top, where, in_place=False):
         case.compare(where, case.wanted, found)
 
 
-def check(workspace, mode, seed, cases):
-    """Fills in the findings of the cases. The leader writes in one lock mode, and a follower in the other."""
+def check(workspace, mode, role, cases):
+    """Fills in the findings of the cases. A node with that role writes."""
     cluster = Cluster(workspace, options=MODES[mode]).start()
     leader, (follower, third) = cluster.wait_follows(), cluster.followers()
-    writer, peer = (follower, leader) if mode == ("cluster", "node")[seed % 2] else (leader, follower)
+    writer, peer = (follower, leader) if role == "follower" else (leader, follower)
     with ThreadPoolExecutor(CASES_AT_ONCE) as pool:
-        list(pool.map(lambda case: case.run(writer.mnt, (writer if mode == "leader-only" else peer).mnt), cases))
+        list(pool.map(lambda case: case.run(writer.mnt, (writer if mode == "single" else peer).mnt), cases))
     compare_trees(cases, writer.mnt, "writer")
     cluster.wait_caught_up()
     compare_trees(cases, peer.mnt, "peer")

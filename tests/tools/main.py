@@ -18,6 +18,8 @@ from tools import TOOLS
 
 CASES_PER_CLUSTER = 240
 FINDINGS_SHOWN = 4
+ROLES = ("leader", "follower")  # of the writer's node
+SETUPS = (("all", "leader"), ("all", "follower"), ("single", "leader"))
 
 
 def chooser(table):
@@ -34,12 +36,16 @@ def chooser(table):
 
 def parse():
     parser = argparse.ArgumentParser(prog="scripts/tools", description=__doc__)
-    for option, table in (("mode", batch.MODES), ("tool", TOOLS), ("name", NAMES), ("content", CONTENTS)):
+    tables = {"mode": batch.MODES, "role": ROLES, "tool": TOOLS, "name": NAMES, "content": CONTENTS}
+    for option, table in tables.items():
         parser.add_argument(f"--{option}", type=chooser(table), default="*", help=", ".join(table))
-    parser.add_argument("--sample", type=int, metavar="N", help="at most N cases in each mode")
-    parser.add_argument("--seed", type=int, default=1, help="decides the sample, the sizes and the writer's role")
+    parser.add_argument("--sample", type=int, metavar="N", help="at most N cases for each mode and role")
+    parser.add_argument("--seed", type=int, default=1, help="decides the sample and the sizes")
     parser.add_argument("--verbose", action="store_true", help="print all differences, and the ends of the logs")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if not any(mode in options.mode and role in options.role for mode, role in SETUPS):
+        parser.error("in the mode single, only the leader writes")
+    return options
 
 
 def shuffled_forever(values, rng):
@@ -48,19 +54,21 @@ def shuffled_forever(values, rng):
 
 
 def plan(options):
-    """Yields (mode, [(tool, name, content)]) for each cluster. A sample uses every value before it repeats one."""
+    """Yields (mode, role, [(tool, name, content)]) for each cluster. A sample uses every value before it repeats one."""
     axes = (options.tool, options.name, options.content)
     rng = random.Random(options.seed)
     drawn = zip(*(shuffled_forever(axis, rng) for axis in axes))
-    for mode in options.mode:
+    for mode, role in SETUPS:
+        if mode not in options.mode or role not in options.role:
+            continue
         cases = sorted(set(itertools.islice(drawn, options.sample) if options.sample else itertools.product(*axes)))
         for start in range(0, len(cases), CASES_PER_CLUSTER):
-            yield mode, cases[start : start + CASES_PER_CLUSTER]
+            yield mode, role, cases[start : start + CASES_PER_CLUSTER]
 
 
-def report(options, mode, case):
+def report(options, mode, role, case):
     filters = f"--tool {case.tool} --name {case.name} --content {case.content}"
-    print(f"FAILED scripts/tools --seed {options.seed} --mode {mode} {filters}")
+    print(f"FAILED scripts/tools --seed {options.seed} --mode {mode} --role {role} {filters}")
     for finding, places in list(case.findings.items())[: None if options.verbose else FINDINGS_SHOWN]:
         print("   ", re.sub(r"(.)\1{30,}", r"\1\1\1...", finding), f"({', '.join(places)})")
 
@@ -69,17 +77,17 @@ def main():
     options = parse()
     sys.stdout.reconfigure(errors="backslashreplace", line_buffering=True)
     passed = failed = 0
-    for mode, choices in plan(options):
+    for mode, role, choices in plan(options):
         with Workspace() as workspace:
             cases = [batch.Case(workspace.base, options.seed, *choice) for choice in choices]
             has_ended = False
             try:
-                batch.check(workspace, mode, options.seed, cases)
+                batch.check(workspace, mode, role, cases)
                 has_ended = True
             finally:
                 wrong = [case for case in cases if case.findings]
                 for case in wrong:
-                    report(options, mode, case)
+                    report(options, mode, role, case)
                 if options.verbose or not has_ended:
                     print(*(tail for _, tail in workspace.log_tails()), sep="\n")
         passed, failed = passed + len(cases) - len(wrong), failed + len(wrong)
