@@ -37,13 +37,6 @@ bool posix_call_met_fault(const struct posix_call *call)
 	return !call->ended;
 }
 
-void posix_history_mark_stale(struct posix_history *h, unsigned node, uint64_t from, uint64_t until)
-{
-	for (struct posix_call *c = h->calls; c < h->calls + h->count; c++)
-		if (c->node == node && c->began <= until && (!c->ended || c->ended >= from))
-			c->is_stale = true;
-}
-
 static void print_open_flags(int flags, FILE *out)
 {
 	static const char *const modes[] = {"RDONLY", "WRONLY", "RDWR", "?"};

@@ -95,10 +95,6 @@ bool posix_call_only_looks(const struct posix_call *call);
 /* Did it never return, or fail as calls do when a node, a disk or the network fails? */
 bool posix_call_met_fault(const struct posix_call *call);
 
-/* Marks the calls on `node` that overlap the period. */
-void posix_history_mark_stale(struct posix_history *h, unsigned node, uint64_t from,
-			      uint64_t until);
-
 /* Prints one call and its result on one line. Times are milliseconds since `origin`. */
 void posix_call_print(const struct posix_history *h, unsigned index, uint64_t origin, FILE *out);
 

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <getopt.h>
 #include <inttypes.h>
-#include <jansson.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -13,7 +12,6 @@
 #include <sys/time.h>
 #include <sys/wait.h>
 #include <unistd.h>
-#include "client/client.h"
 #include "posix/checker.h"
 #include "posix/differences.h"
 #include "posix/linux.h"
@@ -21,7 +19,8 @@
 #define SECOND_NS UINT64_C(1000000000)
 #define PATIENCE_S (options.has_faults ? 300U : 60U) /* detects a hang, and measures nothing */
 #define RETRY_NS (SECOND_NS / 10)
-#define REREADS_MAX 2 /* of a round with --faults, for a node that stays stale */
+/* The differences that the mode `all` with strict reads does not have. */
+#define OF_OTHER_MODES (DIFFERENCE(DATABASE_FLOCK) | DIFFERENCE(STALE_NODE))
 
 static const char usage[] =
 	"Usage: dqlitefs-posix [OPTION...] DIRECTORY...\n"
@@ -29,11 +28,8 @@ static const char usage[] =
 	"Makes random concurrent calls, and checks their results against a model of POSIX.\n"
 	"Each DIRECTORY is the same directory on another node.\n"
 	"\n"
-	"  --dqlitefs          They are mount points. Their daemons are asked for their status, and\n"
-	"                      the differences of docs/reference/differences.md are allowed.\n"
-	"  --cluster-locks     They have --locks=cluster, or are local. Some rounds lock with fcntl,\n"
-	"                      and flock on a database must hold across nodes.\n"
-	"  --strict-reads      They have --reads=strict. A stale node must not answer with old data.\n"
+	"  --dqlitefs          They are mount points in the mode all, with strict reads. The differences\n"
+	"                      that docs/reference/differences.md lists for those are allowed.\n"
 	"  --in NAME           Work in this existing subdirectory of each.\n"
 	"  --faults            Also allow the differences that only a fault can cause.\n"
 	"  --bystanders        Other programs, such as a backup, may open the files.\n"
@@ -50,14 +46,13 @@ static struct {
 	const char *in;
 	const char *points[POSIX_NODES_MAX];
 	unsigned node_count;
-	bool are_mounts, has_faults, has_bystanders, has_cluster_locks, has_strict_reads, has_timer;
-	bool repeats;
+	bool are_mounts, has_faults, has_bystanders, has_timer, repeats;
 	uint64_t seed, rounds, seconds;
 	uint32_t without;
 } options = {.in = ".", .rounds = 100};
 
 static struct {
-	unsigned passed, failed, calls, stale_rounds, most_states;
+	unsigned passed, failed, calls, most_states;
 	unsigned differences[DIFFERENCE_COUNT];
 } totals;
 
@@ -68,12 +63,7 @@ static struct shared {
 } * shared;
 static char round_name[64];
 
-/* ---- what a user can know about a node ---- */
-
-struct status {
-	bool is_fresh, is_eventual;
-	json_int_t pid, stale_periods;
-};
+/* ---- the processes of a round ---- */
 
 static pid_t fork_child(void)
 {
@@ -113,68 +103,6 @@ static bool await(pid_t pid)
 	alarm(0);
 	return !status;
 }
-
-/* A node that does not answer is not fresh. The full status would visit every file, which takes seconds late in a torture. */
-static struct status ask_status(unsigned node)
-{
-	struct status status = {.is_fresh = !options.are_mounts};
-	const json_t *reads;
-	const char *mode;
-	json_t *answer;
-	int fd;
-	pid_t pid;
-
-	if (!options.are_mounts)
-		return status;
-	fd = memfd_create("status", MFD_CLOEXEC);
-	if (!(pid = fork_child())) {
-		json_t *request =
-			json_pack("{s:s, s:b, s:b}", "command", "status", "brief", 1, "partial", 1);
-		struct fsd_query query;
-
-		dup2(open("/dev/null", O_WRONLY), STDERR_FILENO);
-		_exit(fsd_query_open(&query, options.points[node]) ||
-		      json_dumpfd(fsd_query_call(&query, request), fd, 0));
-	}
-	await(pid);
-	lseek(fd, 0, SEEK_SET);
-	answer = json_loadfd(fd, 0, NULL);
-	close(fd);
-	reads = json_object_get(answer, "reads");
-	mode = json_string_value(json_object_get(reads, "mode"));
-	status.is_fresh = json_is_true(json_object_get(reads, "fresh"));
-	status.is_eventual = mode && !strcmp(mode, "eventual");
-	status.pid = json_integer_value(json_object_get(answer, "pid"));
-	status.stale_periods = json_integer_value(json_object_get(reads, "stale_periods"));
-	json_decref(answer);
-	return status;
-}
-
-static bool has_stayed_fresh(struct status before, struct status now)
-{
-	return before.is_fresh && now.is_fresh && before.pid == now.pid &&
-	       before.stale_periods == now.stale_periods;
-}
-
-/* Marks the calls since `from` on each node that has not been fresh since `statuses`, and renews those. Returns how many nodes
- * that has hit which are meant to be fresh. */
-static unsigned mark_stale(struct status *statuses, uint64_t from)
-{
-	unsigned stale_count = 0;
-
-	for (unsigned node = 0; node < options.node_count; node++) {
-		const struct status before = statuses[node], now = ask_status(node);
-
-		statuses[node] = now;
-		if (has_stayed_fresh(before, now))
-			continue;
-		posix_history_mark_stale(&shared->round.history, node, from, UINT64_MAX);
-		stale_count += !now.is_eventual;
-	}
-	return stale_count;
-}
-
-/* ---- the processes of a round ---- */
 
 enum job { MAKE, FIND, FURNISH, WARM, ACT, READ_BACK, CLEAR };
 
@@ -273,28 +201,21 @@ static void fail(const char *why)
 	totals.failed++;
 }
 
-/* Those of `differences` that the mounts' options leave. */
-static unsigned allowed(unsigned differences)
-{
-	return differences & ~(options.has_cluster_locks ? DIFFERENCE(DATABASE_FLOCK) : 0) &
-	       ~(options.has_strict_reads ? DIFFERENCE(STALE_NODE) : 0);
-}
-
 static void judge(struct posix_history *h, bool is_whole, uint64_t began)
 {
 	struct posix_result result;
 
 	h->has_bystanders = options.has_bystanders;
-	h->differences = options.are_mounts ? allowed(DIFFERENCES_WITHOUT_FAULTS) : 0;
+	h->differences = options.are_mounts ? DIFFERENCES_WITHOUT_FAULTS & ~OF_OTHER_MODES : 0;
 	result = posix_check(h, POSIX_STATES_MAX);
 	if (options.has_faults && (result.verdict != VERDICT_EXPLAINED || !is_whole)) {
-		h->differences = allowed(DIFFERENCES_ALL);
+		h->differences = DIFFERENCES_ALL & ~OF_OTHER_MODES;
 		result = posix_check(h, POSIX_STATES_MAX);
 		if (result.verdict == VERDICT_EXPLAINED) {
 			printf("round %" PRIu64 ": met a fault between %.3f and %.3f\n",
 			       shared->round.seed, (double)began / 1e9,
 			       (double)posix_linux.now() / 1e9);
-			h->differences = allowed(DIFFERENCES_WITHOUT_FAULTS);
+			h->differences = DIFFERENCES_WITHOUT_FAULTS & ~OF_OTHER_MODES;
 			posix_report(h, stdout);
 		}
 	}
@@ -326,41 +247,25 @@ static void plan(struct posix_round *r, uint64_t seed)
 	static const int lock_kinds[] = {0, POSIX_OFD_LOCK, POSIX_PROCESS_LOCK};
 
 	posix_round_plan(r, seed, options.node_count, options.without);
-	if (options.has_cluster_locks && !r->has_databases)
+	if (!r->has_databases)
 		r->lock_kind = lock_kinds[seed % 3];
 	if (seed % 5 == 0)
 		r->mode_count = 2; /* a chmod often changes nothing */
 }
 
-/* Is the read-back worth keeping? A node that is overloaded can stay stale for as long as other programs write, so with --faults
- * one fresh node is enough in the end. */
-static bool suffices(bool has_read, unsigned stale_count, unsigned rereads)
-{
-	if (!has_read && options.has_faults)
-		return false;
-	return !stale_count || options.has_strict_reads ||
-	       (options.has_faults && rereads >= REREADS_MAX && stale_count < options.node_count);
-}
-
-/* A stale node can show the round's directory late. False: a fresh or strict one has missed it, or it has not come. */
-static bool await_directory(const struct status *statuses, uint64_t began)
+static bool all_find_directory(void)
 {
 	for (unsigned node = 0; node < options.node_count; node++)
-		while (!await(start(FIND, node, 0))) {
-			const struct status now = ask_status(node);
-
-			if (options.has_strict_reads || !now.pid ||
-			    has_stayed_fresh(statuses[node], now) || !may_retry(began))
-				return false;
-		}
+		if (!await(start(FIND, node, 0)))
+			return false;
 	return true;
 }
 
-static void run_round(uint64_t seed, struct status *statuses)
+static void run_round(uint64_t seed)
 {
 	struct posix_round *r = &shared->round;
 	const uint64_t began = posix_linux.now();
-	unsigned raced, rereads = 0;
+	unsigned raced;
 	bool is_whole;
 
 	plan(r, seed);
@@ -371,19 +276,15 @@ static void run_round(uint64_t seed, struct status *statuses)
 			fail("its directory cannot be created");
 			return;
 		}
-	is_whole = await_directory(statuses, began);
+	is_whole = all_find_directory();
 	is_whole &= race(r);
 	raced = r->history.count;
-	for (uint64_t from = 0;; from = posix_linux.now()) {
-		const bool has_read = read_back();
-		const unsigned stale_count = mark_stale(statuses, from);
-
-		totals.stale_rounds += !from && stale_count;
-		is_whole &= has_read;
-		if (suffices(has_read, stale_count, rereads++))
+	while (!read_back()) {
+		is_whole = false;
+		if (!options.has_faults)
 			break;
 		if (!may_retry(began)) {
-			fail("the nodes do not become fresh and readable again");
+			fail("the nodes do not become readable again");
 			return;
 		}
 		r->history.count = raced;
@@ -429,13 +330,10 @@ static void parse_without(char *list)
 static void parse(int argc, char **argv)
 {
 	static const struct option known[] =
-		{{"dqlitefs", 0, NULL, 'd'},	 {"cluster-locks", 0, NULL, 'l'},
-		 {"strict-reads", 0, NULL, 'c'}, {"in", 1, NULL, 'i'},
-		 {"faults", 0, NULL, 'f'},	 {"bystanders", 0, NULL, 'b'},
-		 {"timer", 0, NULL, 'a'},	 {"seed", 1, NULL, 's'},
-		 {"repeat", 0, NULL, 'p'},	 {"rounds", 1, NULL, 'r'},
-		 {"seconds", 1, NULL, 't'},	 {"without", 1, NULL, 'w'},
-		 {"help", 0, NULL, 'h'},	 {0}};
+		{{"dqlitefs", 0, NULL, 'd'},   {"in", 1, NULL, 'i'},	 {"faults", 0, NULL, 'f'},
+		 {"bystanders", 0, NULL, 'b'}, {"timer", 0, NULL, 'a'},	 {"seed", 1, NULL, 's'},
+		 {"repeat", 0, NULL, 'p'},     {"rounds", 1, NULL, 'r'}, {"seconds", 1, NULL, 't'},
+		 {"without", 1, NULL, 'w'},    {"help", 0, NULL, 'h'},	 {0}};
 
 	options.seed = posix_linux.now() % 1000000 * 10000;
 	for (int option; (option = getopt_long(argc, argv, "h", known, NULL)) != -1;) {
@@ -447,8 +345,6 @@ static void parse(int argc, char **argv)
 		options.in = option == 'i' ? optarg : options.in;
 		options.has_faults |= option == 'f';
 		options.has_bystanders |= option == 'b';
-		options.has_cluster_locks |= option == 'l';
-		options.has_strict_reads |= option == 'c';
 		options.has_timer |= option == 'a';
 		options.repeats |= option == 'p';
 		if (option == 's')
@@ -473,8 +369,8 @@ static void print_totals(void)
 	static const char *const titles[] = {POSIX_DIFFERENCES(X)};
 #undef X
 
-	printf("seeds from %" PRIu64 "; %u calls; %u rounds had a stale node; at most %u states\n",
-	       options.seed, totals.calls, totals.stale_rounds, totals.most_states);
+	printf("seeds from %" PRIu64 "; %u calls; at most %u states\n", options.seed, totals.calls,
+	       totals.most_states);
 	for (unsigned i = 0; i < DIFFERENCE_COUNT; i++)
 		if (totals.differences[i])
 			printf("%6u rounds used: %s\n", totals.differences[i], titles[i]);
@@ -483,7 +379,6 @@ static void print_totals(void)
 
 int main(int argc, char **argv)
 {
-	struct status statuses[POSIX_NODES_MAX] = {0};
 	uint64_t until;
 
 	parse(argc, argv);
@@ -493,10 +388,9 @@ int main(int argc, char **argv)
 		      0);
 	if (shared == MAP_FAILED)
 		refuse("mmap", strerror(errno));
-	mark_stale(statuses, 0);
 	until = posix_linux.now() + options.seconds * SECOND_NS;
 	for (uint64_t i = 0; options.seconds ? posix_linux.now() < until : i < options.rounds; i++)
-		run_round(options.seed + (options.repeats ? 0 : i), statuses);
+		run_round(options.seed + (options.repeats ? 0 : i));
 	print_totals();
 	return totals.failed > 0;
 }

@@ -7,4 +7,4 @@ posix = declare_dependency(
   include_directories: '..',
   dependencies: libxxhash)
 
-executable('dqlitefs-posix', 'linux.c', 'main.c', dependencies: [posix, commands])
+executable('dqlitefs-posix', 'linux.c', 'main.c', dependencies: posix)

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import harness
 from history import ACKNOWLEDGED, UNKNOWN
-from workload import Workload, has_cluster_locks, probe
+from workload import Workload, probe
 
 PROGRAM = os.environ.get("DQLITEFS_POSIX", str(harness.TOP / "build" / "tests" / "posix" / "dqlitefs-posix"))
 
@@ -23,7 +23,6 @@ class PosixCalls(Workload):
         seed = self.choice.randrange(10**12)
         command = ["setpriv", "--pdeathsig=KILL", PROGRAM, "--dqlitefs", "--in", self.name, "--faults"]
         command += ["--bystanders"] * (self.scratch / "archive").exists()  # then backups run too
-        command += ["--cluster-locks", "--strict-reads"] * has_cluster_locks()
         command += ["--seed", str(seed), "--rounds", "1", *self.mounts.values()]
         with self.attempt(f"round {seed}") as attempt:
             probe(self.root)
