@@ -23,7 +23,7 @@ from paused import Paused  # noqa: E402
 from radicale_site import Radicale  # noqa: E402
 from redmine import Redmine  # noqa: E402
 
-HEAD = ("application", "version", "journal mode", "options", "on another node", "result")
+HEAD = ("application", "version", "journal mode", "on another node", "result")
 SITES = {site.name: site for site in (DjangoSite, Gitea, Redmine, Radicale)}
 KNOWN = ALL | SITES
 
@@ -58,22 +58,21 @@ def drive(name):
         fetch(name)
     except packages.Missing as error:
         say(f"not tried: {error}")
-        return (name, "", "", "", "", "not tried: its packages could not be had"), False
+        return (name, "", "", "", "not tried: its packages could not be had"), False
     version = packages.version(name)
-    options = " ".join(application.options) or "none"
     if name in SITES:
         results, good = zip(*(drive_site(name, scenario, say) for scenario in (Balanced, Paused)))
-        return (name, version, application.journal, options, "active on all nodes", ". ".join(results)), all(good)
+        return (name, version, application.journal, "active on all nodes", ". ".join(results)), all(good)
     with Workspace() as workspace:
         run = Drive(workspace, application, say)
         try:
             modes = " ".join(run.all())
-            return (name, version, modes, options, run.elsewhere, "goes on"), True
+            return (name, version, modes, run.elsewhere, "goes on"), True
         except (AssertionError, Failed, EOFError) as error:
             say(f"FAILED: {error}")
             for node, tail in workspace.log_tails(20):
                 print(f"=== {node}\n{tail}", file=sys.stderr)
-            return (name, version, "", options, run.elsewhere, "FAILED"), False
+            return (name, version, "", run.elsewhere, "FAILED"), False
 
 
 def table(rows):
@@ -91,7 +90,6 @@ def main():
     parser.add_argument("names", nargs="*", metavar="NAME")
     parser.add_argument("--list", action="store_true")
     parser.add_argument("--get", action="store_true")
-    parser.add_argument("--locks", choices=["node", "cluster"])
     args = parser.parse_args()
     unknown = [name for name in args.names if name not in KNOWN]
     if unknown:
@@ -107,9 +105,6 @@ def main():
         except packages.Missing as error:
             sys.exit(f"apps: {error}")
         return 0
-    for name in names if args.locks else ():
-        others = [option for option in KNOWN[name].options if not option.startswith("--locks=")]
-        KNOWN[name].options = [*others, f"--locks={args.locks}"]
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, interrupted)
     rows, good = zip(*[drive(name) for name in names])

@@ -5,7 +5,6 @@ every database has to be, byte for byte in its content, what the applications ha
 """
 
 import argparse
-import os
 import random
 import re
 import signal
@@ -67,12 +66,12 @@ class Tally:
 class Mounts:
     """A node alone, or three of which the leader is used."""
 
-    def __init__(self, workspace, cluster):
+    def __init__(self, workspace, cluster, single):
         self.workspace = workspace
         self.cluster = None
         # as large as it is, since a busy machine is not to bring an election about
         options = ["--election-timeout", "3000", "--commit-timeout", "30"]
-        options += over_io_uring()
+        options += over_io_uring() + ["--mode=single"] * single
         if cluster:
             self.cluster = Cluster(workspace, options=options).start(60)
             self.node = self.cluster.wait_follows(30)
@@ -200,7 +199,7 @@ def arguments():
     parser.add_argument("--cluster", action="store_true")
     parser.add_argument("--mptest", action="store_true")
     parser.add_argument("--upstream", action="store_true")
-    parser.add_argument("--locks", choices=["node", "cluster"])
+    parser.add_argument("--single", action="store_true")
     parser.add_argument("--verbose", action="store_true", help="the time of each case")
     parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     parser.add_argument("--count", type=int, help="random sequences")
@@ -213,8 +212,6 @@ def main():
     args = arguments()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, interrupted)
-    if args.locks:
-        os.environ["DQLITEFS_LOCKS"] = args.locks
     missing = known.rows_missing((TOP / "docs" / "limits.md").read_text())
     if missing:
         sys.exit(f"compat: not in docs/limits.md: {', '.join(missing)}")
@@ -229,7 +226,7 @@ def main():
             if args.mptest:
                 programs.run_all(args, workspace, disk, Mounts, tally)
             else:
-                mounts = Mounts(workspace, args.cluster)
+                mounts = Mounts(workspace, args.cluster, args.single)
                 places = [
                     Place("disk", disk, workspace.children, env),
                     Place("mount", mounts.node.mnt, workspace.children, env),

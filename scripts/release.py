@@ -28,7 +28,7 @@ from runner.soak import SEED_VARIABLES
 from runner.suite import TOP
 
 # These choose another program, other options, old seeds or fewer tests.
-CHANGING = ["DQLITEFS", "DQLITEFS_LOCKS", "DQLITEFS_CUT", "DQLITEFS_RECORDING", "PYTEST_ADDOPTS"]
+CHANGING = ["DQLITEFS", "DQLITEFS_CUT", "DQLITEFS_RECORDING", "PYTEST_ADDOPTS"]
 CHANGING += [*SWITCHES.values(), *SEED_VARIABLES, *DELAY_VARIABLES]
 INTERRUPTED = 130
 

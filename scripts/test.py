@@ -40,7 +40,6 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--results", type=Path, metavar="FILE")
     for switch in SWITCHES:
         parser.add_argument(f"--{switch.replace('_', '-')}", choices=["on", "off"])
-    parser.add_argument("--locks", choices=["node", "cluster"])
     parser.add_argument("-j", type=int, default=JOBS, metavar="N")
     parser.add_argument("-k", metavar="EXPR")
     parser.add_argument("subjects", nargs="*", metavar="SUBJECT")
@@ -87,7 +86,7 @@ def soak_of(suites: list[Suite], options: argparse.Namespace) -> Soak:
     is_kept = not options.k and not any(map(os.getenv, ("DQLITEFS", *SEED_VARIABLES, *DELAY_VARIABLES)))
     ledger = Ledger((options.results or KEPT / "ledger.json") if is_kept else None)
     minutes = options.minutes or sum(SOAK_SHARES.values())
-    switches = [os.getenv(variable, "") for variable in (*SWITCHES.values(), "DQLITEFS_LOCKS")]
+    switches = [os.getenv(variable, "") for variable in SWITCHES.values()]
     name = " ".join([f"{minutes:g}", *chosen_kinds(options), *sorted(options.subjects + options.suite), *switches])
     if options.restart:
         ledger.soaks.pop(name, None)
@@ -103,8 +102,6 @@ def prepare(options: argparse.Namespace) -> Run:
     for switch, variable in SWITCHES.items():
         if wish := getattr(options, switch):
             os.environ[variable] = wish
-    if options.locks:
-        os.environ["DQLITEFS_LOCKS"] = options.locks
     if options.coverage:
         os.environ["DQLITEFS"] = str(builds.COVERAGE.directory / "dqlitefs")
         coverage.begin()

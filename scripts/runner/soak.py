@@ -72,7 +72,7 @@ class Soak(Run):
 
     def entry(self, suite: Suite) -> Entry:
         """A run with other switches has results of its own."""
-        switches = [f"{name}={value}" for name in (*SWITCHES.values(), "DQLITEFS_LOCKS") if (value := os.getenv(name))]
+        switches = [f"{name}={value}" for name in SWITCHES.values() if (value := os.getenv(name))]
         return self.ledger.entries[" ".join([suite.name, *switches])]
 
     def seconds_left(self) -> float:

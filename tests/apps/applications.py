@@ -32,7 +32,6 @@ class Application:
     name = None  # what scripts/apps is told
     debian = []  # its packages there; the first one's version is told
     npm = []  # and there
-    options = []  # of `dqlitefs mount`
     databases = []  # that have to be there in the end
     attempts = 1  # that its first write may need after another node wrote
 

@@ -80,12 +80,12 @@ def is_excused(failure, requests, kills):
 
 
 class Balanced:
-    options = []  # of `dqlitefs mount`, beside those of the site
+    options = []  # of `dqlitefs mount`
 
     def __init__(self, workspace, site, say=lambda text: None):
         self.workspace = workspace
         self.site = site(workspace)
-        self.cluster = Cluster(workspace, options=site.options + self.options)
+        self.cluster = Cluster(workspace, options=self.options)
         self.instances = {}
         self.say = say
         self.balancer = None

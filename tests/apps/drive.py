@@ -19,7 +19,7 @@ BEFORE = 2  # entries before a failover begins
 class Drive:
     def __init__(self, workspace, application, say=lambda text: None, seed=None):
         self.application = application(workspace)
-        self.cluster = Cluster(workspace, options=application.options)
+        self.cluster = Cluster(workspace)
         self.say = say
         self.chance = random.Random(seed)
         self.count = 0

@@ -62,7 +62,6 @@ class Radicale(Site):
 
     name = "radicale"
     debian = ["python3-radicale"]
-    options = ["--locks=cluster"]
     journal = "no database"
     steps = 4
 

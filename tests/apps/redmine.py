@@ -88,7 +88,6 @@ class Redmine(Site):
 
     name = "redmine"
     debian = ["redmine", "redmine-sqlite", "thin"]
-    options = ["--locks=cluster"]
     database = "redmine_default"
     journal = "delete"
     steps = 6

@@ -21,7 +21,6 @@ class Site:
     name = None  # for scripts/apps
     debian = []  # its packages; the first one's version is reported
     conda = []
-    options = []  # of `dqlitefs mount`
     database = None  # in the shared directory, if the site has one
     journal = "wal"  # the journal mode of that database
     steps = None  # writes of each user before a kill, and again before the node returns

@@ -180,7 +180,7 @@ class Programs:
 
 def run_all(args, workspace, disk, mounts_of, tally):
     build()
-    mounts = mounts_of(workspace, args.cluster)
+    mounts = mounts_of(workspace, args.cluster, args.single)
     programs = Programs([("disk", disk), ("mount", mounts.node.mnt)], tally, args.share)
     version = (SOURCE / "VERSION").read_text().strip()
     print(f"# SQLite {version}, {'the leader of three' if args.cluster else 'a node alone'}")
@@ -205,7 +205,7 @@ def run_all(args, workspace, disk, mounts_of, tally):
         alone = ("--exclusive", "--testset", "main,orm", "--cachesize", "5")
         programs.speedtest1("wal", 5, *alone, "--checkpoint")
         programs.speedtest1("delete", 5, *alone, "--incrvacuum")
-    if args.cluster and args.locks == "cluster":
+    if args.cluster and not args.single:
         spread = spread_mptest(workspace.base, mounts.cluster.nodes)
         for journal in ("WAL", "DELETE"):
             for script in ("multiwrite01.test", "crash01.test"):

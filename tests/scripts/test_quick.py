@@ -40,7 +40,7 @@ def test_stale_entry_fails_the_run_by_its_name(tree, line):
 
 @pytest.mark.parametrize(
     "words, packages",
-    [("", ""), ("-j 2 --io-uring off --locks=node", ""), ("--all", "--for-tests"), ("locks", "--for-tests")],
+    [("", ""), ("-j 2 --io-uring off", ""), ("--all", "--for-tests"), ("locks", "--for-tests")],
 )
 def test_only_the_quick_tier_installs_nothing_more(tree, words, packages):
     shutil.copy(TOP / "scripts/test", tree / "scripts")
