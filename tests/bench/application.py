@@ -44,7 +44,7 @@ def start_places(stage: Stage) -> dict[str, Place]:
 
 
 def application(stage: Stage) -> None:
-    places, floor = start_places(stage), stage.floor()
+    places, floor = start_places(stage), stage.floor(with_locks=False)
     places[FLOOR] = Place(floor, floor, stage.workspace.children[-1].pid)
     program = str(build(stage.workspace, "speedtest1", [SPEEDTEST1], "-w", system_sqlite()))
     size, megabytes, requests = stage.scaled(1, 10), stage.scaled(1, 20), stage.scaled(10, 200)

@@ -15,7 +15,7 @@ from site_load import load_site, start_sites
 from small_machine import small_machine
 from spread import ONE, STALL, THREE
 from stage import BASELINE, cpu_us, figures_of, resident_kib, succeed
-from unchanged import chown, reads, tree
+from unchanged import SINGLE, chown, reads, tree
 from usual import archive, usual, usual_import, usual_site
 from vacuum import vacuum
 
@@ -249,9 +249,8 @@ def django(stage):
     folders = {DISK: [stage.disk] * 3, ONE: [stage.one_node()] * 3}
     folders[LEADER] = [stage.three_nodes().wait_follows().mnt] * 3
     folders[FLOOR] = [stage.floor()] * 3
-    for mode in ("node", "cluster"):
-        cluster = stage.three_nodes(mode, [f"--locks={mode}"])
-        folders[f"{THREE} with --locks={mode}"] = [node.mnt for node in cluster.nodes]
+    folders[SINGLE] = [stage.three_nodes("single", ["--mode=single"]).wait_follows().mnt] * 3
+    folders[THREE] = [node.mnt for node in stage.three_nodes("spread").nodes]
     authors = start_sites(stage, folders)
     for _ in stage.runs:
         run = figures_of("django", {at: load_site(its, stage.scaled(0.2, 3)) for at, its in authors.items()})
@@ -260,7 +259,7 @@ def django(stage):
             if place == DISK:
                 continue
             rates, cpu = ((run.get(place, what), run.get(DISK, what)) for what in ("rate", "cpu"))
-            least = {FLOOR: None, ONE: 0.7, LEADER: 0.7}.get(place, 0.55)
+            least = {FLOOR: None, ONE: 0.7, LEADER: 0.7, SINGLE: 0.7}.get(place, 0.55)
             sheet.compare(f"requests to a Django site: {place} against the disk", *rates, "/s", at_least=least)
             sheet.compare(f"CPU for such a request: {place} against the disk", *cpu, "us")
 

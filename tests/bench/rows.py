@@ -184,7 +184,7 @@ class Rows:
     def failover(self):
         """From the kill of the leader's daemon to the first insert that another node acknowledges, to a client
         that keeps trying. The followers refuse writers, so that the first insert marks the new leader."""
-        options = [*list(transports().values())[-1], "--follow-writer=off"]
+        options = [*list(transports().values())[-1], "--mode=single"]
         cluster = Nodes(self.workspace, "fail", options).start().cluster
         sql(
             cluster.wait_leader(),

@@ -44,8 +44,10 @@ class Stage:
     def baseline_nodes(self):
         return self.nodes_of(self.baseline, "base", ["--no-protect"])
 
-    def floor(self, with_locks=False):
-        """Mounts floor.c, and returns the mount point. Call it after a node has chosen the FUSE transport."""
+    def floor(self, with_locks=True):
+        """Mounts floor.c, and returns the mount point. Call it after a node has chosen the FUSE transport.
+
+        Without locks, the kernel keeps them, as in the mode `single`."""
         prefix = TOP / "build" / "third-party" / "prefix"
         is_ours = (prefix / "lib" / "libfuse3.a").exists()
         flags = succeed("env", f"PKG_CONFIG_PATH={prefix}/lib/pkgconfig", "pkg-config", "--libs", "fuse3").split()

@@ -9,6 +9,7 @@ from places import DISK
 from stage import BASELINE, figures_of, succeed
 
 LEADER, FOLLOWER = "the leader", "a follower"
+SINGLE = "the leader in the mode single"
 FLOOR = "the FUSE floor"
 QUIET_S = 1.5  # a node caches a directory that no other node has changed for a second
 FAR_MS = 10
@@ -16,7 +17,7 @@ PATIENCE_S = 5  # for a walk over the tree; a round trip for each file takes a m
 FILE = "site/static/img/logo.svg"
 GIT = ["env", "GIT_CONFIG_GLOBAL=/dev/null", "git", "-c", "user.name=bench", "-c", "user.email=bench@example.org"]
 
-# The client's words, and the target against the disk.
+# The client's words, and the target against the disk. That of a select needs the kernel's locks, so it is for SINGLE.
 SELECTS = {
     "point select, WAL": (["select", "--file", "wal"], None),
     "point select, DELETE": (["select", "--file", "delete"], 1.3),
@@ -36,6 +37,7 @@ def fill_folders(stage):
     cluster = stage.three_nodes()
     leader = cluster.wait_follows()
     written = {DISK: stage.disk, LEADER: leader.path("leader"), FOLLOWER: leader.path("follower")}
+    written[SINGLE] = stage.three_nodes("single", ["--mode=single"]).wait_follows().path("leader")
     written |= peers.start_file_systems(stage.workspace)
     if stage.baseline:
         written[BASELINE] = stage.baseline_nodes().wait_follows().path("leader")
@@ -60,7 +62,7 @@ def reads(stage):
             found = stage.measure([*options, "--slice", 20, "--seconds", stage.scaled(0.02, 0.1)], places)
             for place in (each for each in places if each != DISK):
                 figures = found.get(place, "median"), found.get(DISK, "median")
-                target = most if place in (LEADER, FOLLOWER) else None
+                target = most if place == SINGLE or (words in READS and place in (LEADER, FOLLOWER)) else None
                 sheet.compare(f"{words}: {place} against the disk", *figures, "us", at_most=target)
             for place in (LEADER, FOLLOWER) if FLOOR in places else ():
                 figures = found.get(place, "median"), found.get(FLOOR, "median")
