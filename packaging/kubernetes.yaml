@@ -75,8 +75,6 @@ spec:
             # Ends processes whose file handles are revoked, or of a previous mount. The kubelet restarts their container.
             - --revoked=terminate
             - --revoked-grace=30
-            # Writers wait for their turn, and locks on files hold on all pods.
-            - --locks=cluster
           env:
             - name: POD_NAME
               valueFrom:

@@ -1,7 +1,7 @@
 # docs/recipes/kubernetes.md has examples.
 
 # single: the application runs on the leader's pod only, and no other pod can write.
-# all: the application runs on every pod, and every pod can write. The nodes run with --locks=cluster.
+# all: the application runs on every pod, and every pod can write.
 # To change the mode of a release, set app.enabled to false first, and delete the application's Service.
 # Then run 'dqlitefs settings' with the new mode, upgrade, and delete all pods at once.
 mode: single

@@ -85,12 +85,8 @@ spec:
             # Ends processes whose file handles are revoked. The kubelet restarts their container.
             - --revoked=terminate
             - --revoked-grace={{ int $app.graceSeconds }}
-            # With off, Raft refuses the writes of an instance that has not noticed yet that it was replaced.
-            - --follow-writer={{ $single | empty | ternary "on" "off" }}
-            {{- if eq .Values.mode "all" }}
-            # Writers wait for their turn, and locks on files hold on all pods.
-            - --locks=cluster
-            {{- end }}
+            # A node refuses to start if the cluster has the other mode, which would not suit the application's containers.
+            - --mode={{ .Values.mode }}
             {{- range .Values.dqlitefs.options }}
             - {{ quote . }}
             {{- end }}

@@ -270,7 +270,7 @@ def manual(heading, number=0):
 
 
 def write_on_every_pod(release):
-    """Fossil reads before it writes. With --locks=node, most of these requests would find the database locked."""
+    """Fossil reads before it writes. No request may find the database locked because another pod wrote last."""
     addresses = [pod["status"]["podIP"] for pod in release.cluster.get("pods")["items"]]
     with release.cluster.thread() as thread:
         assert [thread.submit(release.store, address, 60).result() for address in addresses * 10] == [True] * 30

@@ -48,7 +48,7 @@ def test_plain_manifest_has_the_nodes_of_the_chart():
             **{key: stateful[key] for key in stateful.keys() - {"selector", "template"}},
             **{key: pod[key] for key in pod if key.startswith(("share", "automount", "termination"))},
             **{key: node[key] for key in node.keys() - {"command", "args", "env", "volumeMounts", "imagePullPolicy"}},
-            "options": [word for word in words if word.startswith("--") and word != "--follow-writer=on"],
+            "options": [word for word in words if word.startswith("--") and word != "--mode=all"],
             "env": [variable for variable in node["env"] if variable["name"] != "APP_PATH"],
             "mounts": [mount for mount in node["volumeMounts"] if mount["name"] != "scripts"],
             "secret": [volume for volume in pod["volumes"] if "secret" in volume],
@@ -58,6 +58,15 @@ def test_plain_manifest_has_the_nodes_of_the_chart():
         }
 
     assert essence(objects((TOP / "packaging/kubernetes.yaml").read_text())) == essence(render("mode=all"))
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("mode", ["all", "single"])
+def test_nodes_keep_their_mode_without_the_application(mode):
+    """A restore disables the application, and the cluster refuses a node that asks for another mode."""
+    pod = render(f"mode={mode}", "app.enabled=false")["StatefulSet", "app"]["spec"]["template"]["spec"]
+    (node,) = [container for container in pod["initContainers"] if container["name"] == "dqlitefs"]
+    assert [word for word in node["args"] if word.startswith(("--mode", "--follow"))] == [f"--mode={mode}"]
 
 
 @pytest.mark.soak
