@@ -14,7 +14,7 @@ from late_moves import muted
 from releases import OLDEST
 from small_disks import Disk
 
-OPTIONS = ["--mode=all", "--reads=strict", "--election-timeout=2000", "--commit-timeout=600"]
+OPTIONS = ["--election-timeout=2000", "--commit-timeout=600"]
 VALUE = "SELECT n FROM t"
 PATIENT = 600000
 
@@ -194,7 +194,7 @@ def test_bar_ends_with_its_writers_daemon(cluster, connect):
 
 def test_bar_ends_when_its_writers_disk_hangs(workspace, db):
     """No writer elsewhere gets as far as RESERVED, so the readers have to recall the delegation."""
-    cluster = Cluster(workspace, options=["--mode=all", "--reads=strict"])
+    cluster = Cluster(workspace)
     healthy, _, sick = cluster.nodes
     disk = Disk(sick)
     cluster.start().wait_voters()
@@ -260,9 +260,13 @@ def test_locks_outlast_a_change_of_leader(cluster, connect):
     is_locked(reader, VALUE)
 
 
-@pytest.mark.parametrize("mode, hold", [("single", None), ("all", OLDEST)], ids=["single", "beside the last release"])
-def test_reader_on_another_node_blocks_no_writer(workspace, db, mode, hold):
-    leader, follower = fresh_nodes(Cluster(workspace, 2, [f"--mode={mode}", "--locks=cluster"]).start(hold=hold))
+@pytest.mark.parametrize(
+    "options, hold",
+    [(["--mode=single", "--locks=cluster"], None), ([], OLDEST)],
+    ids=["single", "beside the last release"],
+)
+def test_reader_on_another_node_blocks_no_writer(workspace, db, options, hold):
+    leader, follower = fresh_nodes(Cluster(workspace, 2, options).start(hold=hold))
     sql(leader, db, "CREATE TABLE t AS SELECT 0 AS n")
     with Connection(follower, db, PATIENT) as reader:
         begin_reading(reader)

@@ -1,4 +1,4 @@
-"""With --locks=cluster, fcntl locks on regular files, flock on databases, and lock files hold across the cluster."""
+"""In the mode `all`, fcntl locks on regular files, flock on databases, and lock files hold across the cluster."""
 
 import select
 import signal
@@ -10,8 +10,6 @@ from children import finish, python, start
 from harness import Cluster, Node, Workspace, sql, until
 from lock_agents import BUSY, DONE, Agent, start_cluster
 from same_files import wait_everywhere
-
-CLUSTER = "--locks=cluster"
 
 # For an Agent. lock() and test() take "r", "w" or "u", a first byte and a length.
 CALLS = """
@@ -52,7 +50,7 @@ if call == "O_EXCL":
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        yield start_cluster(workspace, CLUSTER, "--commit-interval=5")
+        yield start_cluster(workspace, "--commit-interval=5")
 
 
 @pytest.fixture
@@ -167,7 +165,7 @@ def test_sqlite_needs_no_lease_and_makes_a_database_of_a_locked_empty_file(three
 
 
 def test_process_that_has_lost_its_lock_changes_no_file(workspace, agents):
-    brief = start_cluster(workspace, CLUSTER, "--election-timeout", "1250", "--commit-timeout", "60")
+    brief = start_cluster(workspace, "--election-timeout", "1250", "--commit-timeout", "60")
     old, new = agents(*brief.followers(), name="LOCK")
     assert old("lock('w'), os.write(log := os.open('log', os.O_RDWR | os.O_CREAT), b'old'), os.fsync(log)") == (
         "(None, 3, None)"
@@ -191,7 +189,7 @@ def test_file_that_stays_local_after_its_option_is_replicated_or_refused(workspa
     node = Node(workspace, "n1", options=["--files=local"]).start()
     python(node, "open('full', 'w').write('1'); open('full-journal', 'w').write('1'); open('empty.lock', 'w')")
     node.stop()
-    node.options = [CLUSTER]
+    node.options = []
     node.start()
     (full,), (empty,) = agents(node, name="full"), agents(node, name="empty.lock")
     assert [full("lock('w')"), full("flock(fd, EX)")] == ["ENOLCK"] * 2
@@ -205,8 +203,6 @@ def test_leader_of_the_previous_release_serves_the_locks(workspace, agents):
     cluster = Cluster(workspace)
     old, *new = cluster.nodes
     old.program = former.program()
-    for node in new:
-        node.options.append(CLUSTER)
     cluster.start()
     cluster.have_lead(old)
     a, b = agents(*new, name="LOCK")
@@ -249,7 +245,7 @@ def test_revoked_readers_that_reopen_to_write_do_not_wait_for_each_other(three, 
 
 @pytest.mark.soak
 def test_revoked_handle_that_has_lost_its_range_lock_is_in_the_way_of_nobody(workspace, agents):
-    brief = start_cluster(workspace, CLUSTER, "--election-timeout", "1250", "--commit-timeout", "60")
+    brief = start_cluster(workspace, "--election-timeout", "1250", "--commit-timeout", "60")
     here, there = brief.followers()
     sql(there, "old.db", "CREATE TABLE t(x)", busy_ms=10000)
     (holder,) = agents(here, name="old.db")

@@ -1,4 +1,4 @@
-"""With --locks=cluster the daemon serves fcntl locks, and SQLite on several nodes behaves as on one disk.
+"""In the mode `all` the daemon serves fcntl locks, and SQLite on several nodes behaves as on one disk.
 
 No daemon here may trace lock calls, and no connection has a busy timeout unless its test says so.
 """
@@ -14,7 +14,7 @@ import subprocess
 import pytest
 
 import cluster_pools
-from cluster_pools import JOURNALS, LONG_S, OPTION
+from cluster_pools import JOURNALS, LONG_S
 from harness import LEADER_ONLY, PATIENCE, PYTHON, WORKERS, Cluster, Connection, Node, SqlError, sql, until
 from pauses import standstill
 
@@ -232,7 +232,7 @@ def test_a_transaction_without_journal_and_fsync_ends_with_its_lock(three, pool,
 
 
 def test_a_waiting_writer_can_be_killed_and_outlasts_the_holder(workspace, db):
-    cluster = Cluster(workspace, options=[OPTION, "--commit-timeout", str(LONG_S)]).start()
+    cluster = Cluster(workspace, options=["--commit-timeout", str(LONG_S)]).start()
     holder, other = cluster.followers()
     sql(holder, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
     a, b, c = Connection(holder, db), Connection(other, db), Connection(other, db)
@@ -250,8 +250,9 @@ def test_a_waiting_writer_can_be_killed_and_outlasts_the_holder(workspace, db):
     other.stop()
 
 
-def test_without_a_majority_a_writer_fails_and_a_reader_goes_on(workspace, db):
-    cluster = Cluster(workspace, 2, [OPTION, "--commit-timeout", str(LONG_S), "--election-timeout", "1500"]).start()
+def test_without_a_majority_a_writer_fails_and_a_fresh_reader_goes_on(workspace, db):
+    options = ["--reads=fresh", "--commit-timeout", str(LONG_S), "--election-timeout", "1500"]
+    cluster = Cluster(workspace, 2, options).start()
     leader, (follower,) = cluster.wait_follows(), cluster.followers()
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
     with Connection(leader, db, busy_ms=60000) as a, Connection(follower, db) as b:
@@ -268,7 +269,7 @@ def test_without_a_majority_a_writer_fails_and_a_reader_goes_on(workspace, db):
 
 def test_retries_do_not_wait_again_on_a_removed_database(workspace, db):
     """It has no write fence, and so no lock between the retries. A commit timeout for each would outlast the test."""
-    cluster = Cluster(workspace, 2, [OPTION, "--commit-timeout", "3"]).start()
+    cluster = Cluster(workspace, 2, ["--commit-timeout", "3"]).start()
     leader, (follower,) = cluster.wait_follows(), cluster.followers()
     sql(leader, db, "CREATE TABLE t(x)")
     cluster.wait_equal()
@@ -283,7 +284,7 @@ def test_retries_do_not_wait_again_on_a_removed_database(workspace, db):
 
 
 def test_writer_fails_at_once_where_only_the_leader_writes(workspace, db):
-    cluster = Cluster(workspace, 3, [OPTION, "--commit-timeout", str(LONG_S), LEADER_ONLY]).start()
+    cluster = Cluster(workspace, 3, [LEADER_ONLY, "--locks=cluster", "--commit-timeout", str(LONG_S)]).start()
     sql(cluster.wait_follows(), db, "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
     cluster.wait_same(db, "SELECT count(*) FROM t")
     with Connection(cluster.followers()[0], db) as c:
@@ -467,7 +468,7 @@ def test_a_writer_does_not_wait_for_a_handover_that_its_process_holds_up(three, 
 
 
 def test_a_daemon_that_stops_answers_a_waiting_call(workspace):
-    node = Node(workspace, "n1", options=[OPTION]).start()
+    node = Node(workspace, "n1").start()
     until("the node leads", lambda: node.status()["leads"])
     node.path("file").write_text("content")
     a, b = Locker(workspace), Locker(workspace)

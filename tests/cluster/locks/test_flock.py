@@ -160,12 +160,17 @@ def test_unlock_commits_other_files_of_a_process_that_the_daemon_cannot_see(work
     assert b("flock(fd, EX), os.pread(data, 3, 0)") == "(None, b'new')"
 
 
-def test_locks_on_local_files_and_databases_hold_within_their_node(three, agents):
-    sql(three.nodes[0], "app.db", "CREATE TABLE t(x)", busy_ms=10000)
-    three.wait_shown("app.db")
-    for name in "app.db", "etilqs_app":
-        a, beside_a, b = agents(three.nodes[0], three.nodes[0], three.nodes[1], name=name)
-        assert [agent("flock(fd, EX | NB)") for agent in (a, beside_a, b)] == [DONE, BUSY, DONE]
+def test_lock_on_a_local_file_holds_within_its_node(three, agents):
+    holders = agents(three.nodes[0], three.nodes[0], three.nodes[1], name="etilqs_app")
+    assert [agent("flock(fd, EX | NB)") for agent in holders] == [DONE, BUSY, DONE]
+
+
+@pytest.mark.leader_only
+def test_lock_on_a_database_holds_within_its_node_in_the_mode_single(shared_cluster, agents):
+    leader, follower = shared_cluster.wait_follows(), shared_cluster.followers()[0]
+    sql(leader, "app.db", "CREATE TABLE t(x)", busy_ms=10000)
+    holders = agents(leader, leader, follower, name="app.db")
+    assert [agent("flock(fd, EX | NB)") for agent in holders] == [DONE, BUSY, DONE]
 
 
 def test_locked_local_file_that_is_renamed_excludes_other_nodes(three, agents):

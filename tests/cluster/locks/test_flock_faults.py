@@ -71,7 +71,7 @@ def test_lost_flock_bars_its_file_for_other_descriptors_too(workspace, agents):
 def test_holder_that_is_cut_off_reports_a_late_commit_only_if_nobody_had_its_lock(workspace, agents):
     """Each lock guards another file, which its next holder does not fence."""
     network = Network(workspace, 3)
-    options = "--commit-interval=5", "--locks=cluster", "--election-timeout", "1250", "--commit-timeout", "60"
+    options = "--commit-interval=5", "--election-timeout", "1250", "--commit-timeout", "60"
     cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes()).start()
     leader, cut_off, _ = cluster.nodes
     cluster.have_lead(leader)
@@ -178,7 +178,7 @@ def test_reader_that_holds_up_a_commit_is_refused_a_lock_on_that_database(worksp
 
 def test_reader_that_holds_up_names_is_refused_a_lock_and_others_wait(workspace, agents):
     """The reader delays a commit to two databases. The removal of the second waits for that, as do later names."""
-    cluster = start_cluster(workspace)
+    cluster = start_cluster(workspace, "--mode=single")
     leader, node = cluster.wait_leader(), cluster.followers()[0]
     for name in "a.db", "b.db":
         write(leader, name, "CREATE TABLE t(x)")

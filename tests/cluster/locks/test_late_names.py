@@ -61,10 +61,9 @@ CONFLICTS = {
 OTHERS = {"alone": RENAME, "unlink-alone": UNLINK, "read": RENAME, "unlink-read": UNLINK}
 
 
-@pytest.mark.parametrize("locks", ["node", "cluster"])
-def test_late_change_of_a_name_keeps_the_work_of_the_next_holder(workspace, agents, locks):
+def test_late_change_of_a_name_keeps_the_work_of_the_next_holder(workspace, agents):
     network = Network(workspace, 3)
-    options = f"--locks={locks}", "--election-timeout", "1250", "--commit-timeout", "60"
+    options = "--election-timeout", "1250", "--commit-timeout", "60"
     cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes()).start()
     leader, cut_off, _ = cluster.nodes
     cluster.have_lead(leader)
@@ -96,7 +95,7 @@ def test_late_change_of_a_name_keeps_the_work_of_the_next_holder(workspace, agen
 
     results = {case: holder.receive() for case, holder in holders.items()}
     assert {case: contents(leader.mnt / case) for case in CONFLICTS} == before
-    unconfirmed = {"read", "unlink-read"} if locks == "cluster" else set()
+    unconfirmed = {"read", "unlink-read"}
     assert results == {case: "EIO" if case in CONFLICTS or case in unconfirmed else DONE for case in calls}
     assert contents(leader.mnt / "alone") == {"data": "holder"}
     for case in calls:

@@ -48,13 +48,11 @@ def supervised(node, *words):
     return Program(node.workspace, PROGRAM, "run", node.mnt, "--settle=0", "--grace=1", "--", *words).wait_holds()
 
 
-@pytest.mark.parametrize("locks", ["cluster", pytest.param("node", marks=pytest.mark.soak)])
-def test_holders_on_a_paused_leader_continue_or_are_reported(workspace, agents, locks):
-    lock = LOCKF if locks == "cluster" else FLOCK
-    cluster, other, node = start(workspace, f"--locks={locks}")
+def test_holders_on_a_paused_leader_continue_or_are_reported(workspace, agents):
+    cluster, other, node = start(workspace)
     cluster.have_lead(node)
     writer, reader, loser, unsynced = (agents(node, name=name)[0] for name in ("written", "read", "taken", "unsynced"))
-    for holder, how in ((writer, lock), (reader, FLOCK), (loser, lock), (unsynced, FLOCK)):
+    for holder, how in ((writer, LOCKF), (reader, FLOCK), (loser, LOCKF), (unsynced, FLOCK)):
         assert holder(f"{how}, {WRITE}") == "(None, 1, None)"
     _, rival = agents(node, other, name="taken")
     hold(node, "taken")
@@ -63,7 +61,7 @@ def test_holders_on_a_paused_leader_continue_or_are_reported(workspace, agents, 
     node.pause()
     writer.send(WRITE)
     reader.send("os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED), os.pread(fd, 1, 0)")
-    assert rival(f"{lock}, os.close(fd)") == "(None, None)"
+    assert rival(f"{LOCKF}, os.close(fd)") == "(None, None)"
     node.resume()
     assert [writer.receive(), reader.receive()] == ["(1, None)", "(None, b'x')"]
     assert agents(other, name="read")[0]("flock(fd, SH | NB)") == BUSY
@@ -81,7 +79,7 @@ def test_holders_on_a_paused_leader_continue_or_are_reported(workspace, agents, 
 
 @pytest.mark.soak
 def test_holder_continues_after_the_majority_was_away(workspace, agents):
-    cluster, _, node = start(workspace, "--locks=cluster")
+    cluster, _, node = start(workspace)
     (holder,) = agents(node)
     assert holder(FLOCK) == DONE
     for each in cluster.nodes[:2]:

@@ -7,15 +7,16 @@ import pytest
 
 from children import finish, python, start
 from harness import PROGRAM, Cluster, Workspace, run, sql_file, until
+from modes import MODES
 from same_files import files_below, wait_everywhere
 
 NAMES = ["plant.pid", "luarocks.lock", "write.lck", ".~notes", "refs/heads/main.lock"]
 
 
-@pytest.fixture(scope="module", params=["", "--mode=single", "--mode=all"], ids=["default", "single", "all"])
+@pytest.fixture(scope="module", params=MODES)
 def three(request):
     with Workspace() as workspace:
-        yield Cluster(workspace, options=request.param.split()).start()
+        yield Cluster(workspace, options=MODES[request.param]).start()
 
 
 def writers(cluster):

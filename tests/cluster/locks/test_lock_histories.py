@@ -18,7 +18,7 @@ PROCESSES = 5
 @pytest.fixture(scope="module")
 def three():
     with Workspace() as workspace:
-        yield Cluster(workspace, options=["--mode=all", "--reads=strict", "--commit-timeout=600"]).start()
+        yield Cluster(workspace, options=["--commit-timeout=600"]).start()
 
 
 class Process:

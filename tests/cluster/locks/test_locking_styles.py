@@ -6,15 +6,20 @@ import pytest
 import locking_styles
 from harness import Connection, Node, SqlError, sql, until
 from locking_styles import FILL, ROWS, STYLES, Pool
+from modes import MODES
+from sight import CONTAINED
 
 library = locking_styles.library  # a fixture
+
+SEEN = [f"{mode}_seen" for mode in MODES]
+PLACES = SEEN + [f"{mode}_contained" for mode in MODES]
 
 
 @pytest.fixture
 def place(workspace, request):
-    """A node. With the parameter "contained" its daemon sees none of the applications' processes."""
-    prefix = ["unshare", "--pid", "--fork", "--kill-child"] if request.param == "contained" else []
-    node = Node(workspace, "n1", prefix=prefix).start()
+    """A node. Where it is contained, its daemon sees none of the applications' processes."""
+    mode, sight = request.param.split("_")
+    node = Node(workspace, "n1", options=MODES[mode], prefix=CONTAINED if sight == "contained" else ()).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     return node
 
@@ -39,10 +44,18 @@ def check_after_crash(node, expected):
 
 
 @pytest.mark.soak(
-    unless=["seen-posix", "seen-flock", "seen-dotfile", "contained-ofd", "contained-excl", "contained-none"]
+    unless=[
+        "single_seen-posix",
+        "single_seen-flock",
+        "single_contained-ofd",
+        "single_contained-excl",
+        "all_seen-dotfile",
+        "all_contained-posix",
+        "all_contained-none",
+    ]
 )
 @pytest.mark.parametrize("style", list(STYLES))
-@pytest.mark.parametrize("place", ["seen", "contained"], indirect=True)
+@pytest.mark.parametrize("place", PLACES, indirect=True)
 def test_commits_of_a_pool_outlive_its_process_and_the_daemon(place, library, style, soak):
     modes = ["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"]
     modes += ["WAL"] if style in ("posix", "ofd", "excl") else []  # SQLite has no shared wal-index without them
@@ -55,7 +68,7 @@ def test_commits_of_a_pool_outlive_its_process_and_the_daemon(place, library, st
     check_after_crash(place, {f"{mode}.db": "203|609" for mode in modes})
 
 
-@pytest.mark.parametrize("place", ["seen", "contained"], indirect=True)
+@pytest.mark.parametrize("place", PLACES, indirect=True)
 def test_commits_without_journal_and_fsync_are_replicated(place, library):
     """With locks that come and go, that happens while the connections stay open. Otherwise it happens at the close."""
     for style in STYLES:
@@ -71,7 +84,7 @@ def test_commits_without_journal_and_fsync_are_replicated(place, library):
     check_after_crash(place, {f"{style}.db": "200|600" for style in STYLES})
 
 
-@pytest.mark.parametrize("place", ["seen"], indirect=True)
+@pytest.mark.parametrize("place", SEEN, indirect=True)
 def test_writer_killed_in_a_transaction_without_journal_leaves_nothing(place, library):
     for style in STYLES:
         db = f"{style}.db"
@@ -83,7 +96,7 @@ def test_writer_killed_in_a_transaction_without_journal_leaves_nothing(place, li
         assert sql(place, db, f"{ROWS}; PRAGMA integrity_check", busy_ms=10000) == "201|1\nok", style
 
 
-@pytest.mark.parametrize("place", ["seen"], indirect=True)
+@pytest.mark.parametrize("place", SEEN, indirect=True)
 def test_closing_another_descriptor_ends_no_ofd_transaction(place, library):
     sql(place, "a.db", f"CREATE TABLE t AS {FILL}", busy_ms=10000)
     version = place.database("a.db")["version"]

@@ -11,6 +11,7 @@ import pytest
 
 from database_pairs import AS_SQLITE
 from harness import PATIENCE, PYTHON, Connection, Node, SqlError, Workspace, run, sql, sql_file, until
+from modes import MODES, SINGLE, each_mode
 from sight import CONTAINED
 
 TABLE = "CREATE TABLE t AS SELECT 0 AS v, zeroblob(1000) AS pad FROM generate_series(1, 200);"
@@ -18,19 +19,19 @@ SUM = "SELECT sum(v) FROM t; PRAGMA integrity_check"
 UNSYNCED = "PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF"
 
 
-def serve(locks, prefix=()):
+def serve(mode, prefix=()):
     with Workspace() as workspace:
-        node = Node(workspace, "n1", options=[f"--locks={locks}"], prefix=prefix).start()
+        node = Node(workspace, "n1", options=MODES[mode], prefix=prefix).start()
         until("the node leads", lambda: node.status()["role"] == "leader")
         yield node
 
 
-@pytest.fixture(scope="module", params=["node", "cluster"])
+@pytest.fixture(scope="module", params=MODES)
 def seeing(request):
     yield from serve(request.param)
 
 
-@pytest.fixture(scope="module", params=["node", "cluster"])
+@pytest.fixture(scope="module", params=MODES)
 def blind(request):
     """Its daemon sees none of the applications' processes."""
     yield from serve(request.param, CONTAINED)
@@ -66,7 +67,7 @@ def test_close_beside_a_thread_keeps_its_lock(seeing, db, closed):
     if closed == "creator":
         sql(seeing, db, TABLE)
     with connect(seeing, db, "SELECT count(*) FROM t") as working:
-        if "--locks=cluster" in seeing.options:  # the lock calls overtake the close
+        if SINGLE not in seeing.options:  # the lock calls overtake the close
             working.execute("BEGIN IMMEDIATE")
             os.close(descriptor)
         else:
@@ -90,9 +91,7 @@ def lose_locks(node, db):
     os.close(os.open(node.path(db), os.O_RDONLY))
 
 
-@pytest.mark.soak(
-    unless=["node-DELETE", "node-PERSIST", "node-OFF", "cluster-DELETE", "cluster-PERSIST", "cluster-OFF"]
-)
+@pytest.mark.soak(unless=["single-DELETE", "single-PERSIST", "single-OFF", "all-DELETE", "all-PERSIST", "all-OFF"])
 @pytest.mark.parametrize("mode", ["DELETE", "TRUNCATE", "PERSIST", "MEMORY", "OFF"])
 def test_commit_after_a_lost_lock_is_refused(blind, db, mode):
     sql(blind, db, TABLE)
@@ -280,10 +279,18 @@ def test_pages_that_differ_only_on_the_freelist_are_not_outdated(seeing, db):
     assert sql(seeing, db, f"{script}; {SUM}") == "0\n100\nok"
 
 
+def writer_and_other(cluster, mount_mode):
+    """The writer is a follower if the mode lets it write."""
+    followers = cluster.followers()
+    return (cluster.leader(), followers[0]) if mount_mode == "single" else followers
+
+
+@each_mode
 @pytest.mark.parametrize("content", ["text", "database"])
 @pytest.mark.parametrize("exists", [False, True])
-def test_program_with_sqlites_flags_has_committed_before_its_close(shared_cluster, db, tmp_path, content, exists):
-    node = shared_cluster.followers()[0]
+def test_program_with_sqlites_flags_commits_in_time(shared_cluster, db, tmp_path, content, exists, mount_mode):
+    """With the kernel's locks its close does not reach the daemon, so it has committed before that."""
+    node, other = writer_and_other(shared_cluster, mount_mode)
     sql_file(tmp_path / "source", TABLE)
     data = (tmp_path / "source").read_bytes() if content == "database" else b"text\n" * 30000
     if exists:
@@ -291,13 +298,16 @@ def test_program_with_sqlites_flags_has_committed_before_its_close(shared_cluste
     with open(os.open(node.path(db), AS_SQLITE), "wb", buffering=0) as file:
         for at in range(0, len(data), 65536):
             file.write(data[at : at + 65536])
-        if node.status()["locks"] == "cluster":
+        if mount_mode == "all":
             file.close()
-        assert Path(shared_cluster.leader().path(db)).read_bytes() == data
+        assert other.path(db).read_bytes() == data
 
 
-@pytest.mark.parametrize("setting", ["locking_mode=NORMAL", "locking_mode=EXCLUSIVE"])
+@pytest.mark.parametrize(
+    "setting", [pytest.param("locking_mode=NORMAL", marks=pytest.mark.leader_only), "locking_mode=EXCLUSIVE"]
+)
 def test_close_without_journal_and_fsync_waits_for_the_commit(shared_cluster, db, setting):
+    """In the mode `all`, a COMMIT that unlocks has already waited."""
     leader, followers = shared_cluster.leader(), shared_cluster.followers()
     sql(leader, db, TABLE, busy_ms=10000)
     version = leader.database(db)["version"]
@@ -317,6 +327,7 @@ def test_close_without_journal_and_fsync_waits_for_the_commit(shared_cluster, db
     assert sql(followers[0], db, SUM, busy_ms=10000) == "200\nok"
 
 
+@pytest.mark.leader_only
 def test_reader_in_the_writers_process_does_not_wait_for_the_commit(shared_cluster, db):
     """The applier may be waiting for that reader's lock on another database."""
     leader, followers = shared_cluster.leader(), shared_cluster.followers()
@@ -333,10 +344,11 @@ def test_reader_in_the_writers_process_does_not_wait_for_the_commit(shared_clust
     assert sql(followers[0], db, SUM, busy_ms=10000) == "200\nok"
 
 
+@each_mode
 @pytest.mark.parametrize("mode", ["DELETE", "WAL"])
-def test_patch_with_sqlites_flags_is_committed_when_its_close_returns(shared_cluster, db, mode):
+def test_patch_with_sqlites_flags_is_committed_when_its_close_returns(shared_cluster, db, mode, mount_mode):
     """The second descriptor holds the kernel's RELEASE back."""
-    node, other = shared_cluster.followers()
+    node, other = writer_and_other(shared_cluster, mount_mode)
     sql(node, db, f"PRAGMA journal_mode={mode}; {TABLE}", busy_ms=10000)
     descriptor = os.open(node.path(db), AS_SQLITE)
     with open(os.dup(descriptor), "rb"):
@@ -346,31 +358,25 @@ def test_patch_with_sqlites_flags_is_committed_when_its_close_returns(shared_clu
         assert sql(other, db, "PRAGMA user_version; PRAGMA application_id", busy_ms=10000) == "7\n5"
 
 
+@each_mode
 @pytest.mark.parametrize("step", [512, 8192])
-def test_change_in_place_with_sqlites_flags_is_refused_while_another_node_uses_it(shared_cluster, db, tmp_path, step):
-    """With cluster locks the close commits it as a whole."""
-    node, other = shared_cluster.followers()
-    sql(other, db, "CREATE TABLE t(x UNIQUE); INSERT INTO t VALUES(1)", busy_ms=10000)
+def test_change_in_place_with_sqlites_flags_is_committed(shared_cluster, db, tmp_path, step, mount_mode):
+    node, other = writer_and_other(shared_cluster, mount_mode)
+    sql(shared_cluster.leader(), db, "CREATE TABLE t(x UNIQUE); INSERT INTO t VALUES(1)", busy_ms=10000)
     (tmp_path / db).write_bytes(other.path(db).read_bytes())
     local = sqlite3.connect(tmp_path / db)
     local.executescript("INSERT INTO t VALUES(2)")
     local.close()
     new = (tmp_path / db).read_bytes()
-    if node.status()["locks"] == "node":
-        with Connection(other, db, 10000) as user:
-            user.execute("SELECT * FROM t")
-            sql(node, db, "BEGIN IMMEDIATE; COMMIT", busy_ms=10000)
-            with open(os.open(node.path(db), AS_SQLITE), "rb") as file, pytest.raises(OSError, match="busy"):
-                os.pwrite(file.fileno(), new[4099 : 4099 + step], 4099)
-            assert user.value("PRAGMA integrity_check") == "ok"
     with open(os.open(node.path(db), AS_SQLITE), "rb") as file:
         for offset in range(4099, len(new), step):
             os.pwrite(file.fileno(), new[offset : offset + step], offset)
     assert sql(other, db, "SELECT sum(x) FROM t", busy_ms=10000) == "3"
 
 
-def test_mapping_with_sqlites_flags_is_committed_when_it_is_unmapped_and_closed(shared_cluster, db):
-    node, other = shared_cluster.followers()
+@each_mode
+def test_mapping_with_sqlites_flags_is_committed_when_it_is_unmapped_and_closed(shared_cluster, db, mount_mode):
+    node, other = writer_and_other(shared_cluster, mount_mode)
     descriptor = os.open(node.path(db), AS_SQLITE)
     with open(os.dup(descriptor), "rb"):
         os.write(descriptor, b"old")

@@ -7,7 +7,7 @@ from harness import Cluster, Connection, SqlError, run, sql
 
 
 def test_node_lists_its_files_while_a_reader_stays_in_its_transaction(workspace, db):
-    cluster = Cluster(workspace, options=["--mode=all", "--reads=strict"]).start()
+    cluster = Cluster(workspace).start()
     here, there = cluster.followers()
     fresh_nodes(cluster)
     sql(here, db, "CREATE TABLE t(x)", busy_ms=20000)

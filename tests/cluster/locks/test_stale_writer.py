@@ -1,4 +1,4 @@
-"""With --locks=cluster, a writer that is alone needs no busy timeout, even on a node that a backup has made stale."""
+"""In the mode `all`, a writer that is alone needs no busy timeout, even on a node that a backup has made stale."""
 
 import select
 import time
@@ -28,9 +28,9 @@ def test_transaction_waits_for_the_commits_that_its_node_lacks(three, pool, jour
     assert last.value("SELECT x FROM t") == 3
 
 
-def test_transaction_waits_as_long_as_an_election_can_take(workspace, db):
+def test_transaction_with_fresh_reads_waits_as_long_as_an_election_can_take(workspace, db):
     """Its first read index fails after one election timeout. The leader is silent, so it may yet vote."""
-    cluster = Cluster(workspace, 2, ["--locks=cluster", "--election-timeout", "1000"]).start()
+    cluster = Cluster(workspace, 2, ["--reads=fresh", "--election-timeout", "1000"]).start()
     sql(cluster.nodes[0], db, "CREATE TABLE t(x)", busy_ms=20000)
     cluster.wait_equal()
     with Connection(cluster.nodes[1], db, 20000) as reader, Connection(cluster.nodes[0], db, 20000) as writer:
@@ -78,7 +78,7 @@ def test_read_mark_that_is_not_repeated_does_not_exempt_the_next_transaction(thr
 def test_commit_of_a_dead_follower_precedes_the_next_transaction(workspace, db, journal, leader_is):
     """The commit has no majority yet, so no read index covers it. A leader is new for one election timeout."""
     timeout_s = 60 if leader_is == "new" else 10
-    cluster = Cluster(workspace, 4, ["--locks=cluster", "--election-timeout", str(timeout_s * 1000)]).start()
+    cluster = Cluster(workspace, 4, ["--election-timeout", str(timeout_s * 1000)]).start()
     cluster.wait_voters()
     leader, follower, *others = fresh_nodes(cluster)
     sql(leader, db, f"PRAGMA journal_mode={journal}; CREATE TABLE t(x); INSERT INTO t VALUES(0)", busy_ms=20000)

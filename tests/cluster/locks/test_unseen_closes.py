@@ -1,4 +1,4 @@
-"""With --locks=node no close of a handle with SQLite's flags reaches the daemon, so no write waits for one."""
+"""With the kernel's locks no close of a handle with SQLite's flags reaches the daemon, so no write waits for one."""
 
 import mmap
 import os

@@ -3,7 +3,7 @@
 import pytest
 
 import locking_styles
-from harness import Cluster, SqlError, sql, until
+from harness import SqlError, sql, until
 from locking_styles import FILL, ROWS, Pool
 
 library = locking_styles.library  # a fixture
@@ -18,9 +18,8 @@ def updates(pool):
     return True
 
 
-@pytest.mark.parametrize("style, options", [("dotfile", []), ("flock", ["--locks=cluster"])], ids=["dotfile", "flock"])
-def test_reader_keeps_a_writer_on_another_node_out(workspace, library, style, options):
-    cluster = Cluster(workspace, options=options).start()
+@pytest.mark.parametrize("style", ["dotfile", "flock"])
+def test_reader_keeps_a_writer_on_another_node_out(cluster, library, style):
     sql(cluster.wait_follows(), "a.db", f"CREATE TABLE t AS {FILL}", busy_ms=10000)
     reader, writer = (Pool(node, "a.db", style, library, "busy_timeout=10000") for node in cluster.followers())
     writer.run(1, "PRAGMA busy_timeout=0")

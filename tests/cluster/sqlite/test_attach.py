@@ -12,6 +12,7 @@ from log_contents import log, objects
 from sampling import chance_for
 
 JOURNALS = ["DELETE", "TRUNCATE", "PERSIST"]
+READS_ALONE = ["--reads=fresh", "--commit-timeout", "1"]  # for tests that read on a leader without a majority
 
 
 # --- commits -------------------------------------------------------------------------------------
@@ -122,7 +123,7 @@ def test_reader_of_both_sees_a_transaction_in_both_or_in_none(shared_cluster, db
 
 def test_refused_transaction_is_rolled_back_in_both(workspace, db):
     """No majority: SQLite takes back what it wrote to either, and goes on later."""
-    cluster = Cluster(workspace, options=["--commit-timeout", "1"]).start()
+    cluster = Cluster(workspace, options=READS_ALONE).start()
     leader = cluster.leader()
     a, b, _ = make(leader, db)
     with Connection(leader, a, busy_ms=2000, timeout=30) as writer:
@@ -456,7 +457,7 @@ def test_refused_commit_of_one_elsewhere_is_undone(
     workspace, local, db, journal
 ):
     """The main database is local: SQLite heeds no error after its super-journal is gone."""
-    cluster = Cluster(workspace, options=["--commit-timeout", "1"]).start()
+    cluster = Cluster(workspace, options=READS_ALONE).start()
     leader = cluster.leader()
     _, b = pair(db)
     modes = f"PRAGMA journal_mode={journal}; PRAGMA o.journal_mode={journal};"

@@ -11,6 +11,7 @@ from copies import dqlitefs, fails, succeeds
 from encryption_messages import JOURNAL, assert_refused, passes_as_encrypted
 from fetching import Fetches, flood, outgrow
 from harness import Cluster, LossyDisk, Node, SqlError, run, sql, until
+from modes import MODES
 from power import lose_power, start
 from sampling import seed_for
 
@@ -57,7 +58,7 @@ def sound_rows(connection):
     ids=["sqlcipher", "sqlcipher-32", "multiple-ciphers"],
 )
 def test_failover_transfer_and_restore_leave_no_plaintext(workspace, library, opening, mode):
-    cluster = Cluster(workspace, options=["--log-size", "4M", f"--mode={mode}"])
+    cluster = Cluster(workspace, options=["--log-size", "4M", *MODES[mode]])
     first, second, third = cluster.nodes
     second.options += ["--log-size", "256M"]  # or a slow archiver misses a part of the flood
     assert cluster.start().leader() is first

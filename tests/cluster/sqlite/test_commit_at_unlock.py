@@ -6,7 +6,6 @@ from harness import Cluster, Connection, SqlError, Workspace, sql, until
 from lock_agents import DONE, Agent
 
 NO_JOURNAL = ["MEMORY", "OFF"]
-OPTIONS = ["--mode=all", "--reads=strict"]
 ROWS = "SELECT count(*) FROM t"
 PENDING = 1 << 30  # the first of SQLite's lock bytes
 LOCK = "sys.modules['fcntl'].lockf"
@@ -15,7 +14,7 @@ LOCK = "sys.modules['fcntl'].lockf"
 @pytest.fixture(scope="module")
 def cluster():
     with Workspace() as workspace:
-        yield Cluster(workspace, options=OPTIONS).start()
+        yield Cluster(workspace).start()
 
 
 def connect(node, db, journal):
@@ -39,7 +38,7 @@ def test_commit_shows_on_other_nodes_when_it_returns(cluster, db, journal):
 @pytest.mark.parametrize("journal", NO_JOURNAL)
 def test_commit_without_a_majority_fails(workspace, db, journal):
     """The leader does not know yet that it is alone."""
-    cluster = Cluster(workspace, options=[*OPTIONS, "--commit-timeout=2", "--election-timeout=20000"]).start()
+    cluster = Cluster(workspace, options=["--commit-timeout=2", "--election-timeout=20000"]).start()
     leader, followers = cluster.leader(), cluster.followers()
     writer = connect(leader, db, journal)
     for statement in "CREATE TABLE t(x)", "BEGIN EXCLUSIVE", "INSERT INTO t VALUES(1)":

@@ -9,7 +9,6 @@ import time
 
 import pytest
 
-from conditions import check_notice, provokes
 from counters import (
     INCREMENT,
     MODES,
@@ -187,12 +186,12 @@ def test_open_transaction_delays_its_database_alone_and_status_says_so(cluster, 
         patient.execute("COMMIT")
 
 
-def test_refusal_without_a_busy_timeout_fetches_the_delegation(cluster, db):
+def test_writer_without_a_busy_timeout_fetches_the_delegation(cluster, db):
     make(cluster, db)
     first, second = cluster.followers()
     with alone(first, db) as former, Connection(second, db) as next_one:
         former.execute(INCREMENT)
-        until("the repeated statement succeeds", lambda: not is_refused(next_one))
+        next_one.execute(INCREMENT)
         assert holder(cluster, db) == second.status()["node"]
         assert next_one.value(VALUE) == 2
 
@@ -290,28 +289,6 @@ def restart(cluster, node):
     node.stop()
     node.start()
     cluster.wait_voters()
-
-
-@provokes("no-lock-tracing")
-def test_node_without_lock_tracing_writes_when_it_is_alone_or_leads(cluster, db):
-    make(cluster, db)
-    blind, other = cluster.followers()
-    usual = blind.prefix
-    blind.prefix = [*usual, PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
-    restart(cluster, blind)
-    sql(blind, db, f"BEGIN; {VALUE}; {INCREMENT}; COMMIT")
-    wait_closed(cluster, db)
-    with alone(other, db) as first, Connection(blind, db) as second:
-        first.execute(INCREMENT)
-        assert is_refused(second)
-        until("a line says what to allow", lambda: "allow perf_event_open()" in blind.log_text())
-        assert blind.status()["follow_writer"]["deaf"]
-        check_notice(blind, "no-lock-tracing")
-        cluster.have_lead(blind)
-        until("the leader takes the database", lambda: not is_refused(second))
-    blind.prefix = usual
-    restart(cluster, blind)
-    assert cluster.wait_same(db, VALUE) == "3"
 
 
 def test_leader_that_does_not_follow_writers_is_the_only_writer(workspace, db):

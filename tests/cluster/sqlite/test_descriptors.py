@@ -5,6 +5,7 @@ import pytest
 import preloads
 from children import python
 from harness import Node, sql
+from modes import MODES
 
 SOCKETS = 300
 COMMITS = 20
@@ -36,7 +37,7 @@ for number in range(2 + int(commits)):
 """
 
 
-@pytest.mark.parametrize("options", [[], ["--mode=single"], ["--locks=cluster"]], ids=["any", "single", "locks"])
+@pytest.mark.parametrize("options", MODES.values(), ids=MODES)
 def test_commits_do_not_look_at_idle_sockets(workspace, tmp_path_factory, tmp_path, options):
     library = preloads.preloaded(tmp_path_factory, "slow_disk")
     prefix = ["env", f"LD_PRELOAD={library}", f"DISK={tmp_path}"]

@@ -8,9 +8,8 @@ import pytest
 import engines
 from durability import FEW, Application, is_durable, many, writes
 from harness import Cluster, run
+from modes import MODES
 from sampling import chance_for
-
-MODES = {"default": [], "single": ["--mode=single"], "all": ["--mode=all"]}
 
 each_engine = pytest.mark.parametrize(
     "engine",

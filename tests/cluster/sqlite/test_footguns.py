@@ -1,13 +1,10 @@
 """What applications do to their databases, and to themselves: each is told once in the log, and shown by status."""
 
-import subprocess
-import textwrap
-
 import pytest
 
 from fetching import LARGE_PAGES
 from conditions import check_notice, provokes
-from harness import PYTHON, Connection, Node, sql, until
+from harness import Connection, Node, sql, until
 
 ROWS = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<4000)"
 
@@ -56,6 +53,7 @@ def test_wal_that_grows_is_told_of_once_and_by_status(workspace, db, reads):
     assert len(lines(node, "the -wal grows")) == 1
 
 
+@pytest.mark.leader_only
 def test_reader_that_keeps_replication_out_is_named(shared_cluster, db):
     leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
     sql(leader, db, "CREATE TABLE t(a); INSERT INTO t VALUES(1);")
@@ -77,46 +75,3 @@ def test_reader_that_keeps_replication_out_is_named(shared_cluster, db):
         reader.execute("COMMIT")
     shared_cluster.check_sound(db)
     assert follower.database(db)["held_by"] == ""
-
-
-@pytest.mark.leader_only
-@pytest.mark.limit(240)
-@provokes("retry-loop")
-def test_loop_of_refused_writers_is_told_of_once_and_by_status(shared_cluster, db):
-    leader, follower = shared_cluster.leader(), shared_cluster.followers()[0]
-    script = """
-        import sqlite3, sys, time
-        connection = sqlite3.connect(sys.argv[1], timeout=float(sys.argv[2]), isolation_level=None)
-        while True:
-            try:
-                connection.execute("BEGIN IMMEDIATE")
-                break
-            except sqlite3.OperationalError:
-                time.sleep(0.001)  # far shorter than the pauses of a busy handler
-        """
-    hasty = []
-    for mode in ("wal", "delete"):
-        name = f"{mode}_{db}"
-        sql(leader, name, f"PRAGMA journal_mode={mode}; CREATE TABLE t(a);")
-        shared_cluster.check_sound(name)
-        for seconds in (0, 60):  # of patience
-            command = [PYTHON, "-Sc", textwrap.dedent(script), follower.path(name), str(seconds)]
-            process = subprocess.Popen(command)
-            follower.workspace.children.append(process)
-            if not seconds:
-                hasty.append(process)
-    pids = sorted(process.pid for process in hasty)
-
-    def named():
-        return sorted(process["pid"] for process in follower.status()["hasty"])
-
-    until("status names those that do not wait", lambda: named() == pids, timeout=120)
-    for pid in pids:
-        assert f"hasty    {pid} (" in follower.text_status()
-    check_notice(follower, "retry-loop")
-    for process in hasty:
-        process.kill()
-        process.wait()
-    until("nobody is named", lambda: named() == [], timeout=40)
-    for pid in pids:
-        assert len(lines(follower, f'process="{pid} (')) == 1

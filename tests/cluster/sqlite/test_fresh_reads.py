@@ -1,6 +1,7 @@
 """A read that begins on another node after a commit has returned sees that commit.
 
-Nothing here waits between a commit and the read.
+Nothing here waits between a commit and the read. Only in the mode `single` does a commit pass a reader with a rollback
+journal on a healthy node.
 """
 
 import shutil
@@ -98,6 +99,7 @@ def test_large_transaction_is_seen(shared_cluster, db, connect):
     assert value(reader) == 1
 
 
+@pytest.mark.leader_only
 def test_long_reader_holds_up_no_writer_and_no_new_reader_sees_the_past(shared_cluster, db, connect):
     leader, follower, _ = fresh_nodes(shared_cluster)
     writer = counter(connect(leader.path(db)), "DELETE")
@@ -122,6 +124,7 @@ def test_long_reader_holds_up_no_writer_and_no_new_reader_sees_the_past(shared_c
             assert "locked" in str(error)
 
 
+@pytest.mark.leader_only
 def test_lone_long_reader_holds_up_no_writer_and_a_new_open_sees_no_past(shared_cluster, db, connect):
     leader, follower, _ = fresh_nodes(shared_cluster)
     writer = counter(connect(leader.path(db)), "DELETE")
@@ -135,6 +138,7 @@ def test_lone_long_reader_holds_up_no_writer_and_a_new_open_sees_no_past(shared_
     assert value(new) == 1
 
 
+@pytest.mark.leader_only
 def test_long_reader_of_one_attached_database_locks_the_other_too(shared_cluster, db, connect):
     leader, follower, _ = fresh_nodes(shared_cluster)
     writer = counter(connect(leader.path(db)), "DELETE")
@@ -153,6 +157,7 @@ def test_long_reader_of_one_attached_database_locks_the_other_too(shared_cluster
     assert value(other) == 1
 
 
+@pytest.mark.leader_only
 def test_reader_of_two_attached_databases_is_not_deadlocked_between_them(shared_cluster, db, connect):
     leader, follower, _ = fresh_nodes(shared_cluster)
     writer = counter(connect(leader.path(db)), "DELETE")
@@ -168,6 +173,7 @@ def test_reader_of_two_attached_databases_is_not_deadlocked_between_them(shared_
     assert reader.execute("SELECT main.t.n, b.t.n FROM main.t, b.t").fetchall() == [(1, 1)]
 
 
+@pytest.mark.leader_only
 def test_database_that_is_opened_behind_a_waiting_transaction_is_locked(shared_cluster, db, connect):
     leader, follower, _ = fresh_nodes(shared_cluster)
     writer = counter(connect(leader.path(db)), "DELETE")
@@ -231,8 +237,9 @@ def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
 
 
 @provokes("reads-stale")
-def test_node_that_stays_late_changes_the_size_of_a_regular_file(cluster, connect):
+def test_node_that_stays_late_changes_the_size_of_a_regular_file(workspace, connect):
     """A long reader keeps the node from applying the commit, so it gets no new read lease."""
+    cluster = Cluster(workspace, options=["--reads=fresh"]).start()
     leader, follower, _ = fresh_nodes(cluster)
     writer, program = counter(connect(leader.path("a.db")), "DELETE"), Program(follower)
     program.do("fd = open('file', O_RDWR | O_CREAT); write(fd, b'text'); fsync(fd)")
@@ -278,4 +285,4 @@ def test_eventual_node_is_never_waited_for(workspace, connect):
 def test_unknown_mode_is_refused(tmp_path):
     result = run([PROGRAM, "mount", tmp_path, "--reads=strong"])
     assert result.code == 2
-    assert "--reads=strong is not one of fresh, eventual" in result.err
+    assert "--reads=strong is not one of strict, fresh, eventual" in result.err

@@ -2,8 +2,11 @@
 
 import pytest
 
+import modes
 from children import python
 from harness import Connection, sql
+
+reused_node = modes.reused_node  # a fixture
 
 FILL = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {}) INSERT INTO t SELECT randomblob(3000) FROM n"
 SCAN = "SELECT count(*), sum(length(x)), max(hex(x)) FROM t"

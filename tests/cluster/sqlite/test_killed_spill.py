@@ -10,7 +10,8 @@ import struct
 import subprocess
 
 import pytest
-from harness import PYTHON, Cluster, SqlError, sql, sqlite3_command, until
+from harness import PROGRAM, PYTHON, Cluster, SqlError, sql, until
+from modes import SINGLE, each_mode
 from preloads import preloaded
 
 RESERVED_BYTE, SHARED_FIRST, SHARED_BYTES = 2**30 + 1, 2**30 + 2, 510
@@ -55,9 +56,9 @@ def is_reserved(file):
     return struct.unpack_from("h", fcntl.fcntl(file, fcntl.F_OFD_GETLK, asked))[0] != fcntl.F_UNLCK
 
 
-def test_pages_leave_the_mappings_with_the_journal_of_a_killed_writer(workspace):
+@each_mode
+def test_pages_leave_the_mappings_with_the_journal_of_a_killed_writer(workspace, cluster, mount_mode):
     """Some kernels unmap the page of a failed write themselves, so this looks at the cache and not at the rows."""
-    cluster = Cluster(workspace, options=["--election-timeout", "3000"]).start()
     node, other = cluster.leader(), cluster.followers()[0]
     sql(node, "app.db", "CREATE TABLE t(x); INSERT INTO t VALUES(zeroblob(300000));", busy_ms=20000)
     with open(node.path("app.db"), "rb") as file, mmap.mmap(file.fileno(), 0, mmap.MAP_PRIVATE) as pages:
@@ -66,6 +67,8 @@ def test_pages_leave_the_mappings_with_the_journal_of_a_killed_writer(workspace)
         assert pages[offset + 100] == 0 and is_cached(pages, offset)
         job.send_signal(signal.SIGKILL)
         job.wait()
+        if mount_mode == "single":
+            cluster.have_lead(other)
         sql(other, "app.db", "BEGIN IMMEDIATE; COMMIT;", busy_ms=20000)
         until("the journal is gone", lambda: not (node.data / "app.db-journal").exists())
         assert not is_cached(pages, offset)
@@ -77,7 +80,7 @@ def test_pages_have_left_when_a_reader_can_take_the_journal_for_a_living_writers
     the daemon drops the pages of a killed one at its close."""
     hold = workspace.base / "hold"
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_fence')}", f"HOLD={hold}"]
-    cluster = Cluster(workspace, options=["--election-timeout", "3000"], prefixes=[prefix, (), ()]).start()
+    cluster = Cluster(workspace, options=[SINGLE], prefixes=[prefix, (), ()]).start()
     node, other, _ = cluster.nodes
     sql(node, "app.db", "CREATE TABLE t(x); INSERT INTO t VALUES(zeroblob(300000));", busy_ms=20000)
     with open(node.path("app.db"), "rb") as file, mmap.mmap(file.fileno(), 0, mmap.MAP_PRIVATE) as pages:
@@ -88,8 +91,7 @@ def test_pages_have_left_when_a_reader_can_take_the_journal_for_a_living_writers
         assert pages[offset + 100] == 0 and is_cached(pages, offset)
         fcntl.lockf(file, fcntl.LOCK_SH, SHARED_BYTES, SHARED_FIRST)
         hold.touch()
-        writer = [*sqlite3_command(other.path("app.db"), busy_ms=20000), "BEGIN IMMEDIATE; COMMIT;"]
-        workspace.children.append(subprocess.Popen(writer))
+        workspace.children.append(subprocess.Popen([PROGRAM, "transfer", node.mnt, "--to", other.address]))
         until("the fence is closed beside the reader", lambda: is_reserved(file))
         was_cached = is_cached(pages, offset)
         hold.unlink()
@@ -98,8 +100,7 @@ def test_pages_have_left_when_a_reader_can_take_the_journal_for_a_living_writers
     assert sql(node, "app.db", "SELECT length(x) FROM t;", busy_ms=20000) == "300000"
 
 
-def test_journal_stays_while_a_reader_rolls_it_back(workspace):
-    cluster = Cluster(workspace, options=["--election-timeout", "3000"]).start()
+def test_journal_stays_while_a_reader_rolls_it_back(workspace, cluster):
     node, other = cluster.leader(), cluster.followers()[0]
     sql(node, "app.db", "CREATE TABLE t(x); INSERT INTO t VALUES(zeroblob(300000));", busy_ms=20000)
     with open(node.path("app.db"), "rb"):

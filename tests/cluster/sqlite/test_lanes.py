@@ -1,4 +1,7 @@
-"""One database never waits for another: a reader in rollback mode keeps the log out of its own alone."""
+"""One database never waits for another: a reader in rollback mode keeps the log out of its own alone.
+
+In the mode `all` with strict reads, such a reader would keep the writer out instead.
+"""
 
 import subprocess
 import textwrap
@@ -11,13 +14,14 @@ from fetching import LARGE_PAGES
 from harness import LEADER_ONLY, PYTHON, Cluster, Connection, SqlError, change_journal_mode, run, sql, until
 
 MAKE = "PRAGMA journal_mode=DELETE; CREATE TABLE t(x); INSERT INTO t VALUES(0);"
-# Such tests read the old state beside the reader. With fresh reads the database is locked then (test_fresh_reads.py).
+# Such tests read the old state beside the reader, which is otherwise locked (test_fresh_reads.py), or they need a
+# follower that writes.
 eventual = pytest.mark.parametrize("cluster", [("--reads=eventual",)], indirect=True, ids=["eventual"])
 
 
 @pytest.fixture
 def cluster(workspace, request):
-    return Cluster(workspace, 2, options=getattr(request, "param", ())).start()
+    return Cluster(workspace, 2, options=getattr(request, "param", [LEADER_ONLY])).start()
 
 
 @pytest.fixture
@@ -98,7 +102,7 @@ def test_node_killed_while_a_database_lags_has_all_of_it_afterwards(cluster, kep
 @pytest.mark.parametrize("mode", ["of_another", "of_its_own"])
 def test_reader_does_not_make_the_log_grow(workspace, mode, size):
     """What is kept out of its database lies beside that, also after a crash."""
-    cluster = Cluster(workspace, options=("--log-size", "4M")).start()
+    cluster = Cluster(workspace, options=(LEADER_ONLY, "--log-size", "4M")).start()
     leader = cluster.wait_follows()
     follower = cluster.followers()[0]
     for db in ("a.db", "b.db"):
@@ -151,7 +155,6 @@ def test_node_is_healthy_as_soon_as_the_reader_has_gone(kept_out):
     assert run(check).code == 0
 
 
-@pytest.mark.parametrize("cluster", [(LEADER_ONLY,)], indirect=True, ids=["leader_only"])
 def test_node_whose_database_lags_can_lead(cluster, kept_out):
     """And takes the database away from who keeps it busy, since nobody could write it."""
     leader, follower, reader = kept_out
@@ -213,6 +216,7 @@ def test_database_opens_while_its_transaction_waits_for_the_reader_of_another(cl
     wait_count(follower, "b.db", 3)
 
 
+@eventual
 @pytest.mark.parametrize(
     "command", [["rm"], pytest.param(["chmod", "600"], marks=pytest.mark.soak)], ids=["rm", "chmod"]
 )
@@ -268,7 +272,7 @@ def test_copy_of_a_database_into_a_regular_file_ends_behind_its_rename(kept_out,
 
 def start_with_limit(workspace, seconds):
     """(cluster, leader, follower): readers are waited for so long; a.db has one row."""
-    cluster = Cluster(workspace, 2, options=("--reader-limit", str(seconds))).start()
+    cluster = Cluster(workspace, 2, options=(LEADER_ONLY, "--reader-limit", str(seconds))).start()
     leader = cluster.wait_follows()
     follower = cluster.followers()[0]
     sql(leader, "a.db", MAKE)

@@ -6,9 +6,12 @@ from contextlib import closing
 
 import pytest
 
+import modes
 from attached import leftovers, make, turns
 from harness import Connection, Node, sql, sql_file
 from log_contents import log, objects
+
+reused_node = modes.reused_node  # a fixture
 
 
 @pytest.mark.parametrize("files", ["replicate", "local"])

@@ -1,7 +1,10 @@
 """A connection to a removed WAL database gets no -wal, whatever has the database's name by now."""
 
 import pytest
+import modes
 from harness import PYTHON, run, sql
+
+reused_node = modes.reused_node  # a fixture
 
 # The connection has not read yet, so it has not opened the -wal.
 SCRIPT = """

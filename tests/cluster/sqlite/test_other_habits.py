@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from harness import PROGRAM, PYTHON, WORKERS, Connection, Node, run, sql, sql_file
+from modes import each_mode
 
 ROWS = "SELECT count(*), sum(n) FROM t"
 FILL = """CREATE TABLE t(n, pad); WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20)
@@ -73,20 +74,23 @@ def set_versions(image, write, read):
         os.pwrite(file.fileno(), bytes([write, read]), 18)
 
 
+@each_mode
 @pytest.mark.parametrize("habits", COMMITTED)
-def test_commit_with_other_habits_reaches_every_node(shared_cluster, db, images, habits):
+def test_commit_with_other_habits_reaches_every_node(shared_cluster, db, images, habits, mount_mode):
     assert commit(shared_cluster, db, images, habits) == "committed"
     check_everywhere(shared_cluster, db, AFTER)
 
 
+@each_mode
 @pytest.mark.parametrize("habits", REFUSED)
-def test_commit_that_cannot_be_judged_fails(shared_cluster, db, images, habits):
+def test_commit_that_cannot_be_judged_fails(shared_cluster, db, images, habits, mount_mode):
     assert commit(shared_cluster, db, images, habits) in ("EPERM", "EIO", "EBUSY")
     check_everywhere(shared_cluster, db, BEFORE)
 
 
+@each_mode
 @pytest.mark.parametrize("habits", ["", "records-merged", "records-reversed", "header-last"])
-def test_writer_without_locks_undoes_no_commit_that_it_has_missed(shared_cluster, db, images, habits):
+def test_writer_without_locks_undoes_no_commit_that_it_has_missed(shared_cluster, db, images, habits, mount_mode):
     sql(shared_cluster.wait_leader(), db, "UPDATE t SET n = 5")
     assert commit(shared_cluster, db, images, f"no-locks end-truncate {habits}") == "EPERM"
     check_everywhere(shared_cluster, db, "20|100")

@@ -7,20 +7,16 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from harness import LEADER_ONLY, Cluster, Connection, Workspace, run, sql_file, until
+from harness import Cluster, Connection, Workspace, run, sql_file, until
+from modes import MODES, SINGLE
 
-OPTIONS = [
-    pytest.param([], id="default"),
-    pytest.param(["--locks=cluster"], id="cluster-locks", marks=pytest.mark.soak),
-    pytest.param([LEADER_ONLY], id="leader-only", marks=pytest.mark.soak),
-]
 ROWS = "SELECT group_concat(x) FROM t"
 
 
-@pytest.fixture(scope="module", params=OPTIONS)
+@pytest.fixture(scope="module", params=MODES)
 def three(request):
     with Workspace() as workspace:
-        cluster = Cluster(workspace, options=request.param).start()
+        cluster = Cluster(workspace, options=MODES[request.param]).start()
         cluster.wait_follows()
         yield cluster
 
@@ -42,7 +38,7 @@ def there(three, here):
 @pytest.fixture
 def writable(three, here, there):
     """The same on a follower, if that may write."""
-    return here if LEADER_ONLY in three.nodes[0].options else there
+    return here if SINGLE in three.nodes[0].options else there
 
 
 def connect(path):

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import signal
 import sqlite3
 import subprocess
 import textwrap
@@ -11,13 +10,15 @@ from contextlib import closing
 import pytest
 
 from harness import PATIENCE, PYTHON, Cluster, sql, until
+from modes import MODES, SINGLE
 from sight import UNSEEN
 
 IO_ERROR = "disk I/O error"
 TWO_TABLES = "CREATE TABLE t AS SELECT 1 AS v; CREATE TABLE u AS SELECT 1 AS v;"
 MANY_PAGES = "CREATE TABLE t AS SELECT 1 AS v, zeroblob(1000) FROM generate_series(1, 500);"
 
-LOCKS = {"node": "--locks=node", "cluster": "--locks=cluster"}
+IMPATIENT = ["--reader-limit", "1", "--election-timeout", "1500"]
+each_mode = pytest.mark.parametrize("options", MODES.values(), ids=MODES)
 
 PRELUDE = """
     import os, sqlite3, sys, threading
@@ -71,13 +72,12 @@ def replace(node, content):
     os.rename(node.path("b.db"), node.path("a.db"))
 
 
-@pytest.mark.soak(unless=["node"])
-@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
-def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, gate, locks):
+@each_mode
+def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, gate, options):
     """Revocation and reopening fall between SQLite's check that the file has not moved and its open of the journal."""
-    cluster = Cluster(workspace, options=("--reader-limit", "1", "--election-timeout", "1500", locks)).start()
+    cluster = Cluster(workspace, options=[*IMPATIENT, *options]).start()
     sql(cluster.wait_follows(), "a.db", TWO_TABLES, busy_ms=10000)
-    node, other = cluster.followers()
+    node, other = (cluster.leader(), None) if SINGLE in options else cluster.followers()
     script = """
         writer = threading.Thread(target=attempt, args=(old, "BEGIN IMMEDIATE", "UPDATE t SET v = 0", "COMMIT"))
         writer.start()
@@ -89,24 +89,27 @@ def test_revoked_writer_leaves_no_journal_that_undoes_a_later_commit(workspace, 
         attempt(new, "UPDATE u SET v = v + 1", "SELECT * FROM t, u")
         """
     process = start_until_pause(node, script, gate)
-    node.process.send_signal(signal.SIGSTOP)  # until it has lost its delegation
+    node.pause()  # until it may no longer write
+    other = other or cluster.wait_leader(other_than=node)
     sql(other, "a.db", "BEGIN IMMEDIATE; UPDATE t SET v = 2; UPDATE u SET v = 2; COMMIT;", busy_ms=30000)
-    node.process.send_signal(signal.SIGCONT)
+    node.resume()
     until("the handles are revoked", lambda: "file handles are revoked" in node.log_text())
     cluster.wait_shown("a.db")
 
+    if SINGLE in options:
+        cluster.have_lead(node)
     assert finish(process) == ["[(2, 2)]", IO_ERROR, "[(2, 3)]"]
     cluster.check_sound("a.db")
     assert sql(other, "a.db", "SELECT * FROM t, u", busy_ms=10000) == "2|3"
 
 
-@pytest.mark.soak(unless=["node-a.db-0", "node-store-1", "cluster-store-0"])
+@pytest.mark.soak(unless=["single-a.db-0", "single-store-1", "all-store-0"])
 @pytest.mark.parametrize("nolock", [0, 1])
 @pytest.mark.parametrize("name", ["a.db", "store"])
-@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
-def test_writer_of_a_removed_database_leaves_no_journal_for_the_next_copy(workspace, gate, locks, name, nolock):
+@each_mode
+def test_writer_of_a_removed_database_leaves_no_journal_for_the_next_copy(workspace, gate, options, name, nolock):
     """The removal falls between SQLite's check that the file has not moved and its creation of the journal."""
-    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    node = Cluster(workspace, 1, options=options).start().wait_follows()
     sql(node, name, TWO_TABLES)
     sql(node, "b.db", TWO_TABLES.replace("1", "2"))
     script = f"""
@@ -154,14 +157,13 @@ def test_new_connection_commits_nothing_into_the_wal_that_its_database_has_left(
 
 
 @pytest.mark.parametrize("opener", ["unseen", "same-process"])
-@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
-def test_reader_misses_no_commit_of_a_revoked_exclusive_connection(workspace, gate, locks, opener):
+@each_mode
+def test_reader_misses_no_commit_of_a_revoked_exclusive_connection(workspace, gate, options, opener):
     """The revocation falls between SQLite's look at the file and its open of the -wal. The daemon cannot tell this
     connection from a new one, which has to work beside it."""
-    options = "--reader-limit", "1", "--election-timeout", "1500", locks
-    cluster = Cluster(workspace, options=options, prefixes=[UNSEEN if opener == "unseen" else ()] * 3).start()
-    cluster.wait_follows()
-    node, other = cluster.followers()
+    prefixes = [UNSEEN if opener == "unseen" else ()] * 3
+    cluster = Cluster(workspace, options=[*IMPATIENT, *options], prefixes=prefixes).start()
+    node, other = [cluster.wait_follows()] * 2 if SINGLE in options else cluster.followers()
     sql(node, "a.db", "PRAGMA journal_mode=WAL;" + TWO_TABLES, busy_ms=10000)
     script = """
         writer = threading.Thread(target=attempt, args=(old, "PRAGMA locking_mode=EXCLUSIVE", "PRAGMA user_version=2"))
@@ -184,10 +186,10 @@ def test_reader_misses_no_commit_of_a_revoked_exclusive_connection(workspace, ga
     assert sql(node, "a.db", "PRAGMA user_version; PRAGMA integrity_check").split() == ["2", "ok"]
 
 
-@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
-def test_revoked_exclusive_connection_commits_nothing_behind_a_restart_of_the_wal(workspace, gate, locks):
+@each_mode
+def test_revoked_exclusive_connection_commits_nothing_behind_a_restart_of_the_wal(workspace, gate, options):
     """Its private wal-index leads it behind the end of the new generation, where no frame would count."""
-    node = Cluster(workspace, 1, options=[locks]).start().nodes[0]
+    node = Cluster(workspace, 1, options=options).start().nodes[0]
     for name in "a.db", "b.db":
         sql(node, name, "PRAGMA journal_mode=WAL;" + TWO_TABLES)
     script = """
@@ -208,12 +210,12 @@ def test_revoked_exclusive_connection_commits_nothing_behind_a_restart_of_the_wa
     assert sql(node, "a.db", "SELECT * FROM t, u") == "7|2"
 
 
-@pytest.mark.soak(unless=["node-removed", "cluster-replaced"])
+@pytest.mark.soak(unless=["single-removed", "all-replaced"])
 @pytest.mark.parametrize("change", ["removed", "replaced"])
-@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
-def test_only_the_writer_of_a_previous_database_is_refused_a_truncated_journal(workspace, locks, change):
+@each_mode
+def test_only_the_writer_of_a_previous_database_is_refused_a_truncated_journal(workspace, options, change):
     """Some programs' own VFS creates journals with the flags of a copier."""
-    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    node = Cluster(workspace, 1, options=options).start().wait_follows()
     sql(node, "a.db", TWO_TABLES)
     script = """
         old.execute("BEGIN IMMEDIATE")
@@ -296,11 +298,11 @@ def test_wal_beside_a_previous_database_can_be_copied_but_not_written_as_by_sqli
     finish(process)
 
 
-@pytest.mark.soak(unless=["node"])
-@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
-def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspace, locks):
+@pytest.mark.soak(unless=["single"])
+@each_mode
+def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspace, options):
     """SQLite never checks whether an empty database has moved. The process has been found harmless once before."""
-    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    node = Cluster(workspace, 1, options=options).start().wait_follows()
     sql(node, "a.db", "PRAGMA user_version = 1")
     os.truncate(node.path("a.db"), 0)
     script = """
@@ -319,12 +321,12 @@ def test_writer_of_a_replaced_empty_database_does_not_empty_the_new_one(workspac
     assert finish(process) == ["[(1, 1)]", IO_ERROR, "[(1, 1)]"]
 
 
-@pytest.mark.soak(unless=["node-unix-excl", "cluster-unix"])
+@pytest.mark.soak(unless=["single-unix-excl", "all-unix"])
 @pytest.mark.parametrize("vfs", ["unix-excl", "unix"])
-@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
-def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transaction(workspace, locks, vfs):
+@each_mode
+def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transaction(workspace, options, vfs):
     """The stat makes the kernel know the old file by another inode number."""
-    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    node = Cluster(workspace, 1, options=options).start().wait_follows()
     sql(node, "a.db", MANY_PAGES)
     script = f"""
         old = sqlite3.connect("file:" + sys.argv[1] + "?vfs={vfs}", uri=True, isolation_level=None)
@@ -346,11 +348,11 @@ def test_rollback_on_a_replaced_database_commits_no_half_of_the_new_ones_transac
     assert "it must close its connections to the previous one" in node.log_text()
 
 
-@pytest.mark.soak(unless=["cluster"])
-@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
-def test_change_of_the_journal_mode_on_a_replaced_database_commits_no_half(workspace, locks):
+@pytest.mark.soak(unless=["all"])
+@each_mode
+def test_change_of_the_journal_mode_on_a_replaced_database_commits_no_half(workspace, options):
     """SQLite takes its lock only then, and removes the journal without a check that the file has not moved."""
-    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+    node = Cluster(workspace, 1, options=options).start().wait_follows()
     sql(node, "a.db", MANY_PAGES)
     script = """
         old.executescript("PRAGMA journal_mode = PERSIST; BEGIN; SELECT count(*) FROM t")
@@ -368,10 +370,10 @@ def test_change_of_the_journal_mode_on_a_replaced_database_commits_no_half(works
     assert sql(node, "a.db", "SELECT sum(v) FROM t", busy_ms=10000) == "500"
 
 
-@pytest.mark.soak(unless=["node"])
-@pytest.mark.parametrize("locks", LOCKS.values(), ids=list(LOCKS))
-def test_idle_and_reading_connections_to_a_replaced_database_hinder_no_writer(workspace, locks):
-    node = Cluster(workspace, 1, options=(locks,)).start().wait_follows()
+@pytest.mark.soak(unless=["single"])
+@each_mode
+def test_idle_and_reading_connections_to_a_replaced_database_hinder_no_writer(workspace, options):
+    node = Cluster(workspace, 1, options=options).start().wait_follows()
     sql(node, "a.db", TWO_TABLES)
     script = """
         idle = connect()

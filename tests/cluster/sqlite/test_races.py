@@ -339,11 +339,11 @@ def test_planted_fault_is_caught(stage_with, db, plant, held, event):
 
 
 @pytest.mark.parametrize("journal_mode", ["memory", "off"])
-@pytest.mark.parametrize("case", ["any", "collected", "all"])
+@pytest.mark.parametrize("case", ["all", "single", "collected"])
 def test_unsent_write_of_a_killed_writer_without_a_journal_leaves_the_mappings(stage_with, db, case, journal_mode):
     """Some kernels unmap the page of a failed write themselves, so this also looks whether the daemon drops the pages.
     Once the parent has collected the writer's status, only an earlier commit without a journal makes it suspect."""
-    stage, is_collected = stage_with("--mode=all") if case == "all" else stage_with(), case == "collected"
+    stage, is_collected = stage_with() if case == "all" else stage_with("--mode=single"), case == "collected"
     race = DatabaseRace(stage, db, Request(journal_mode if is_collected else "delete", COUNT_UP, WRITE))
     race.sql("victim", f"PRAGMA journal_mode={journal_mode}", "PRAGMA cache_size=1", "BEGIN EXCLUSIVE")
     with stage.held(stage.actor("victim"), race.begin(), WRITE, race.path, QUEUED):
@@ -359,7 +359,7 @@ def test_unsent_write_of_a_killed_writer_without_a_journal_leaves_the_mappings(s
     race.check()
 
 
-@pytest.mark.parametrize("options", ["", "--locks=cluster", "--mode=single", "--mode=all"])
+@pytest.mark.parametrize("options", ["", "--mode=single"], ids=["all", "single"])
 def test_writers_without_a_journal_go_on_after_the_drop_for_a_killed_program(stage_with, db, options):
     """A held read stops the applier's drop. If one writer could leave a commit to the applier meanwhile, the next would
     wait for that with a new page locked, and the drop would wait for the page."""
@@ -395,14 +395,14 @@ def test_writers_without_a_journal_go_on_after_the_drop_for_a_killed_program(sta
     stage.check_cache(path)
 
 
-@pytest.mark.soak(unless=["last_write-drop_of_pages", "page_write-repair", "close-kill", "file_write-remote_commit"])
-@pytest.mark.parametrize("event", EVENTS)
-@pytest.mark.parametrize("held", REQUESTS)
-def test_races_in_mode_all(stage_with, db, held, event):
-    race_of(stage_with("--mode=all"), db, held).run(event)
-
-
-@pytest.mark.soak(unless=["page_write-handover", "last_write-handover", "file_write-handover"])
+@pytest.mark.soak(
+    unless=[
+        *(f"{held}-handover" for held in ("page_write", "last_write", "file_write")),
+        *(f"{held}-kill" for held in ("page_write", "last_write", "checkpoint_write", "fsync", "close")),
+        "last_write-drop_of_pages",
+        "page_write-repair",
+    ]
+)
 @pytest.mark.parametrize("event", [handover, repair, drop_of_pages, kill])
 @pytest.mark.parametrize("held", REQUESTS)
 def test_races_on_the_leader_in_mode_single(stage_with, db, held, event):

@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import PATIENCE, TOP, Cluster, Connection, Node, Workspace, sql, sql_file, until
+from modes import MODES
 
 OK, BUSY, IOERR, DONE = 0, 5, 10, 101
 FILL = """CREATE TABLE t(id INTEGER PRIMARY KEY, x, pad); CREATE INDEX i ON t(x);
@@ -108,10 +109,10 @@ def check_rows(cluster, db, rows):
         assert sql(node, db, "SELECT count(*), sum(x) FROM t; PRAGMA integrity_check", busy_ms=10000) == f"{rows}\nok"
 
 
-@pytest.fixture(scope="module", params=[[], ["--mode=single"], ["--mode=all"]], ids=["default", "single", "all"])
+@pytest.fixture(scope="module", params=MODES)
 def three(request):
     with Workspace() as workspace:
-        yield Cluster(workspace, options=request.param).start()
+        yield Cluster(workspace, options=MODES[request.param]).start()
 
 
 def writers(cluster):

@@ -10,6 +10,7 @@ import pytest
 
 import sight
 from harness import Cluster, Connection, SqlError, sql, until
+from modes import SINGLE
 from transfers import OPTIONS, away, wait_serving
 
 TABLE = "PRAGMA journal_mode=WAL; CREATE TABLE t(x)"
@@ -20,15 +21,16 @@ SHM = {"default": [], "cached": sight.CACHED}
 
 
 def start(workspace, *options):
+    """Returns the cluster, a node that may write, and another one."""
     cluster = Cluster(workspace, options=options).start()
-    leader = cluster.wait_leader()
+    leader, follower = cluster.wait_leader(), cluster.followers()[0]
     sql(leader, "a.db", TABLE, busy_ms=30000)
-    return leader, cluster.followers()[0]
+    return (cluster, leader, follower) if SINGLE in options else (cluster, follower, leader)
 
 
-def rename(leader, node):
+def rename(cluster, node, other):
     """Revokes the handles on `node`, which would itself refuse a rename beside a transaction."""
-    leader.path("a.db").rename(leader.path("b.db"))
+    cluster.have_lead(other).path("a.db").rename(other.path("b.db"))
     until("the node shows the new name", node.path("b.db").exists)
 
 
@@ -67,7 +69,7 @@ def revoke_in_commit(kill_at, tmp_path):
 @pytest.mark.soak(unless=["default"])
 @pytest.mark.parametrize("options", SHM.values(), ids=list(SHM))
 def test_checkpoint_that_ends_after_the_last_commit_hides_nothing(workspace, options):
-    leader, node = start(workspace, "--locks=node", *options)
+    cluster, node, other = start(workspace, *options)
     with Connection(node, "a.db", 60000) as old, Connection(node, "a.db") as reader:
         old.execute("INSERT INTO t VALUES(0)")
         reader.execute("BEGIN")
@@ -80,7 +82,7 @@ def test_checkpoint_that_ends_after_the_last_commit_hides_nothing(workspace, opt
         ):
             frames = struct.unpack_from("I", index, MAX_FRAME)
             until("the checkpoint has copied all", lambda: struct.unpack_from("I", index, BACKFILL) == frames)
-        rename(leader, node)
+        rename(cluster, node, other)
         sql(node, "b.db", "INSERT INTO t VALUES(1)", busy_ms=30000)
         reader.execute("ROLLBACK")
         with pytest.raises(SqlError, match="disk I/O error"):
@@ -91,29 +93,29 @@ def test_checkpoint_that_ends_after_the_last_commit_hides_nothing(workspace, opt
 @pytest.mark.soak(unless=["cached"])
 @pytest.mark.parametrize("options", SHM.values(), ids=list(SHM))
 def test_late_commit_with_cluster_locks_is_the_last_success(workspace, revoke_in_commit, options):
-    leader, node = start(workspace, "--locks=cluster", *options)
-    assert is_refused(revoke_in_commit(node, lambda: rename(leader, node)))
+    cluster, node, other = start(workspace, *options)
+    assert is_refused(revoke_in_commit(node, lambda: rename(cluster, node, other)))
 
 
 @pytest.mark.soak(unless=["default"])
 @pytest.mark.parametrize("options", SHM.values(), ids=list(SHM))
 def test_late_commit_hides_no_later_one(workspace, revoke_in_commit, options):
-    leader, node = start(workspace, "--locks=node", *options)
-    old = revoke_in_commit(node, lambda: rename(leader, node))
-    sql(node, "b.db", "INSERT INTO t VALUES(2)", busy_ms=30000)
+    cluster, node, other = start(workspace, SINGLE, *options)
+    old = revoke_in_commit(node, lambda: rename(cluster, node, other))
+    sql(cluster.have_lead(node), "b.db", "INSERT INTO t VALUES(2)", busy_ms=30000)
     assert is_refused(old)
 
 
 @pytest.mark.soak(unless=["cached"])
 @pytest.mark.parametrize("options", SHM.values(), ids=list(SHM))
 def test_late_commit_is_noticed_without_any_request(workspace, revoke_in_commit, options):
-    leader, node = start(workspace, "--locks=node", *options)
-    old = revoke_in_commit(node, lambda: rename(leader, node))
+    cluster, node, other = start(workspace, SINGLE, *options)
+    old = revoke_in_commit(node, lambda: rename(cluster, node, other))
     until("the old connection fails", lambda: is_refused(old))
 
 
 def test_commit_that_ends_after_a_transfer_hides_no_later_one(workspace, revoke_in_commit):
-    leader, node = start(workspace, "--locks=node", *OPTIONS)
+    _, node, leader = start(workspace, *OPTIONS)
 
     def transfer():
         with away(node, leader) as seen:

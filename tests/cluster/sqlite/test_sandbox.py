@@ -2,8 +2,12 @@
 
 import pytest
 
+import modes
 from harness import PYTHON, Connection, SqlError, run, sql
+from modes import each_mode
 from preloads import preloaded
+
+reused_node = modes.reused_node  # a fixture
 
 GROW = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 300) INSERT INTO t SELECT randomblob(900) FROM n"
 # Commits, rollbacks before and after a spill, and every truncation that SQLite makes.
@@ -41,8 +45,9 @@ def spill(writer):
         writer.execute(statement)
 
 
+@each_mode
 @pytest.mark.parametrize("setting", SETTINGS)
-def test_sandboxed_commits_reach_every_node(shared_cluster, db, sandbox, setting):
+def test_sandboxed_commits_reach_every_node(shared_cluster, db, sandbox, setting, mount_mode):
     leader = shared_cluster.wait_leader()
     sql(leader, db, f"PRAGMA {setting}; {WORK}", env=sandbox)
     assert not warnings(leader, db)

@@ -4,7 +4,10 @@ a -wal that somebody removed, a checkpoint beside a commit, a lock held through 
 import os
 
 import pytest
+import modes
 from harness import PROGRAM, Connection, SqlError, Writer, run, sql, until
+
+reused_node = modes.reused_node  # a fixture
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ import time
 import pytest
 
 from harness import PATIENCE, PYTHON, Cluster, Node, Workspace, sql, until
+from modes import MODES
 
-MODES = {"default": [], "single": ["--mode=single"], "all": ["--mode=all"]}
 EXCLUSIVE = "PRAGMA locking_mode=EXCLUSIVE;"
 STYLES = {
     "exclusive": ("", EXCLUSIVE),

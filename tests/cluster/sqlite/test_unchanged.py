@@ -5,7 +5,7 @@ UPDATE would not do: where a row stays as it is SQLite writes nothing at all, an
 
 import pytest
 
-from harness import PROGRAM, Connection, SqlError, run, sql, sql_file, until
+from harness import PROGRAM, Cluster, Connection, SqlError, Workspace, run, sql, sql_file, until
 from majority import RENEW, NoMajority, lease
 
 # journal_mode, locking_mode. In the others SQLite counts in page 1, which changes that.
@@ -18,6 +18,13 @@ MODES = [
     ("MEMORY", "EXCLUSIVE"),
     ("OFF", "EXCLUSIVE"),
 ]
+
+
+@pytest.fixture(scope="module")
+def reads_alone():
+    """Its leader still reads when it has no majority."""
+    with Workspace() as workspace:
+        yield Cluster(workspace, options=["--reads=fresh"]).start()
 
 
 def version(node, db):
@@ -74,9 +81,9 @@ def test_renewal_without_a_majority_fails(shared_cluster):
 @pytest.mark.parametrize("synchronous", ["OFF", "NORMAL"])
 @pytest.mark.parametrize("locking", ["NORMAL", "EXCLUSIVE"])
 @pytest.mark.parametrize("journal", ["DELETE", "TRUNCATE", "PERSIST", "MEMORY"])
-def test_rollback_needs_no_majority(shared_cluster, db, journal, locking, synchronous):
+def test_rollback_needs_no_majority(reads_alone, db, journal, locking, synchronous):
     """Of what was in the database file already, since the cache is small."""
-    leader = shared_cluster.leader()
+    leader = reads_alone.leader()
     with Connection(leader, db, timeout=40) as writer:
         lease(writer, journal, locking)
         writer.execute("CREATE TABLE t(i INTEGER PRIMARY KEY, x)")
@@ -87,22 +94,22 @@ def test_rollback_needs_no_majority(shared_cluster, db, journal, locking, synchr
         writer.execute("PRAGMA cache_size=5")
         writer.execute(f"PRAGMA synchronous={synchronous}")
         count = version(leader, db)
-        with NoMajority(shared_cluster):
+        with NoMajority(reads_alone):
             writer.execute("BEGIN")
             writer.execute("UPDATE t SET x = randomblob(1000)")
             writer.execute("ROLLBACK")
             assert writer.value("SELECT count(*) FROM t") == 200
         assert version(leader, db) == count
-    shared_cluster.wait_follows(30)
-    shared_cluster.check_sound(db)
+    reads_alone.wait_follows(30)
+    reads_alone.check_sound(db)
 
 
 @pytest.mark.soak(unless=["NORMAL-True", "EXCLUSIVE-False"])
 @pytest.mark.parametrize("spilled", [True, False])
 @pytest.mark.parametrize("locking", ["NORMAL", "EXCLUSIVE"])
-def test_recovery_needs_no_majority(shared_cluster, db, locking, spilled):
+def test_recovery_needs_no_majority(reads_alone, db, locking, spilled):
     """What a killed writer left is rolled back by a reader."""
-    leader = shared_cluster.leader()
+    leader = reads_alone.leader()
     writer = Connection(leader, db)
     lease(writer, "DELETE", locking)
     writer.execute("CREATE TABLE t(i INTEGER PRIMARY KEY, x)")
@@ -117,12 +124,12 @@ def test_recovery_needs_no_majority(shared_cluster, db, locking, spilled):
     else:
         writer.execute("REPLACE INTO t SELECT i, x FROM t")  # all of it is what was there
     count = version(leader, db)
-    with NoMajority(shared_cluster):
+    with NoMajority(reads_alone):
         writer.kill9()
         assert sql(leader, db, "SELECT count(*) FROM t WHERE x = zeroblob(1000)", busy_ms=5000) == "200"
     assert version(leader, db) == count
-    shared_cluster.wait_follows(30)
-    shared_cluster.check_sound(db)
+    reads_alone.wait_follows(30)
+    reads_alone.check_sound(db)
 
 
 def test_several_databases(shared_cluster, db):

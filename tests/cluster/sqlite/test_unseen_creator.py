@@ -2,15 +2,16 @@
 
 import pytest
 from harness import Node, Workspace, sql, until
+from modes import MODES
+from sight import CONTAINED
 
 TABLE = "CREATE TABLE t AS SELECT 2 AS v, zeroblob(1000) AS pad FROM generate_series(1, 200)"
 
 
-@pytest.fixture(scope="module")
-def blind():
+@pytest.fixture(scope="module", params=MODES)
+def blind(request):
     with Workspace() as workspace:
-        contained = ["unshare", "--pid", "--fork", "--kill-child"]
-        node = Node(workspace, "n1", options=["--locks=node"], prefix=contained).start()
+        node = Node(workspace, "n1", options=MODES[request.param], prefix=CONTAINED).start()
         until("the node leads", lambda: node.status()["role"] == "leader")
         yield node
 

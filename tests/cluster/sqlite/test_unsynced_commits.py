@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 from harness import PATIENCE, PYTHON, Node, Workspace, sql, sql_file, until
+from modes import MODES
 
 TABLE = "CREATE TABLE t AS SELECT 2 AS v, zeroblob(1000) AS pad FROM generate_series(1, 200)"
 ADD = "UPDATE t SET v = v + 1"  # from 2 on it changes no row's size, and so leaves page 1 alone
@@ -28,10 +29,10 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
-@pytest.fixture(scope="module")
-def node():
+@pytest.fixture(scope="module", params=MODES)
+def node(request):
     with Workspace() as workspace:
-        started = Node(workspace, "n1", options=["--locks=node"]).start()
+        started = Node(workspace, "n1", options=MODES[request.param]).start()
         until("the node leads", lambda: started.status()["role"] == "leader")
         yield started
 

@@ -1,5 +1,6 @@
 """SQLite without a journal and without fsync (synchronous=OFF): a transaction is committed when its
-EXCLUSIVE lock is released, while the connection stays open."""
+EXCLUSIVE lock is released, while the connection stays open. In the mode `single` the daemon has to trace the unlock,
+or to look for it. test_commit_at_unlock.py has the mode `all`."""
 
 import contextlib
 import os
@@ -11,6 +12,8 @@ import pytest
 
 from conditions import check_notice, provokes
 from harness import PYTHON, WORKERS, Cluster, Connection, SqlError, Workspace, over_io_uring, sql, until
+from modes import SINGLE, each_mode
+from sight import start
 
 NO_JOURNAL = ["MEMORY", "OFF"]
 KERNELS = ["told", "not told"]
@@ -48,12 +51,11 @@ WRITER = """if True:
 
 
 @pytest.fixture(scope="module")
-def any_cluster(request):
+def on_kernel(request):
     """On a kernel that tells the daemons of lock calls, and on one that does not; each on one of the
     two transports."""
     told = request.param == "told"
-    options = ["--election-timeout", "3000"]
-    options += over_io_uring() if told else ["--fuse-uring=off"]
+    options = [SINGLE, *(over_io_uring() if told else ["--fuse-uring=off"])]
     with Workspace() as workspace:
         cluster = Cluster(workspace, options=options, prefixes=None if told else [NOT_TOLD] * 3)
         cluster.told = told
@@ -63,7 +65,7 @@ def any_cluster(request):
 @pytest.fixture(scope="module")
 def patient_nodes():
     with Workspace() as workspace:
-        yield Cluster(workspace, options=["--locks=node", "--election-timeout", "10000"]).start()
+        yield Cluster(workspace, options=[SINGLE, "--election-timeout", "10000"]).start()
 
 
 @pytest.fixture
@@ -105,16 +107,16 @@ def is_told(node):
     return any("perf_event" in link for link in links)
 
 
-@pytest.mark.parametrize("any_cluster", KERNELS, indirect=True)
-def test_transactions_are_replicated_while_the_connection_stays_open(any_cluster):
-    leader = any_cluster.wait_follows()
+@pytest.mark.parametrize("on_kernel", KERNELS, indirect=True)
+def test_transactions_are_replicated_while_the_connection_stays_open(on_kernel):
+    leader = on_kernel.wait_follows()
     for journal in NO_JOURNAL:
         db = f"{journal.lower()}.db"
         sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
         with connect(leader, db, journal) as c:
             for number in range(1, 4):
                 c.execute("INSERT INTO t(x) VALUES(hex(randomblob(3000)))")
-                for node in any_cluster.nodes:
+                for node in on_kernel.nodes:
                     until(
                         f"transaction {number} is on {node}",
                         lambda: sql(node, db, "SELECT count(*) FROM t", busy_ms=5000)
@@ -122,17 +124,17 @@ def test_transactions_are_replicated_while_the_connection_stays_open(any_cluster
                     )
             until("it is committed", lambda: not leader.database(db)["uncommitted"])
             c.kill9()
-        assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "3"
-        any_cluster.check_sound(db)
+        assert on_kernel.wait_same(db, "SELECT count(*) FROM t") == "3"
+        on_kernel.check_sound(db)
     told = "does not report file locks" not in leader.log_text()
-    assert told == any_cluster.told
+    assert told == on_kernel.told
 
 
 @pytest.mark.soak(unless=["told-OFF"])
 @pytest.mark.parametrize("journal", NO_JOURNAL)
-@pytest.mark.parametrize("any_cluster", KERNELS, indirect=True)
-def test_what_was_replicated_outlives_application_and_leader(any_cluster, db, journal):
-    leader = any_cluster.wait_follows()
+@pytest.mark.parametrize("on_kernel", KERNELS, indirect=True)
+def test_what_was_replicated_outlives_application_and_leader(on_kernel, db, journal):
+    leader = on_kernel.wait_follows()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
     c = connect(leader, db, journal)
     for _ in range(20):
@@ -140,16 +142,17 @@ def test_what_was_replicated_outlives_application_and_leader(any_cluster, db, jo
     until("it is committed", lambda: not leader.database(db)["uncommitted"])
     c.kill9()
     leader.kill9()
-    any_cluster.wait_leader(30, other_than=leader)
+    on_kernel.wait_leader(30, other_than=leader)
     # both may lack the last for a moment
-    until("all is there", lambda: any_cluster.wait_same(db, "SELECT count(*) FROM t") == "20")
+    until("all is there", lambda: on_kernel.wait_same(db, "SELECT count(*) FROM t") == "20")
     leader.start()
-    any_cluster.check_sound(db)
-    assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "20"
+    on_kernel.check_sound(db)
+    assert on_kernel.wait_same(db, "SELECT count(*) FROM t") == "20"
 
 
+@each_mode
 @pytest.mark.parametrize("journal", NO_JOURNAL)
-def test_process_killed_in_its_next_transaction_loses_only_that(shared_cluster, db, journal):
+def test_process_killed_in_its_next_transaction_loses_only_that(shared_cluster, db, journal, mount_mode):
     """However soon that follows: what the overlay holds then is two transactions, or would be."""
     leader = shared_cluster.leader()
     sql(leader, db, PAIRS)
@@ -174,9 +177,10 @@ def test_process_killed_in_its_next_transaction_loses_only_that(shared_cluster, 
     assert shared_cluster.wait_same(db, UNEQUAL) == "0|6"
 
 
-def test_reader_does_not_keep_what_was_lost_with_a_process(node, db):
+def test_reader_does_not_keep_what_was_lost_with_a_process(workspace, db):
     """What it had ended and others had read goes with its next transaction where lock calls are not told yet: as long
     as the last one had synced."""
+    node = start(workspace)
     sql(node, db, PAIRS)
     with Connection(node, db, busy_ms=5000) as reader:
         writer = Connection(node, db, busy_ms=5000)
@@ -203,15 +207,15 @@ def test_reader_does_not_keep_what_was_lost_with_a_process(node, db):
 
 @pytest.mark.soak(unless=["told-MEMORY", "not told-OFF"])
 @pytest.mark.parametrize("journal", NO_JOURNAL)
-@pytest.mark.parametrize("any_cluster", KERNELS, indirect=True)
-def test_every_version_of_a_busy_writer_is_whole(any_cluster, db, journal, soak):
-    pause = 0 if any_cluster.told == (journal == "MEMORY") else 0.01  # each with each
-    leader = any_cluster.wait_follows()
+@pytest.mark.parametrize("on_kernel", KERNELS, indirect=True)
+def test_every_version_of_a_busy_writer_is_whole(on_kernel, db, journal, soak):
+    pause = 0 if on_kernel.told == (journal == "MEMORY") else 0.01  # each with each
+    leader = on_kernel.wait_follows()
     sql(leader, db, PAIRS)
-    assert any_cluster.wait_same(db, UNEQUAL) == "0|0"
+    assert on_kernel.wait_same(db, UNEQUAL) == "0|0"
     version = leader.database(db)["version"]
     enough = 1000 if soak else 10
-    readers = [Connection(node, db, busy_ms=20000, timeout=60) for node in any_cluster.followers()]
+    readers = [Connection(node, db, busy_ms=20000, timeout=60) for node in on_kernel.followers()]
     for reader in readers:  # they are there when the first transaction comes
         assert reader.execute(UNEQUAL) == [(0, 0)]
     process = start_writer(leader, db, journal, 1000000, pause)
@@ -227,21 +231,21 @@ def test_every_version_of_a_busy_writer_is_whole(any_cluster, db, journal, soak)
     *_, last = iter(process.stdout.readline, "done\n")
     count = int(last)
     until("the last is committed", lambda: not leader.database(db)["uncommitted"])
-    any_cluster.wait_equal()
-    assert sql(any_cluster.followers()[0], db, UNEQUAL, busy_ms=5000) == f"0|{count}"
-    if any_cluster.told:  # each was committed for itself
+    on_kernel.wait_equal()
+    assert sql(on_kernel.followers()[0], db, UNEQUAL, busy_ms=5000) == f"0|{count}"
+    if on_kernel.told:  # each was committed for itself
         assert leader.database(db)["version"] == version + count
     for reader in readers:
         reader.close()
     process.communicate("")
-    any_cluster.check_sound(db)
+    on_kernel.check_sound(db)
 
 
 @pytest.mark.soak(unless=["told-OFF", "not told-MEMORY"])
 @pytest.mark.parametrize("journal", NO_JOURNAL)
-@pytest.mark.parametrize("any_cluster", KERNELS, indirect=True)
-def test_transaction_written_in_pieces_is_not_split(any_cluster, db, journal):
-    leader = any_cluster.wait_follows()
+@pytest.mark.parametrize("on_kernel", KERNELS, indirect=True)
+def test_transaction_written_in_pieces_is_not_split(on_kernel, db, journal):
+    leader = on_kernel.wait_follows()
     sql(leader, db, PAIRS)
     version = leader.database(db)["version"]
     with connect(leader, db, journal, "cache_size=4") as c:
@@ -255,16 +259,16 @@ def test_transaction_written_in_pieces_is_not_split(any_cluster, db, journal):
             assert leader.database(db)["version"] == version + number - 1
             c.execute("COMMIT")
             until("committed", lambda: leader.database(db)["version"] == version + number)
-            assert any_cluster.wait_same(db, UNEQUAL) == f"0|{number}"
-    any_cluster.check_sound(db)
+            assert on_kernel.wait_same(db, UNEQUAL) == f"0|{number}"
+    on_kernel.check_sound(db)
 
 
 @pytest.mark.soak(unless=["told-MEMORY", "not told-OFF"])
 @pytest.mark.parametrize("journal", NO_JOURNAL)
-@pytest.mark.parametrize("any_cluster", KERNELS, indirect=True)
+@pytest.mark.parametrize("on_kernel", KERNELS, indirect=True)
 @provokes("writes-uncommitted")
-def test_exclusive_locking_mode_is_told_of_and_committed_by_the_close(any_cluster, db, journal):
-    leader = any_cluster.wait_follows()
+def test_exclusive_locking_mode_is_told_of_and_committed_by_the_close(on_kernel, db, journal):
+    leader = on_kernel.wait_follows()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
     version = leader.database(db)["version"]
 
@@ -284,12 +288,13 @@ def test_exclusive_locking_mode_is_told_of_and_committed_by_the_close(any_cluste
         status = leader.text_status()
         assert [line for line in status.splitlines() if db in line and "UNCOMMITTED" in line]
         check_notice(leader, "writes-uncommitted")
-    any_cluster.check_sound(db)
-    assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "11"
+    on_kernel.check_sound(db)
+    assert on_kernel.wait_same(db, "SELECT count(*) FROM t") == "11"
     assert not leader.database(db)["uncommitted"]
 
 
-def test_leaving_the_exclusive_locking_mode_commits(shared_cluster, db):
+@each_mode
+def test_leaving_the_exclusive_locking_mode_commits(shared_cluster, db, mount_mode):
     leader = shared_cluster.leader()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
     with connect(leader, db, "MEMORY", "locking_mode=EXCLUSIVE") as c:
@@ -302,9 +307,9 @@ def test_leaving_the_exclusive_locking_mode_commits(shared_cluster, db):
 
 @pytest.mark.soak(unless=["told-OFF", "not told-MEMORY"])
 @pytest.mark.parametrize("journal", NO_JOURNAL)
-@pytest.mark.parametrize("any_cluster", KERNELS, indirect=True)
-def test_processes_take_turns(any_cluster, db, journal):
-    leader = any_cluster.wait_follows()
+@pytest.mark.parametrize("on_kernel", KERNELS, indirect=True)
+def test_processes_take_turns(on_kernel, db, journal):
+    leader = on_kernel.wait_follows()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
     journals = [journal, journal, "DELETE", "TRUNCATE", "PERSIST"]
     writers = [connect(leader, db, mode) for mode in journals]
@@ -312,11 +317,11 @@ def test_processes_take_turns(any_cluster, db, journal):
         for c in writers:
             c.execute("INSERT INTO t(x) VALUES(hex(randomblob(2000)))")
     until("it is committed", lambda: not leader.database(db)["uncommitted"])
-    any_cluster.wait_equal()
-    assert any_cluster.wait_same(db, "SELECT count(*) FROM t") == "20"
+    on_kernel.wait_equal()
+    assert on_kernel.wait_same(db, "SELECT count(*) FROM t") == "20"
     for c in writers:
         c.kill9()
-    any_cluster.check_sound(db)
+    on_kernel.check_sound(db)
 
 
 @pytest.mark.parametrize("other", ["DELETE", pytest.param("TRUNCATE", marks=pytest.mark.soak), "PERSIST"])
@@ -373,8 +378,8 @@ def test_process_killed_while_its_commit_is_on_its_way_loses_nothing(cluster, db
 @pytest.mark.parametrize("journal", NO_JOURNAL)
 def test_commit_that_fails_later_is_told_by_the_log(workspace, db, journal):
     """SQLite has reported success: all who have the database open lose it. The leader does not know yet that it has
-    no majority."""
-    options = ["--locks=node", "--commit-timeout", "1", "--election-timeout", "5000"]
+    no majority, and shows what it has afterwards."""
+    options = [SINGLE, "--reads=fresh", "--commit-timeout", "1", "--election-timeout", "5000"]
     cluster = Cluster(workspace, options=options).start()
     leader = cluster.leader()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 'before');")
@@ -398,7 +403,7 @@ def test_commit_that_fails_later_is_told_by_the_log(workspace, db, journal):
 
 
 def test_commit_that_awaits_the_close_and_is_lost_with_the_lead_is_told_by_the_log(workspace, db):
-    cluster = Cluster(workspace, options=["--mode=single"]).start()
+    cluster = Cluster(workspace, options=[SINGLE]).start()
     leader = cluster.leader()
     sql(leader, db, "CREATE TABLE t(i); INSERT INTO t VALUES(1);")
     cluster.wait_equal()
@@ -411,6 +416,7 @@ def test_commit_that_awaits_the_close_and_is_lost_with_the_lead_is_told_by_the_l
     assert cluster.wait_same(db, "SELECT group_concat(i) FROM t") == "1"
 
 
+@pytest.mark.leader_only
 def test_lock_calls_are_told_only_while_somebody_writes_so(shared_cluster, db):
     leader = shared_cluster.leader()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")

@@ -14,8 +14,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+import modes
 from harness import PROGRAM, PYTHON, Cluster, Connection, Node, SqlError, run, sql, sql_file, sqlite3_command, until
+from modes import SINGLE, each_mode
 from sampling import chance_for
+
+reused_node = modes.reused_node  # a fixture
 
 PAGE = 4096
 NO_JOURNAL = ["MEMORY", "OFF"]
@@ -55,8 +59,9 @@ def same_bytes(cluster, db, source):
 # --- SQLite without a journal --------------------------------------------------------------------
 
 
+@each_mode
 @pytest.mark.parametrize("journal", NO_JOURNAL)
-def test_commit_without_journal_is_on_a_majority_when_it_returns(shared_cluster, db, journal):
+def test_commit_without_journal_is_on_a_majority_when_it_returns(shared_cluster, db, journal, mount_mode):
     leader = shared_cluster.leader()
     with Connection(leader, db) as c:
         c.execute(f"PRAGMA journal_mode={journal}")
@@ -76,8 +81,9 @@ def test_commit_without_journal_is_on_a_majority_when_it_returns(shared_cluster,
     shared_cluster.check_sound(db)
 
 
+@each_mode
 @pytest.mark.parametrize("journal", NO_JOURNAL)
-def test_without_journal_and_fsync_each_transaction_is_committed(shared_cluster, db, journal):
+def test_without_journal_and_fsync_each_transaction_is_committed(shared_cluster, db, journal, mount_mode):
     leader = shared_cluster.leader()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x);")
     version = leader.database(db)["version"]
@@ -114,8 +120,9 @@ def test_writer_without_journal_killed_in_a_transaction_leaves_nothing(node, db,
 @pytest.mark.soak(unless=["OFF"])
 @pytest.mark.parametrize("journal", NO_JOURNAL)
 def test_commit_without_journal_and_quorum_fails(workspace, db, journal):
-    """The commit is on its way before the leader knows that it has no majority: else it would not begin."""
-    options = ["--commit-timeout", "1", "--election-timeout", "5000"]
+    """The commit is on its way before the leader knows that it has no majority: else it would not begin. With fresh
+    reads it then shows what it has."""
+    options = ["--reads=fresh", "--commit-timeout", "1", "--election-timeout", "5000"]
     cluster = Cluster(workspace, options=options).start()
     leader = cluster.leader()
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 'before');")
@@ -240,8 +247,9 @@ def test_copy_survives_a_kill_of_all_nodes(cluster, workspace, db):
     same_bytes(cluster, db, source)
 
 
+@each_mode
 @pytest.mark.parametrize("mode", ["delete", "wal"])
-def test_copy_over_an_open_database_is_refused(shared_cluster, workspace, db, mode):
+def test_copy_over_an_open_database_is_refused(shared_cluster, workspace, db, mode, mount_mode):
     leader = shared_cluster.leader()
     source = make(workspace.base / "source.db")
     sql(leader, db, f"PRAGMA journal_mode={mode}; CREATE TABLE t(i, x); INSERT INTO t VALUES(7, 7)")
@@ -415,7 +423,8 @@ def count_or_none(node, db):
 
 
 def test_copy_without_quorum_fails_and_leaves_the_former_content(workspace, db):
-    cluster = Cluster(workspace, options=["--commit-timeout", "1"]).start()
+    """With fresh reads, the node shows what it has without a majority."""
+    cluster = Cluster(workspace, options=["--reads=fresh", "--commit-timeout", "1"]).start()
     leader = cluster.leader()
     good = make(workspace.base / "good.db")
     other = make(workspace.base / "other.db", first=9001)
@@ -571,11 +580,12 @@ def test_writer_without_journal_survives_a_daemon_out_of_descriptors(workspace, 
     assert sql(node, db, "SELECT x FROM t; PRAGMA integrity_check", busy_ms=2000) == "kept\nok"
 
 
-@pytest.mark.soak(unless=["MEMORY-MEMORY", "OFF-OFF", "DELETE-MEMORY", "WAL-OFF"])
+@pytest.mark.soak(unless=["MEMORY-MEMORY-single", "OFF-OFF-all", "DELETE-MEMORY-single", "WAL-OFF-single"])
+@each_mode
 @pytest.mark.parametrize("journal", NO_JOURNAL)
 @pytest.mark.parametrize("next_journal", ["MEMORY", "OFF", "DELETE", "WAL"])
 def test_what_a_process_closed_does_not_hang_on_the_next_writer(
-    shared_cluster, db, journal, next_journal
+    shared_cluster, db, journal, next_journal, mount_mode
 ):
     """Without fsync, and before it is closed, another process goes on, and dies in the middle."""
     leader = shared_cluster.leader()
@@ -601,9 +611,10 @@ def test_what_a_process_closed_does_not_hang_on_the_next_writer(
     assert shared_cluster.wait_same(db, "SELECT count(*) FROM t") == "30"
 
 
-@pytest.mark.soak(unless=["MEMORY"])
+@pytest.mark.soak(unless=["MEMORY-single", "OFF-all"])
+@each_mode
 @pytest.mark.parametrize("journal", NO_JOURNAL)
-def test_wal_mode_begins_with_all_that_was_written_before(shared_cluster, db, journal):
+def test_wal_mode_begins_with_all_that_was_written_before(shared_cluster, db, journal, mount_mode):
     leader = shared_cluster.leader()
     with Connection(leader, db) as c:
         c.execute("CREATE TABLE t(i INTEGER PRIMARY KEY, x)")
@@ -786,8 +797,8 @@ def test_reader_elsewhere_whose_cache_holds_all_notices_a_replaced_database(
 
 def test_reader_elsewhere_does_not_keep_what_sqlite_undid(workspace, db):
     """Of two databases the first is committed, the second refused, and the first undone by a commit of its own. The next one
-    bears the number in its header that the first had."""
-    cluster = Cluster(workspace, 2, options=["--max-transaction", "1M"]).start()
+    bears the number in its header that the first had. In the mode `all`, no reader could look in between."""
+    cluster = Cluster(workspace, 2, options=[SINGLE, "--max-transaction", "1M"]).start()
     leader, follower = cluster.leader(), cluster.followers()[0]
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 0), (2, 0);")
     sql(leader, "other.db", "CREATE TABLE o(x);")

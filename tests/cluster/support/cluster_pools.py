@@ -1,10 +1,9 @@
-"""Three nodes with --locks=cluster, and a connection on each."""
+"""Three nodes, and a connection on each."""
 
 import pytest
 
 from harness import PYTHON, WORKERS, Cluster, Connection, Workspace, over_io_uring, sql
 
-OPTION = "--locks=cluster"
 NO_TRACING = [PYTHON, str(WORKERS / "refuse.py"), "perf_event_open"]
 JOURNALS = ["wal", "delete"]
 LONG_S = 600  # no test outlasts this commit timeout, so a wait that ends was not given up
@@ -14,7 +13,7 @@ LONG_S = 600  # no test outlasts this commit timeout, so a wait that ends was no
 def three():
     """The first node uses the other transport."""
     with Workspace() as workspace:
-        cluster = Cluster(workspace, options=[OPTION, "--commit-timeout", str(LONG_S)], prefixes=[NO_TRACING] * 3)
+        cluster = Cluster(workspace, options=["--commit-timeout", str(LONG_S)], prefixes=[NO_TRACING] * 3)
         cluster.nodes[0].options += over_io_uring()
         cluster.start()
         yield cluster

@@ -12,6 +12,7 @@ CACHED = ["--passthrough=off", "--fuse-uring=auto"]
 
 
 def start(workspace, *options, prefix=()):
-    node = Node(workspace, "n1", options=["--locks=node", *options], prefix=prefix).start()
+    """A node whose locks are the kernel's."""
+    node = Node(workspace, "n1", options=["--mode=single", *options], prefix=prefix).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     return node
