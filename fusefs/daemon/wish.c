@@ -8,8 +8,7 @@
 #include "guarded.h"
 #include "scope.h"
 
-#define LASTS_MS 250u  /* after the last request; SQLite's busy handler pauses for up to 100 */
-#define FORGET_MS 2000 /* who tries again later begins anew */
+#define LASTS_MS 2000u /* after the last request; who tries again later begins anew */
 #define RESEND_MS 10u
 
 #define ANSWER_LEADER_ONLY 6 /* on the wire: `a` of FSD_NOTE_ANSWER */
@@ -118,7 +117,7 @@ bool fsd_wish_add(struct fsd *fs)
 		asks = !obstacle && !wrep_delegating(fs->wrep);
 	}
 	pthread_mutex_lock(&w->lock);
-	if (!w->since_ms || now > w->last_ms + FORGET_MS) {
+	if (!w->since_ms || now > w->last_ms + LASTS_MS) {
 		w->since_ms = now;
 		w->sole_writer = 0;
 	}
@@ -138,9 +137,7 @@ bool fsd_wish_add(struct fsd *fs)
 void fsd_wish_state(struct fsd_wish *w, struct fsd_wish_state *out)
 {
 	LOCK_SCOPE(w->lock);
-	const uint64_t now = rlog_clock_ms();
-
 	*out = (struct fsd_wish_state){.waits_for = obstacle_texts[w->obstacle]};
-	if (w->since_ms && now < w->last_ms + LASTS_MS)
-		out->waits_ms = (unsigned)(now - w->since_ms) + 1;
+	if (w->since_ms && rlog_clock_ms() <= w->last_ms + LASTS_MS)
+		out->waits_ms = (unsigned)(w->last_ms - w->since_ms) + 1;
 }
