@@ -406,7 +406,8 @@ void fsd_report_commands(const struct fsd_job *job)
 	fsd_setup_say("  dqlitefs mount %s --secret %s%s%s%s%s%s%s%s%s", directory, secret,
 		      option(job, NULL, FSD_PLAN_DATA), option(job, NULL, FSD_PLAN_LISTEN),
 		      option(job, NULL, FSD_PLAN_ADVERTISE), option(job, NULL, FSD_PLAN_JOIN),
-		      option(job, NULL, FSD_PLAN_HTTP), option(job, NULL, FSD_PLAN_MODE),
+		      option(job, NULL, FSD_PLAN_HTTP),
+		      fsd_job_is_single(job) ? option(job, NULL, FSD_PLAN_MODE) : "",
 		      option(job, NULL, FSD_PLAN_ROLE), options);
 	if (!of[FSD_PLAN_JOIN] && fsd_setup_exists(job->mountpoint))
 		fsd_setup_say("  dqlitefs import %s %s", original, directory);
