@@ -26,6 +26,7 @@
  *  - The daemon's own, by which the node catches up.
  *  - Those about side files, local files, the status socket and the top directory. No other node changes these.
  *  - Those that fill the page cache. They keep pages locked that the applier has to drop.
+ *  - The way of one of our commands through known directories.
  *  - A process's way to a database with a rollback journal that it has locked. The applier may be waiting for that lock.
  *    SQLite would also take a failed lookup of a -journal for its absence.
  *
@@ -177,6 +178,24 @@ static bool is_within_transaction(const struct fsd_pend *pend)
 	return is;
 }
 
+/* Our commands look at the mount to find faults, so they must get an answer. */
+static bool is_own_command(pid_t tid)
+{
+	char name[32];
+
+	fsd_process_name(fsd_process_of(tid), name, sizeof(name));
+	return !strcmp(name, "dqlitefs");
+}
+
+/* Does one of our commands walk through a known directory? `mount` and `umount` do so for the binds, also without a majority. */
+static bool is_way_of_command(const struct fsd_pend *pend)
+{
+	const struct call *call = call_of(pend);
+
+	return call->subject == ABOUT_DIRECTORY && (call->op == LOOKUP || call->op == GETATTR) &&
+	       pend->tid && is_own_command(pend->tid);
+}
+
 static void note_wait(const struct fsd_pend *pend)
 {
 	static const char *const names[] = {
@@ -232,6 +251,10 @@ static int await_fresh(struct fsd_pend *pend)
 		return -EAGAIN;
 	if (!call->until_ms && is_within_transaction(pend))
 		return 0;
+	if (is_way_of_command(pend)) {
+		call->thread->is_unconfirmed = true;
+		return 0;
+	}
 	note_wait(pend);
 	fsd_pend_count(pend, false);
 	return call->until_ms ? linger(pend) : rv;
@@ -246,15 +269,6 @@ static bool may_be_database(const struct call *call)
 {
 	return call->has_database_name &&
 	       (call->subject == ABOUT_EMPTY_FILE || call->subject == ABOUT_UNKNOWN_NAME);
-}
-
-/* Our commands look at the mount to find faults, so they must get an answer. */
-static bool is_own_command(pid_t tid)
-{
-	char name[32];
-
-	fsd_process_name(fsd_process_of(tid), name, sizeof(name));
-	return !strcmp(name, "dqlitefs");
 }
 
 /* Until when the request may linger; 0: not at all. */

@@ -130,6 +130,16 @@ def test_program_that_starts_late_in_an_outage_gets_the_whole_timeout(cluster):
         assert "rescue copy" in run([PROGRAM, "backup", node.mnt, node.dir / "rescue.tar"]).err
 
 
+def test_own_command_passes_known_directories_at_once(cluster):
+    """The binds of `setup` are made and removed by such paths, also without a majority."""
+    node = cluster.nodes[-1]
+    node.path("way/down").mkdir(parents=True)
+    with alone(cluster):
+        began = time.monotonic()
+        assert json.loads(run([PROGRAM, "status", "--json", f"{node.mnt}/way/down/../.."]).out)["node"]
+        assert time.monotonic() - began < 2 * TIMEOUT  # each step of the path would take TIMEOUT
+
+
 def test_user_sees_only_their_own_waiting_processes(cluster):
     node = cluster.nodes[-1]
     open_up(node.workspace)
