@@ -24,7 +24,7 @@ SETTINGS = {
     "lost-journal": BRIEF,
     "refill-unnoticed": [*BRIEF, "--set=housekeeping=1"],
     "touch-drops-pages": [*BRIEF, "--set=housekeeping=1", "--set=faults=0", "--set=drop-odds=0"],
-    "writer-not-parked": ["--set", "cluster-locks=1"],
+    "writer-not-parked": ["--set", "single=0"],
     "stale-node-serves": ["--set", "strict=1"],
     "watch-not-recalled": ["--set", "others=0", "--set", "trees=1", "--set", "faults=0"],
     "tiebreaker-keeps-lead": [*BRIEF, "--set=tiebreaker=1", "--set=gentle=1", "--set=transfers=1"],
@@ -72,16 +72,16 @@ def assert_no_finding(seeds, cluster, work):
 
 
 def test_veils_of_a_single_writer_with_strict_reads_harm_no_database():
-    assert_no_finding(5, "mode=2 strict=1 cluster-locks=0 nodes=3", "others=0 seconds=8")
+    assert_no_finding(5, "single=1 nodes=3", "others=0 seconds=8")
 
 
 def test_handover_lets_the_commit_behind_a_barrier_pass():
-    cluster = "barriers=1 nodes=3 mode=0 faults=0 seconds=4 lock-tracing=1"
+    cluster = "barriers=1 nodes=3 single=0 faults=0 seconds=4"
     assert_no_finding(12, cluster, "others=0 databases=1 database-count=3 modes=48")  # no journal
 
 
 def test_eviction_that_is_still_queued_explains_a_revocation():
-    cluster = "nodes=1 mode=0 gentle=0 sick=0 seconds=4 upset-odds=2000 eviction-ms=1000"
+    cluster = "nodes=1 single=0 gentle=0 sick=0 seconds=4 upset-odds=2000 eviction-ms=1000"
     no_restarts = "crashes=0 disk-crashes=0 disk-errors=0 blackouts=0 stops=0"
     assert_no_finding(12, f"{cluster} {no_restarts}", "others=0 databases=1 appends=1 residents=1")
 
@@ -92,13 +92,13 @@ def test_full_disk_of_the_leader_makes_no_other_node_stale():
 
 
 def test_posix_calls_and_lock_files_outlast_changes_of_the_only_writer():
-    assert_no_finding(12, "nodes=3 mode=2 seconds=4 single-rounds=1", "others=0 posix=1 publish=1")
+    assert_no_finding(12, "nodes=3 single=1 seconds=4", "others=0 posix=1 publish=1")
 
 
 def test_pause_for_a_backup_is_no_wait_for_a_sick_node():
     status, output = simulate("--seed", 7501486)
     assert status == 0, output
-    status, output = simulate("--seed", 1218887192, "--set", "cluster-locks=1")  # the attempt fails
+    status, output = simulate("--seed", 1218887192, "--set", "single=0")  # the attempt fails
     assert status == 0, output
 
 
@@ -118,7 +118,7 @@ def test_write_succeeds_if_a_removal_overtakes_its_commit():
 
 
 def test_no_connection_reads_the_frames_of_a_commit_that_a_rename_has_overtaken():
-    cluster = "nodes=3 mode=0 cluster-locks=1 tiebreaker=0 settings=0 gentle=0 sick=0 faults=0 seconds=5"
+    cluster = "nodes=3 single=0 tiebreaker=0 settings=0 gentle=0 sick=0 faults=0 seconds=5"
     work = "others=0 databases=1 database-count=3 modes=1 replace=1 reorders=1 lock-styles=1"
     status, output = simulate("--seed", 4294967337, *(f"--set={setting}" for setting in f"{cluster} {work}".split()))
     assert status == 0, output
@@ -132,7 +132,7 @@ def test_drop_after_an_ended_program_waits_for_no_write_that_waits_for_the_appli
 def test_stale_node_may_refuse_a_writer():
     status, output = simulate("--seed", 30961693)  # its open runs beside a removal
     assert status == 0, output
-    status, output = simulate("--seed", 1249324235, "--set", "cluster-locks=1")  # it has read outdated data
+    status, output = simulate("--seed", 1249324235, "--set", "single=0")  # it has read outdated data
     assert status == 0, output
 
 
@@ -196,7 +196,7 @@ def test_cluster_is_not_healthy_before_each_node_has_heard_its_leader():
 
 def test_new_address_is_listed_although_the_leader_has_found_it_among_its_peers():
     """A repair dials the listed address."""
-    status, output = simulate("--seed", 8378408420, "--set", "cluster-locks=1")
+    status, output = simulate("--seed", 8378408420, "--set", "single=0")
     assert status == 0, output
 
 
@@ -206,7 +206,7 @@ def test_simulated_rename_locks_the_ancestor_first_although_its_directory_has_ju
 
 
 def test_repair_leaves_alone_the_database_that_a_lost_one_has_replaced():
-    status, output = simulate("--seed", 5127693420, "--set", "cluster-locks=1")
+    status, output = simulate("--seed", 5127693420, "--set", "single=0")
     assert status == 0, output
 
 
@@ -222,7 +222,7 @@ def test_seed_that_once_had_a_finding_passes(seed):
 
 
 def test_exclusive_open_that_an_eviction_overtakes_may_fail_and_create_its_file():
-    cluster = "nodes=1 mode=0 gentle=0 sick=0 seconds=4 upset-odds=2000 create-pause-ms=200"
+    cluster = "nodes=1 single=0 gentle=0 sick=0 seconds=4 upset-odds=2000 create-pause-ms=200"
     no_restarts = "crashes=0 disk-crashes=0 disk-errors=0 blackouts=0 stops=0"
     settings = [f"--set={each}" for each in f"{cluster} {no_restarts} others=0 posix=1 files=1 databases=1".split()]
     status, output = simulate("--first", 1 << 32, "--seeds", 24, "--counts", *settings)
@@ -257,7 +257,7 @@ def counts_of(*words):
 
 def test_everyday_seeds_have_the_modes_that_users_run():
     counts = counts_of("--seeds", 40, "--set=seconds=1", "--set=others=0")
-    assert counts["modes: --mode=single"] >= 16 and counts["modes: --mode=all"] >= 12
+    assert counts["modes: the defaults"] >= 24 and counts["modes: --mode=single"] >= 8
 
 
 def test_everyday_seeds_have_no_finding():

@@ -154,7 +154,7 @@ PLACEMENT = "tests/sim/dqlitefs-placement"
 SIMULATORS = {
     "log": Simulator(["dqlitefs-sim"], (4, 8, 1), 6, 2, (350, 40)),
     "replica": Simulator([WORLD], (16, 64, 2), 8, 10, (170, 30)),
-    "cluster-locks": Simulator([WORLD, "--set", "cluster-locks=1"], (4, 6, 1), 4, 4, (120, 20)),
+    "single": Simulator([WORLD, "--set", "single=1"], (4, 6, 1), 4, 4, (120, 20)),
     "placement": Simulator([PLACEMENT], (4000, 40_000, 300), 1000, 4, (250_000, 5000), 0.0005),
 }
 

@@ -11,8 +11,7 @@
 #define SIM_FIRST_SLOW_MACHINE_SEED 10000000
 #define SIM_FIRST_HOUSEKEEPING_SEED 20000000
 #define SIM_FIRST_REORDERING_SEED 4294967296
-/* The modes in the shares that users run (world/mode.c), removed backing files, renamed databases, and bits that flip beside
- * commits and in side files. */
+/* Removed backing files, renamed databases, and bits that flip beside commits and in side files. */
 #define SIM_FIRST_EVERYDAY_SEED 4294967296
 
 #endif

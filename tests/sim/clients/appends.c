@@ -52,7 +52,7 @@ static int append_record(int fd, struct batch *batch)
 		batch->last = record + 1;
 		return 0;
 	}
-	expect_no_error(JOURNAL, -rv, strerror(-rv));
+	expect_no_error(JOURNAL, strerror(-rv));
 	records[record].outcome = outcome_of_errno(rv);
 	return rv;
 }
@@ -61,7 +61,7 @@ static int append_record(int fd, struct batch *batch)
 static int settle(struct batch *batch, int rv)
 {
 	if (rv)
-		expect_no_error(JOURNAL, -rv, strerror(-rv));
+		expect_no_error(JOURNAL, strerror(-rv));
 	for (unsigned i = 0; !rv && i < batch->count; i++) {
 		records[batch->records[i]].outcome = OUTCOME_ACKNOWLEDGED;
 		change_acknowledge(&records[batch->records[i]].change);

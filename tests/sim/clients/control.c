@@ -5,7 +5,6 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "clients/kernel.h"
-#include "reads.h"
 
 #define TRANSFER_MS 300
 
@@ -125,44 +124,6 @@ void request_check_health(struct mount *m)
 	if (health.damages && !node->flipped_since && !node->failed_since)
 		sim_finding("node %u reports damage on a sound disk: %.300s", node->index,
 			    health.last_damage);
-}
-
-static bool has_reader_that_delays(struct wrep *w)
-{
-	struct wrep_files_status files;
-	struct wrep_db_status *all;
-	bool is_held = false;
-	size_t count;
-
-	if (wrep_databases(w, &all, &count, &files))
-		return false;
-	for (size_t i = 0; i < count; i++)
-		is_held |= !strcmp(all[i].mode, "delete") && all[i].behind && all[i].held_by[0];
-	free(all);
-	return is_held;
-}
-
-void note_stale_for_reader(struct mount *m)
-{
-	struct wrep_reads_status reads;
-
-	if (!sim_node_is_undisturbed(m->node))
-		return;
-	wrep_reads_status(m->wrep, &reads);
-	if (reads.staleness && has_reader_that_delays(m->wrep))
-		m->reader_excuses_until_ns = sim_now() + SIM_S;
-}
-
-bool sys_reader_keeps_stale(void)
-{
-	struct mount *m = process_self()->mount;
-
-	note_stale_for_reader(m);
-	const bool is_held = sim_now() < m->reader_excuses_until_ns;
-
-	if (is_held)
-		sim_count("known limit: a reader with a rollback journal kept a strict node stale");
-	return is_held;
 }
 
 int sys_status(void)

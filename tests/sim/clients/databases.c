@@ -501,9 +501,6 @@ static void databases_begin(void)
 
 	database_count = (unsigned)sim_setting("database-count", sim_between(1, DATABASES_MAX));
 	attach_odds = (unsigned)sim_setting("attach-odds", sim_below(4));
-	/* A transaction that waits for its second database can keep a strict node stale (docs/reference/consistency.md). */
-	if (sim_is_gentle() && sim_has_strict_reads())
-		attach_odds = (unsigned)sim_setting("attach-odds", 0);
 	/* An exclusive writer with a rollback journal revokes the handles on other nodes (docs/reference/sqlite.md). */
 	exclusive_odds =
 		(unsigned)sim_setting("exclusive-odds", sim_one_in(3) && !sim_is_gentle() ? 4 : 0);

@@ -6,8 +6,7 @@
  *	names.c      the names that the kernel keeps
  *	locks.c      POSIX and OFD locks, and their tracing
  *	requests.c   FUSE requests, answered by walrepl   \
- *	tracepoint.c lock calls that meet the fence        | only these pass requests to walrepl
- *	control.c    requests on the control socket        |
+ *	control.c    requests on the control socket        | only these pass requests to walrepl
  *	strict.c     what waits with --reads=strict        |
  *	host.c       struct wrep_host                     /
  *
@@ -137,16 +136,10 @@ struct mount {
 	STAILQ_HEAD(, traced_call) traced;
 	pthread_mutex_t trace_reader;
 
-	uint64_t refused
-		[16]; /* the inodes of writers' lock calls that the daemon has yet to hear of */
-	unsigned refused_count;
-
 	bool keeps_names;
 	unsigned quiet_ms; /* --name-cache */
 	uint64_t recalls;
 	LIST_HEAD(, kept_name) names;
-
-	uint64_t reader_excuses_until_ns; /* see sys_reader_keeps_stale() */
 
 	uint64_t spare_owner; /* of the open file that was freed last; or 0 */
 };
@@ -240,9 +233,6 @@ int request_flock(struct open_file *f, int operation);
 int request_lock(struct open_file *f, struct wrep_lock_request *call);
 /* As wrep_wait_fresh(). Unless `if_stale` is WREP_AGAIN, it is the result in place of a wait. */
 int request_fresh(struct mount *m, int if_stale);
-/* Notes whether a reader keeps the node stale. A refused strict read can itself free that reader, which may wait for the
- * caller's lock on a directory. */
-void note_stale_for_reader(struct mount *m);
 /* These two give up silently. */
 void request_catch_up(struct mount *m, const char *path);
 void request_catch_up_file(struct inode *inode);
@@ -320,13 +310,6 @@ void request_evict(struct mount *m);
 
 /* A finding if the daemon has found damage that no fault explains. */
 void request_check_health(struct mount *m);
-
-/* ---- tracepoint.c ---- */
-
-/* A lock call has met another lock. */
-void tracepoint_lock_refused(struct inode *inode, const struct byte_lock *wanted);
-/* The fiber that tells the daemon of such calls. */
-void tracepoint_listen(void *mount);
 
 /* ---- host.c ---- */
 

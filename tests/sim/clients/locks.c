@@ -192,7 +192,6 @@ int lock_call(struct open_file *f, int command, struct flock *lock)
 	}
 	while (lock->l_type != F_UNLCK && conflict(inode, &wanted)) {
 		trace(inode, &wanted, lock->l_type, -EAGAIN, false);
-		tracepoint_lock_refused(inode, &wanted);
 		if (command != F_SETLKW && command != F_OFD_SETLKW)
 			return -EAGAIN;
 		if (sim_wait(&inode->locks, SIM_NEVER) == -EINTR)

@@ -35,7 +35,6 @@ world_sources += files(
   'stores.c',
   'strict.c',
   'syscalls.c',
-  'tracepoint.c',
   'trees.c',
   'turns.c',
   'winners.c',

@@ -108,8 +108,6 @@ void clients_node_up(struct sim_node *node)
 	sim_spawn(node, "expiry", names_expire, m);
 	if (sim_setting("barriers", 0))
 		sim_spawn(node, "barriers", push_barriers, m);
-	if (!sim_has_cluster_locks())
-		sim_spawn(node, "tracepoint", tracepoint_listen, m);
 	sim_wake(&m->state);
 }
 

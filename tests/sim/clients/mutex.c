@@ -118,7 +118,7 @@ static int update(void)
 	if (!rv)
 		rv = increment(fd);
 	if (rv && rv != -EAGAIN && rv != -ENOLCK)
-		expect_no_error(COUNTER, -rv, strerror(-rv));
+		expect_no_error(COUNTER, strerror(-rv));
 	leave();
 	if (fd >= 0 && sim_one_in(2))
 		call_lock(fd, LOCK_UN);

@@ -2,7 +2,6 @@
  *
  * Each round is read back and checked when its programs have ended, and again after the faults. The simulated kernel has no
  * fallocate(), and maps no regular file. Where only the leader writes, a change of leader fails calls even without a fault.
- * No round runs where only some nodes have --follow-writer=off.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -292,16 +291,10 @@ static void run_round(void)
 			     : "rounds of POSIX calls explained");
 }
 
-/* Below the everyday seeds, only `--set single-rounds=1` asks for them. */
-static bool has_single_rounds(void)
-{
-	return sim_only_leader_writes() && sim_setting("single-rounds", sim_is_everyday());
-}
-
 static void rounds_main(void *arg)
 {
 	while (!workloads_are_ending() && trial_count < ROUNDS) {
-		if ((sim_all_may_write() || has_single_rounds()) && sim_leader())
+		if (sim_leader())
 			run_round();
 		sim_sleep(sim_below(PAUSE_NS));
 	}

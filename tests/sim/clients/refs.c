@@ -92,7 +92,7 @@ static int lock_and_update(void)
 	rv = sys_rename(LOCK, REF, 0);
 	version_end(v, outcome_of_errno(rv));
 	if (v->outcome == OUTCOME_UNKNOWN)
-		expect_no_error(REF, -rv, strerror(-rv));
+		expect_no_error(REF, strerror(-rv));
 	sim_count(rv ? "renames of a lock file failed" : "renames of a lock file acknowledged");
 	return rv;
 }

@@ -32,8 +32,7 @@ static void judge_refusal(const struct version *unseen, uint64_t began_at)
 	const struct sim_node *node = process_node();
 
 	if (!unseen)
-		expect_no_error(baton.timeline.path, EAGAIN,
-				"it is locked, although nobody else uses it");
+		expect_no_error(baton.timeline.path, "it is locked, although nobody else uses it");
 	else if (sim_node_is_undisturbed(node) && change_is_due(&unseen->change, began_at))
 		change_missed(
 			"%s on node %u, which is fresh, is locked, although nobody else uses it",

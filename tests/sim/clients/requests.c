@@ -246,10 +246,8 @@ int request_fresh(struct mount *m, int if_stale)
 			process_self()->walked_stale_at = history_now();
 		rv = end(&r, rv == WREP_AGAIN ? if_stale : rv);
 	} while (rv == WREP_AGAIN);
-	if (rv) {
+	if (rv)
 		sim_count("strict reads refused");
-		note_stale_for_reader(m);
-	}
 	return rv;
 }
 

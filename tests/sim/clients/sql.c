@@ -213,8 +213,7 @@ static int judge(struct connection *c, const char *sql, int rc)
 	    sim_node_is_undisturbed(process_node()) && !is_revoked_by_undoing(c) &&
 	    !is_revoked_by_import(c) && !is_revoked_by_delay(c) &&
 	    !(c->may_seem_outdated && sqlite3_extended_errcode(c->db) == SQLITE_IOERR_WRITE))
-		expect_no_error(c->databases[0]->timeline.path, sqlite3_system_errno(c->db),
-				sqlite3_errmsg(c->db));
+		expect_no_error(c->databases[0]->timeline.path, sqlite3_errmsg(c->db));
 	return rc;
 }
 

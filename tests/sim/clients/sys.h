@@ -136,9 +136,6 @@ int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket);
 int sys_quiesce_end(uint64_t ticket);
 /* For how long those pauses, and the attempts at them, have held any node but `ignored` since `since`, by sim_now(). Does not switch. */
 uint64_t sys_quiesced_ns(uint64_t since, const struct sim_node *ignored);
-/* Was the node stale within the last second, while an application's lock kept commits out of a database with a rollback
- * journal? It needs a moment to catch up. */
-bool sys_reader_keeps_stale(void);
 /* Asks everything that `dqlitefs status` and `import` ask. Returns how many databases lag behind the log. */
 int sys_status(void);
 

@@ -215,7 +215,7 @@ static int conclude(struct tree *t, unsigned name, bool is_valid, int rv)
 
 	t->is_undecided = outcome_of_errno(rv) == OUTCOME_UNKNOWN;
 	if (t->is_undecided || rv == -EROFS)
-		expect_no_error(t->paths[name], -rv, strerror(-rv));
+		expect_no_error(t->paths[name], strerror(-rv));
 	if (rv)
 		return rv;
 	if (!is_valid)

@@ -149,7 +149,7 @@ static int insert(sqlite3 *db)
 	note_use(transactions, false);
 	sim_trace(DATABASE ": an insert ends with %d after %" PRIu64 " ms", rc, ms_since(began_at));
 	if (rc == SQLITE_IOERR)
-		expect_no_error(DATABASE, sqlite3_system_errno(db), sqlite3_errmsg(db));
+		expect_no_error(DATABASE, sqlite3_errmsg(db));
 	/* Another program's change of a name keeps the directory locked while it waits for the sick node. */
 	others_ns += MIN(sys_directory_wait_ns() - directory_ns, sick_wait_max_ns());
 	check_wait("a writer", began_at, others_ns, transactions);

@@ -47,7 +47,7 @@ static void racer_main(void *arg)
 	if (rv == -EEXIST)
 		sim_count("races for a name lost");
 	else if (rv < 0)
-		expect_no_error(path, -rv, strerror(-rv));
+		expect_no_error(path, strerror(-rv));
 	if (rv < 0)
 		return;
 	win(round, path);

@@ -166,19 +166,17 @@ static void eventually(struct sim_node *node, bool needs_vote, attempt_fn *run, 
 
 void eventually_on_each_writer(attempt_fn *attempt, void *arg)
 {
-	for (unsigned i = 0; i < sim_server_count && sim_all_may_write(); i++)
+	for (unsigned i = 0; i < sim_server_count && !sim_only_leader_writes(); i++)
 		if (&sim_nodes[i] != sim_leader() && !sim_daemons[i].stands_by)
 			eventually(&sim_nodes[i], true, attempt, arg);
 	eventually(NULL, false, attempt, arg);
 }
 
-void expect_no_error(const char *path, int error, const char *what)
+void expect_no_error(const char *path, const char *what)
 {
 	const struct sim_node *node = process_node();
-	const bool is_refused_read =
-		sim_has_strict_reads() && (error == ETIMEDOUT || error == EAGAIN);
 
-	if (sim_node_is_undisturbed(node) && !(is_refused_read && sys_reader_keeps_stale()))
+	if (sim_node_is_undisturbed(node))
 		sim_finding("%s on node %u, which has survived with a majority: %s", path,
 			    node->index, what);
 }

@@ -4,7 +4,7 @@
 
 #include "world/machine.h"
 
-/* A gentle run needs delegations on all nodes. A seed below the everyday ones gets them for that. */
+/* A gentle run needs the mode `all`. A run that `--set` makes gentle gets it. */
 bool sim_mode_may_be_gentle(void);
 /* Chooses the mode, once sim_node_count is set. */
 void sim_mode_begin(void);

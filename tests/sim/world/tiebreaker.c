@@ -51,8 +51,8 @@ static uint64_t number_of(void *ctx, struct wrep_file *file)
 void sim_tiebreaker_configure(struct wrep_config *config)
 {
 	config->log.is_tiebreaker = !sim_planted("tiebreaker-keeps-lead");
-	config->eventual_reads = config->follow_writer = true;
-	config->strict_reads = config->cluster_locks = false;
+	config->eventual_reads = config->follow_writer = config->cluster_locks = true;
+	config->strict_reads = false;
 	config->host = (struct wrep_host){.mounted_open = backing_open, .number_of = number_of};
 	config->host_ctx = config;
 	fsd_mountless_complete(&config->host);

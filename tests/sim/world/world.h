@@ -181,9 +181,7 @@ bool sim_node_is_undisturbed(const struct sim_node *node);
 /* These three do not switch. Can the node get delegations now, and does it promise fresh reads? */
 bool sim_node_delegates(const struct sim_node *node);
 bool sim_node_reads_fresh(const struct sim_node *node);
-/* Once the faults have stopped, may every node write that is no standby? Otherwise only the leader is sure to. */
-bool sim_all_may_write(void);
-/* Have all nodes --follow-writer=off? */
+/* Have the nodes --mode=single? Otherwise every node that is no standby may write once the faults have stopped. */
 bool sim_only_leader_writes(void);
 /* Do the nodes have --locks=cluster, and --reads=strict? All have the same. */
 bool sim_has_cluster_locks(void);
