@@ -86,7 +86,8 @@ void change_missed(const char *format, ...)
 
 void freshness_excuse(void)
 {
-	of_node[here()].excused_at = history_now();
+	if (!sim_has_strict_reads())
+		of_node[here()].excused_at = history_now();
 }
 
 static void poll_status(struct wrep *w)

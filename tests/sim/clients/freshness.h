@@ -7,7 +7,7 @@
  *  - The writer's call took longer than an election timeout, and its own node became stale meanwhile.
  *  - The caller of freshness_excuse() names the case.
  *
- * With --reads=strict no status excuses anything, and only the last exception remains.
+ * With --reads=strict nothing is excused.
  *
  * Moments are those of history_now(). The functions use the node of the calling fiber. None switches fibers.
  */

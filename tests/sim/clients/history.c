@@ -125,9 +125,7 @@ static void check_generation_is_fresh(const struct generation *g, uint64_t opene
 {
 	const struct timeline *t = g->timeline;
 
-	if (process_walked_stale_at() > opened_at) /* docs/reference/consistency.md */
-		return;
-	if (!t->is_regular && is_replaced_since(g, opened_at))
+	if (!sim_has_strict_reads() && !t->is_regular && is_replaced_since(g, opened_at))
 		return;
 	for (const struct generation *later = t->newest; later != g; later = later->previous)
 		if (change_is_due(&later->change, opened_at))
@@ -308,7 +306,7 @@ void version_end(struct version *v, enum outcome outcome)
 
 static void check_version_is_fresh(const struct version *v, uint64_t began_at)
 {
-	if (may_be_replaced(v->generation))
+	if (!sim_has_strict_reads() && may_be_replaced(v->generation))
 		return;
 	for (const struct version *later = v->next; later; later = later->next)
 		if (change_is_due(&later->change, began_at))

@@ -95,10 +95,7 @@ struct process {
 	bool defers_kill, has_pending_kill;
 	bool would_tear;			    /* see process_begin_unjournaled() */
 	unsigned unjournaled_writers;		    /* its threads that are in such a transaction */
-	uint64_t walked_stale_at;		    /* see process_walked_stale_at() */
 	uint64_t directory_wait_ns;		    /* see sys_directory_wait_ns() */
-	unsigned directory_waiters;		    /* its threads that wait for a directory now */
-	uint64_t directory_waits_since_ns;	    /* while there are any */
 	unsigned kill_odds, stall_odds, upset_odds; /* one step in so many; 0: none */
 	bool vfs_mutex;
 	struct open_file *fds[PROCESS_FDS];
@@ -233,9 +230,11 @@ int request_flock(struct open_file *f, int operation);
 int request_lock(struct open_file *f, struct wrep_lock_request *call);
 /* As wrep_wait_fresh(). Unless `if_stale` is WREP_AGAIN, it is the result in place of a wait. */
 int request_fresh(struct mount *m, int if_stale);
-/* These two give up silently. */
+int request_fresh_to_lock(struct mount *m, int if_stale); /* the same for F_SETLK */
+/* These three give up silently. */
 void request_catch_up(struct mount *m, const char *path);
 void request_catch_up_file(struct inode *inode);
+void request_catch_up_open_file(struct inode *inode);
 
 /* `*is_cacheable`: the kernel may keep the answer. */
 void request_await_writer(struct inode *inode);
@@ -300,7 +299,7 @@ int strict_admit_name(struct mount *m, const char *path);
 int strict_admit_listing(struct mount *m);
 int strict_admit_open(struct inode *inode);
 int strict_admit_read(struct inode *inode); /* of attributes, or of bytes past the page cache */
-int strict_admit_lock(struct inode *inode, const struct wrep_lock *lock);
+int strict_admit_lock(struct inode *inode, const struct wrep_lock_request *call);
 
 /* ---- control.c ---- */
 

@@ -49,6 +49,7 @@ world_wraps += [
   'wrep_claims_step',
   'wrep_claims_verdict',
   'wrep_commit_error',
+  'wrep_conn_veil',
   'wrep_db_new',
   'wrep_delegation_open_waits',
   'wrep_exclusive_released',
@@ -65,4 +66,5 @@ world_wraps += [
   'wrep_version_clear',
   'wrep_watcher_submit',
   'wrep_wait_fresh',
+  'wrep_wait_fresh_to_lock',
 ]

@@ -10,6 +10,7 @@
 #include "lock/fcntl_state.h"
 #include "lock/protocol.h"
 #include "record/entry.h"
+#include "sqlite/conn.h"
 #include "strict_reads.h"
 #include "txn/commit.h"
 #include "txn/exclusive.h"
@@ -42,6 +43,7 @@ const struct sim_plant clients_plants[] = {
 	{"source-not-checked", "a rename or removal does not tell the log which name it has meant"},
 	{"writer-not-parked", "with cluster locks, a lock call fails where it should wait"},
 	{"stale-node-serves", "with strict reads, a stale node answers"},
+	{"veil-not-drawn", "with the kernel's locks, a stale node lets SQLite begin a read"},
 	{"refill-unnoticed", "a write leaves the previous content that a reader has brought back"},
 	{"touch-drops-pages", "the same, and another node's change of attributes drops all pages"},
 	{NULL, NULL},
@@ -184,6 +186,18 @@ WRAP(wrep_wait_fresh);
 int __wrap_wrep_wait_fresh(struct wrep *w, struct wrep_op *op)
 {
 	return sim_planted("stale-node-serves") ? 0 : __real_wrep_wait_fresh(w, op);
+}
+
+WRAP(wrep_wait_fresh_to_lock);
+int __wrap_wrep_wait_fresh_to_lock(struct wrep *w, struct wrep_op *op)
+{
+	return sim_planted("stale-node-serves") ? 0 : __real_wrep_wait_fresh_to_lock(w, op);
+}
+
+WRAP(wrep_conn_veil);
+int __wrap_wrep_conn_veil(struct wrep_conn *c, bool wal_mode)
+{
+	return sim_planted("veil-not-drawn") ? 0 : __real_wrep_conn_veil(c, wal_mode);
 }
 
 /* ---- regular files ---- */

@@ -234,6 +234,10 @@ static void judge(struct trial *t)
 
 	h->has_bystanders = workloads_include(&browser_workload);
 	h->differences = t->is_calm ? DIFFERENCES_WITHOUT_FAULTS : DIFFERENCES_ALL;
+	if (sim_has_strict_reads())
+		h->differences &= ~DIFFERENCE(STALE_NODE);
+	if (sim_has_cluster_locks())
+		h->differences &= ~DIFFERENCE(DATABASE_FLOCK);
 	result = posix_check(h, POSIX_STATES_MAX);
 	if (h->has_one_writer)
 		sim_count("rounds of POSIX calls checked where only the leader writes");

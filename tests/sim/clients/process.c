@@ -385,11 +385,6 @@ bool process_has_had_threads(void)
 	return process_self()->has_had_threads;
 }
 
-uint64_t process_walked_stale_at(void)
-{
-	return process_self()->walked_stale_at;
-}
-
 bool process_run(struct sim_node *node, const struct program *program)
 {
 	struct mount *m = node->clients;

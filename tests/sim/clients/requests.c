@@ -234,21 +234,38 @@ void request_catch_up_file(struct inode *inode)
 	end(&r, wrep_catch_up_file(inode->file, &r.op));
 }
 
-int request_fresh(struct mount *m, int if_stale)
+void request_catch_up_open_file(struct inode *inode)
+{
+	struct request r = {0};
+
+	begin(&r, inode->mount, false);
+	end(&r, wrep_catch_up_open_file(inode->file, &r.op));
+}
+
+static int await_fresh(struct mount *m, int (*wait)(struct wrep *w, struct wrep_op *op),
+		       int if_stale)
 {
 	struct request r = {0};
 	int rv;
 
 	do {
 		begin(&r, m, false);
-		rv = wrep_wait_fresh(m->wrep, &r.op);
-		if (rv == WREP_AGAIN && !if_stale)
-			process_self()->walked_stale_at = history_now();
+		rv = wait(m->wrep, &r.op);
 		rv = end(&r, rv == WREP_AGAIN ? if_stale : rv);
 	} while (rv == WREP_AGAIN);
 	if (rv)
 		sim_count("strict reads refused");
 	return rv;
+}
+
+int request_fresh(struct mount *m, int if_stale)
+{
+	return await_fresh(m, wrep_wait_fresh, if_stale);
+}
+
+int request_fresh_to_lock(struct mount *m, int if_stale)
+{
+	return await_fresh(m, wrep_wait_fresh_to_lock, if_stale);
 }
 
 static int admit_name(const struct place *at)
@@ -565,7 +582,7 @@ int request_lock(struct open_file *f, struct wrep_lock_request *call)
 {
 	struct mount *m = f->inode->mount;
 	struct request r = {0};
-	int rv = strict_admit_lock(f->inode, &call->lock);
+	int rv = strict_admit_lock(f->inode, call);
 
 	if (rv)
 		return rv;

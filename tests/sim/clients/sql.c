@@ -9,8 +9,6 @@
 #include "clients/sqlite_os.h"
 #include "world/node.h"
 
-#define SHORTEST_READER_LIMIT_NS (2 * SIM_S) /* in a gentle run */
-
 static const char *const schemas[] = {"main", "other"};
 static const char *const mode_words[] = {"wal", "delete", "truncate", "persist", "memory", "off"};
 
@@ -40,20 +38,6 @@ static bool may_mix_databases(struct connection *c)
 	return false;
 }
 
-/* Another node's undoing of a commit over two databases revokes the handles of the one that has no journal
- * (docs/reference/sqlite.md). That can happen before the COMMIT returns. */
-static bool is_revoked_by_undoing(struct connection *c)
-{
-	for (unsigned i = 0; i < count_of(c); i++)
-		for (unsigned node = 0; node < sim_server_count; node++)
-			if (node != process_node()->index &&
-			    (c->databases[i]->revocable[node].runs ||
-			     c->databases[i]->revocable[node].failed_at > c->opened_at) &&
-			    has_moved(c, i))
-				return true;
-	return false;
-}
-
 /* Another node's first open of an import revokes read-only connections, and reaches a stale node late (docs/reference/sqlite.md).
  * If that happens within sqlite3_open_v2(), the connection has no file left to ask. */
 static bool is_revoked_by_import(struct connection *c)
@@ -65,69 +49,6 @@ static bool is_revoked_by_import(struct connection *c)
 	if (access < 0)
 		return c->is_read_only && sqlite3_system_errno(c->db) == ESTALE;
 	return access == 1 && has_moved(c, 0);
-}
-
-/* A transaction. It can hold one database while it waits for a second one, or for the lock of its journal's directory. */
-struct use {
-	struct use *older;
-	const struct process *process;
-	const struct sim_node *node;
-	const struct database *databases[2];
-	uint64_t began_ns, ended_ns;
-	uint64_t long_wait_ns; /* the sys_directory_wait_ns() at which it has waited long */
-	bool has_waited;       /* when it ended */
-};
-
-static struct use *last_use;
-
-static struct use *begin_use(const struct connection *c)
-{
-	struct use *u = sim_alloc(sizeof(*u));
-
-	*u = (struct use){.older = last_use,
-			  .process = process_self(),
-			  .node = process_node(),
-			  .databases = {c->databases[0], c->databases[1]},
-			  .began_ns = sim_now(),
-			  .ended_ns = SIM_NEVER,
-			  .long_wait_ns = sys_directory_wait_ns() + SHORTEST_READER_LIMIT_NS / 2};
-	return last_use = u;
-}
-
-static void end_use(struct use *u)
-{
-	u->ended_ns = sim_now();
-	u->has_waited = sys_directory_wait_ns() >= u->long_wait_ns;
-}
-
-/* A transaction that delays the replication of a database for too long costs all handles of it on that node
- * (docs/reference/consistency.md). In a gentle run, only one over two databases can last so long, or one that waits for a directory
- * which a slow commit with journal_mode=DELETE has locked (docs/reference/sqlite.md). */
-static bool is_revoked_by_delay(struct connection *c)
-{
-	for (const struct use *u = last_use; u; u = u->older) {
-		const bool goes_on = u->ended_ns == SIM_NEVER;
-
-		if (u->node != process_node() || u->ended_ns < c->opened_ns ||
-		    (goes_on && !process_is_running(u->process)) ||
-		    (goes_on ? sim_now() : u->ended_ns) - u->began_ns < SHORTEST_READER_LIMIT_NS)
-			continue;
-		if (!u->databases[1] &&
-		    !(goes_on ? process_waits_for_directory(u->process, u->long_wait_ns)
-			      : u->has_waited))
-			continue;
-		for (unsigned i = 0; i < count_of(c); i++) {
-			const struct database *d = c->databases[i];
-
-			if (d->modes != 1u << JOURNAL_WAL &&
-			    (d == u->databases[0] || d == u->databases[1]) && has_moved(c, i)) {
-				sim_count(
-					"known limit: a long transaction cost its node's handles");
-				return true;
-			}
-		}
-	}
-	return false;
 }
 
 static bool has_committed_part(const struct filling *f)
@@ -210,8 +131,7 @@ static int judge(struct connection *c, const char *sql, int rc)
 	 * transaction may be refused after several changes of leader. */
 	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK &&
 	    c->databases[0]->row_bytes_max < HUGE_BYTES &&
-	    sim_node_is_undisturbed(process_node()) && !is_revoked_by_undoing(c) &&
-	    !is_revoked_by_import(c) && !is_revoked_by_delay(c) &&
+	    sim_node_is_undisturbed(process_node()) && !is_revoked_by_import(c) &&
 	    !(c->may_seem_outdated && sqlite3_extended_errcode(c->db) == SQLITE_IOERR_WRITE))
 		expect_no_error(c->databases[0]->timeline.path, sqlite3_errmsg(c->db));
 	return rc;
@@ -360,7 +280,6 @@ int connection_open(struct connection *c)
 		  c->only_reads ? "reading" : mode_words[c->mode], c->synchronous,
 		  c->is_exclusive ? ", exclusive" : "");
 	c->opened_at = history_now();
-	c->opened_ns = sim_now();
 	c->has_met_copy = c->has_lost_pragma = false;
 	rc = open_main(c);
 	if (rc)
@@ -443,6 +362,17 @@ static int check_rows(struct connection *c, unsigned i, const struct version *v)
 	return rc == SQLITE_DONE ? SQLITE_OK : rc;
 }
 
+/* An exclusive connection makes no call after its first read. In the mode `all` its lock keeps the writers of all nodes out, until a
+ * fault ends that lock. */
+static bool may_trust_its_cache(const struct connection *c, unsigned i)
+{
+	if (sim_has_strict_reads())
+		return c->is_exclusive &&
+		       (!sim_node_is_undisturbed(process_node()) || sim_has_sickness());
+	return c->is_exclusive ||
+	       c->opened_at < c->databases[i]->unspoiled_at[process_node()->index];
+}
+
 /* Inside a transaction, which began at `began_at`. */
 static int read_version(struct connection *c, unsigned i, uint64_t began_at, struct version **out)
 {
@@ -471,8 +401,7 @@ static int read_version(struct connection *c, unsigned i, uint64_t began_at, str
 	if (has_read_part_of(c, i, v->generation, began_at))
 		return SQLITE_IOERR;
 	generation_seen(v->generation, c->opened_at);
-	/* An exclusive connection looks at the file only once. */
-	if (c->is_exclusive || c->opened_at < c->databases[i]->unspoiled_at[process_node()->index])
+	if (may_trust_its_cache(c, i))
 		began_at = c->opened_at;
 	version_seen_under_lock(v, began_at, sqlite_os_locked_at(t->path, began_at));
 	*out = v;
@@ -497,7 +426,6 @@ static int check_integrity(struct connection *c, unsigned i)
 
 int connection_read(struct connection *c, bool is_thorough)
 {
-	struct use *use = begin_use(c);
 	struct version *seen[2] = {NULL};
 	int rc = run(c, "BEGIN");
 
@@ -510,7 +438,6 @@ int connection_read(struct connection *c, bool is_thorough)
 			rc = check_integrity(c, i);
 	}
 	roll_back(c);
-	end_use(use);
 	c->seen = seen[0];
 	if (!rc)
 		sim_count(sim_leader() == process_node() ? "reads checked on a leader"
@@ -660,22 +587,6 @@ static void note_revocation(struct connection *c, unsigned i)
 		c->databases[i]->unspoiled_at[process_node()->index] = history_now();
 }
 
-static int run_commit(struct connection *c, struct version *v[2])
-{
-	const unsigned node = process_node()->index;
-	int rc;
-
-	for (unsigned i = 0; i < 2 && v[i]; i++)
-		c->databases[i]->revocable[node].runs = v[i]->is_revocable;
-	rc = run(c, "COMMIT");
-	for (unsigned i = 0; i < 2 && v[i]; i++) {
-		c->databases[i]->revocable[node].runs = false;
-		if (v[i]->is_revocable && rc && rc != SQLITE_BUSY)
-			c->databases[i]->revocable[node].failed_at = history_now();
-	}
-	return rc;
-}
-
 static int commit(struct connection *c, struct version *v[2], const enum journal_mode modes[2])
 {
 	static const char *const counts[] = {
@@ -693,7 +604,7 @@ static int commit(struct connection *c, struct version *v[2], const enum journal
 		v[i]->partner = is_pair ? v[!i] : NULL;
 		v[i]->committer = modes[i] >= JOURNAL_MEMORY ? process_self() : NULL;
 	}
-	rc = run_commit(c, v);
+	rc = run(c, "COMMIT");
 	for (unsigned i = 0; i < 2 && v[i]; i++)
 		v[i]->committer = NULL;
 	outcome = outcome_of_commit(rc, is_pair || !v[1]);
@@ -723,7 +634,6 @@ int connection_write(struct connection *c)
 {
 	static const char *const kinds[] = {"IMMEDIATE", "IMMEDIATE", "DEFERRED", "EXCLUSIVE"};
 	const uint64_t began_at = history_now();
-	struct use *use = begin_use(c);
 	enum journal_mode modes[2] = {0};
 	struct version *v[2] = {NULL};
 	int rc = run(c, "BEGIN %s", ONE_OF(kinds));
@@ -745,7 +655,6 @@ int connection_write(struct connection *c)
 	if (!rc && !sim_one_in(12))
 		rc = commit(c, v, modes);
 	roll_back(c);
-	end_use(use);
 	return rc;
 }
 

@@ -40,11 +40,6 @@ struct database {
 	uint32_t row_bytes_max;
 	/* On each node, the connections that were opened before this moment may be stale: see note_revocation(). */
 	uint64_t unspoiled_at[SIM_NODES_MAX];
-	/* Each node's COMMIT of a revocable version: whether one runs, and when the last one failed. */
-	struct {
-		bool runs;
-		uint64_t failed_at;
-	} revocable[SIM_NODES_MAX];
 	struct filling *last_filling;
 };
 
@@ -58,10 +53,10 @@ struct connection {
 	uint64_t linger_ns; /* a transaction may stay open for so long */
 
 	struct sqlite3 *db;
-	bool is_read_only;	       /* opened with SQLITE_OPEN_READONLY */
-	uint64_t opened_at, opened_ns; /* by history_now() and by sim_now() */
-	bool has_met_copy;	       /* SQLite's cache may have pages of an unfinished copy */
-	uint64_t returned_at;	       /* of its previous call of SQLite */
+	bool is_read_only;    /* opened with SQLITE_OPEN_READONLY */
+	uint64_t opened_at;   /* by history_now() */
+	bool has_met_copy;    /* SQLite's cache may have pages of an unfinished copy */
+	uint64_t returned_at; /* of its previous call of SQLite */
 	/* The results of the last transaction, in the first database; or NULL. */
 	struct version *seen, *written;
 	struct version *committed[2]; /* its last commit to each database; or NULL */

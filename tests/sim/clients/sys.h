@@ -51,8 +51,6 @@ uint64_t *thread_word(void);
 /* Another thread of the calling process, which exits after its last thread. */
 void thread_start(void (*run)(void *arg), void *arg);
 bool process_has_had_threads(void); /* has it called thread_start()? */
-/* With --reads=strict, the last moment (history.h) when a stale node answered its way to a database that it had locked; or 0. */
-uint64_t process_walked_stale_at(void);
 /* SIGKILL for the calling process. */
 _Noreturn void process_die(void);
 /* While `defers`, a random kill stays pending, as a blocked signal does. */
@@ -129,8 +127,6 @@ int sys_committed(const char *path, struct wrep_committed *out);
 
 /* For how long the calling process's lookups and opens have waited for the lock of a directory, in all. Does not switch. */
 uint64_t sys_directory_wait_ns(void);
-/* Has the running process `p` waited `total_ns` for the locks of directories, counting any current wait? Does not switch. */
-bool process_waits_for_directory(const struct process *p, uint64_t total_ns);
 /* As wrep_quiesce() and wrep_quiesce_end(). */
 int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket);
 int sys_quiesce_end(uint64_t ticket);

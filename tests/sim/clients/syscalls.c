@@ -395,20 +395,9 @@ static void lock_for_lookup(struct inode *directory, bool creates)
 	struct process *p = process_self();
 	const uint64_t began_at = sim_now();
 
-	if (p && !p->directory_waiters++)
-		p->directory_waits_since_ns = began_at;
 	(creates ? inode_lock : inode_lock_shared)(directory);
-	if (p) {
-		p->directory_waiters--;
+	if (p)
 		p->directory_wait_ns += sim_now() - began_at;
-	}
-}
-
-bool process_waits_for_directory(const struct process *p, uint64_t total_ns)
-{
-	const uint64_t open_ns = p->directory_waiters ? sim_now() - p->directory_waits_since_ns : 0;
-
-	return p->directory_wait_ns + open_ns >= total_ns;
 }
 
 uint64_t sys_directory_wait_ns(void)

@@ -30,6 +30,13 @@ static void win(unsigned round, const char *path)
 	sim_count("races for a name won");
 }
 
+/* With --mode=single, a former leader may not know that it has been replaced. Only strict reads keep it from winning. */
+static bool may_race(void)
+{
+	return sim_only_leader_writes() ? sim_has_strict_reads()
+					: sim_node_delegates(process_node());
+}
+
 static void racer_main(void *arg)
 {
 	const unsigned round = (unsigned)(sim_now() / ROUND_NS) + 1;
@@ -38,7 +45,7 @@ static void racer_main(void *arg)
 	int rv;
 
 	process_sleep(round * ROUND_NS - sim_now() + sim_below(sim_one_in(2) ? 1 : 5 * SIM_MS));
-	if (round >= ROUNDS || !sim_node_delegates(process_node()))
+	if (round >= ROUNDS || !may_race())
 		return;
 	path_of(round, path);
 	rv = is_directory

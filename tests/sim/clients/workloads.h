@@ -40,8 +40,7 @@ void role_start(const struct program *program, uint64_t pause_ns, unsigned leade
 void role_start_on_each_node(const struct program *program, uint64_t pause_ns);
 /* Programs return soon once this is true. */
 bool workloads_are_ending(void);
-/* The caller has got the errno `error`, which it calls `what`. A finding in a gentle run, unless its node stops, or a strict read
- * has given up while a reader with a rollback journal keeps the node stale (docs/reference/consistency.md). */
+/* The caller has got the error `what`. A finding in a gentle run, unless its node stops. */
 void expect_no_error(const char *path, const char *what);
 
 /* ---- the end of a run ---- */
