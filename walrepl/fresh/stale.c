@@ -105,9 +105,7 @@ static enum wrep_staleness condition(struct wrep *w)
 {
 	if (wrep_stopping(w))
 		return WREP_STALE_STOPPING;
-	if (!wrep_is_ready(w))
-		return WREP_STALE_CATCHING_UP;
-	return wrep_has_no_space(w) ? WREP_STALE_NO_SPACE : WREP_NOT_STALE;
+	return wrep_is_ready(w) ? WREP_NOT_STALE : WREP_STALE_CATCHING_UP;
 }
 
 /* Takes the lock, and brings the state up to date. */
@@ -136,8 +134,11 @@ static void enter(struct wrep_stale *s) ACQUIRES(s->lock)
 		fall_behind(s, WREP_STALE_NO_LEADER, now_ms);
 	else if (standing)
 		show(s, standing, now_ms);
+	else if (s->step ==
+		 CAUGHT_UP) /* also on a full disk, until a read needs what does not fit */
+		show(s, WREP_NOT_STALE, now_ms);
 	else
-		show(s, s->step == CAUGHT_UP ? WREP_NOT_STALE : s->cause, now_ms);
+		show(s, wrep_has_no_space(s->w) ? WREP_STALE_NO_SPACE : s->cause, now_ms);
 }
 
 void wrep_stale_declare(struct wrep *w, enum wrep_staleness cause)
