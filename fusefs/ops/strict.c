@@ -45,6 +45,7 @@
 #include "base/process.h"
 #include "core/admission.h"
 #include "core/caller.h"
+#include "core/catch_up.h"
 #include "core/inode.h"
 #include "core/moved.h"
 #include "core/request.h"
@@ -341,10 +342,20 @@ static int check_path(const struct call *call)
 	return 0;
 }
 
+static void log_refusal(const struct fsd_pend *pend)
+{
+	static struct fsd_log_limit limit;
+	char text[FSD_OPENS_REASON_SIZE];
+	const char *reason = fsd_opens_reason(pend->fs, text);
+
+	fsd_log_limited(&limit, 'W', "refused a read: this node is stale: %s name=%s tid=%d",
+			reason ? reason : "dqlitefs status gives the reason",
+			pend->new_name ? pend->new_name : "", (int)pend->tid);
+}
+
 /* Passes a request that has waited for a fresh node on to its usual handler, or answers it with the error `result`. */
 static void reply(struct fsd_pend *pend, int result)
 {
-	static struct fsd_log_limit limit;
 	struct call *call = call_of(pend);
 
 	if (result == -ETIMEDOUT && !call->until_ms && waits_on(pend))
@@ -356,10 +367,7 @@ static void reply(struct fsd_pend *pend, int result)
 		result = check_path(call);
 	}
 	if (result == -ETIMEDOUT)
-		fsd_log_limited(&limit, 'W',
-				"refused a read: this node is stale, and is mounted with "
-				"--reads=strict; dqlitefs status gives the reason tid=%d",
-				(int)pend->tid);
+		log_refusal(pend);
 	if (result)
 		fuse_reply_err(pend->req, -result);
 	else
