@@ -50,14 +50,15 @@ SIZES = "SELECT DISTINCT count(*) FROM t WHERE turn >= 0 GROUP BY turn"
 
 @pytest.mark.soak(
     unless=[
-        "wal_write-one_page",
-        "wal_write-spill",
-        "journal_unlink-one_page",
-        "database_write-spill",
-        "journal_write-one_page",
+        "wal_write-one_page-all",
+        "wal_write-spill-single",
+        "journal_unlink-one_page-single",
+        "database_write-spill-all",
+        "journal_write-one_page-single",
     ]
 )
 @pytest.mark.limit(240)
+@pytest.mark.parametrize("cluster_mode", ["all", pytest.param("single", marks=pytest.mark.leader_only)])
 @pytest.mark.parametrize("script", [PLAIN, SPILLING], ids=["one_page", "spill"])
 @pytest.mark.parametrize(
     "point",
@@ -69,7 +70,7 @@ SIZES = "SELECT DISTINCT count(*) FROM t WHERE turn >= 0 GROUP BY turn"
     ],
 )
 def test_application_killed_at_each_write_is_seen_iff_committed(
-    shared_cluster, workspace, db, kill_at, point, script, soak
+    shared_cluster, workspace, db, kill_at, point, script, cluster_mode, soak
 ):
     """Kills the application right after, and right before, each write of a transaction. What
     a local reader then sees, at once, is what Raft has committed: not less, not more."""

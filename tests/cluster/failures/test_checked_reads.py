@@ -5,7 +5,7 @@ import os
 
 import pytest
 from fetching import PAGE, Fetches
-from harness import PROGRAM, Cluster, Connection, SqlError, flip, run, sql, until
+from harness import LEADER_ONLY, PROGRAM, Cluster, Connection, SqlError, flip, run, sql, until
 from reuse import Reused
 
 # The scrub would find the damage before the test meets it.
@@ -20,9 +20,17 @@ def reused():
     clusters.close()
 
 
+@pytest.fixture(scope="module")
+def reused_single():
+    """Only in this mode does a follower's reader with a rollback journal let a commit pass."""
+    clusters = Reused(lambda workspace: Cluster(workspace, options=[*OPTIONS, LEADER_ONLY], prefix="single").start())
+    yield clusters
+    clusters.close()
+
+
 @pytest.fixture
-def cluster(reused):
-    cluster = reused.get()
+def cluster(request, reused, reused_single):
+    cluster = (reused_single if request.node.get_closest_marker("leader_only") else reused).get()
     cluster.wait_follows()
     return cluster
 
@@ -110,6 +118,7 @@ def test_page_is_checked_while_a_commit_waits_for_a_majority(cluster, db, mmap_s
     check_heals(cluster, seen, db, "first value")
 
 
+@pytest.mark.leader_only
 def test_page_is_checked_on_a_node_that_lags(cluster, db):
     create(cluster, db, "DELETE")
     node = cluster.followers()[0]
@@ -126,7 +135,7 @@ def test_page_is_checked_on_a_node_that_lags(cluster, db):
     check_heals(cluster, seen, db, "second value")
 
 
-@pytest.mark.parametrize("mode", ["DELETE", "WAL"])
+@pytest.mark.parametrize("mode", [pytest.param("DELETE", marks=pytest.mark.leader_only), "WAL"])
 def test_page_that_a_newer_commit_cuts_off_is_checked(cluster, db, mode):
     create(cluster, db, mode)
     node = cluster.followers()[0]

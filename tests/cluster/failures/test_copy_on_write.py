@@ -6,6 +6,7 @@ import statistics
 
 import pytest
 
+from freshness import reads
 from harness import Cluster, Connection, Node, SqlError, change_journal_mode, run, sql, until
 from small_disks import MIB, OPTIONS, Disk, try_sql
 
@@ -99,11 +100,11 @@ def test_follower_outlasts_commits_and_an_election(workspace, db, kind, mode):
     cluster.have_lead(second)
     sql(second, db, "UPDATE t SET n = 11", busy_ms=5000)
     until("it has heard of the new term", lambda: victim.status()["term"] == second.status()["term"])
-    assert reader.value("SELECT count(*) FROM t WHERE n = (SELECT min(n) FROM t) AND n < 11") == 50
-    reader.close()
-
+    assert not reads(victim)["fresh"]
     make_room(disk)
-    until("it has caught up", lambda: turn_seen(victim, db) == "11", 60)
+    until("it has caught up", lambda: reads(victim)["fresh"], 60)
+    assert reader.execute("SELECT DISTINCT n FROM t") == [(11,)]
+    reader.close()
     cluster.check_sound(db, 60)
     victim.kill9()
     victim.start()
@@ -170,7 +171,7 @@ def test_large_overwrite_without_room_is_refused_before_its_commit(workspace, db
 
 def test_follower_that_cannot_create_a_wal_waits(workspace, db):
     """A full XFS creates no file. The database changes to WAL mode while an application has it open."""
-    cluster = Cluster(workspace)
+    cluster = Cluster(workspace, options=["--reads=fresh"])
     first, _, victim = cluster.nodes
     disk = Disk(victim, SIZES_MIB["xfs"], kind="xfs")
     cluster.start()
@@ -213,5 +214,6 @@ def test_leader_hands_over(workspace, db, kind, mode):
     until("another node takes the commit", another_writes, 60, 0.2)
     assert leader.running
     make_room(disk)
-    until("it has caught up", lambda: turn_seen(leader, db) == "1", 60)
+    until("it has caught up", lambda: reads(leader)["fresh"], 60)
+    assert turn_seen(leader, db) == "1"
     cluster.check_sound(db, 60)

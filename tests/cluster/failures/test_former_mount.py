@@ -12,7 +12,7 @@ from harness import Connection, Node, SqlError, over_io_uring, run, sql, until
 from processes import guard_of
 
 ROWS = 200
-TRANSPORTS = ["dev_fuse", "io_uring"]
+SETTINGS = ["dev_fuse-single", "dev_fuse-all", "io_uring-single", "io_uring-all"]
 ENDS = ["sigterm", "umount", "kill9"]
 UPDATE = "UPDATE t SET v=v+1 WHERE rowid%20=3"
 
@@ -28,10 +28,11 @@ IN_A_JOURNAL = {
 
 @pytest.fixture
 def node(workspace, request):
-    options = ["--fuse-uring=off"] if request.param == "dev_fuse" else over_io_uring()
+    transport, mode = request.param.split("-")
+    options = ["--fuse-uring=off"] if transport == "dev_fuse" else over_io_uring()
     if not options:
         pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
-    node = Node(workspace, "n1", options=options).start()
+    node = Node(workspace, "n1", options=[*options, f"--mode={mode}"]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     return node
 
@@ -79,9 +80,9 @@ def errors_of(connection, statements):
     return errors
 
 
-@pytest.mark.soak(unless=["dev_fuse-kill9", "io_uring-umount"])
+@pytest.mark.soak(unless=["dev_fuse-single-kill9", "io_uring-all-umount"])
 @pytest.mark.parametrize("how", ENDS)
-@pytest.mark.parametrize("node", TRANSPORTS, indirect=True)
+@pytest.mark.parametrize("node", SETTINGS, indirect=True)
 def test_writer_of_a_former_mount_undoes_nothing(node, how):
     former = {}
     for db, (begun, _) in IN_A_JOURNAL.items():
@@ -96,9 +97,9 @@ def test_writer_of_a_former_mount_undoes_nothing(node, how):
         assert sql(node, db, "PRAGMA integrity_check") == "ok"
 
 
-@pytest.mark.soak(unless=["dev_fuse-sigterm", "io_uring-kill9"])
+@pytest.mark.soak(unless=["dev_fuse-all-sigterm", "io_uring-single-kill9"])
 @pytest.mark.parametrize("how", ENDS)
-@pytest.mark.parametrize("node", TRANSPORTS, indirect=True)
+@pytest.mark.parametrize("node", SETTINGS, indirect=True)
 def test_reader_of_a_former_mount_gets_errors(node, how):
     """It would read the former database for good, or, once another program has switched that to WAL mode, take
     what is in the -wal for a part of it, and commit on top of that."""
@@ -128,9 +129,9 @@ def test_reader_of_a_former_mount_gets_errors(node, how):
     assert mapped.process.wait(10) == -signal.SIGBUS
 
 
-@pytest.mark.soak(unless=["dev_fuse-kill9", "io_uring-sigterm"])
+@pytest.mark.soak(unless=["dev_fuse-single-kill9", "io_uring-all-sigterm"])
 @pytest.mark.parametrize("how", ENDS)
-@pytest.mark.parametrize("node", TRANSPORTS, indirect=True)
+@pytest.mark.parametrize("node", SETTINGS, indirect=True)
 def test_reader_of_a_former_mount_that_has_all_in_its_cache_gets_errors(node, how):
     """Beside frames in the -wal it asks nobody but the wal-index, which outlives the mount in its memory."""
     make(node, "a.db", "wal")
@@ -143,8 +144,8 @@ def test_reader_of_a_former_mount_that_has_all_in_its_cache_gets_errors(node, ho
     former.close()
 
 
-@pytest.mark.soak(unless=["io_uring"])
-@pytest.mark.parametrize("node", TRANSPORTS, indirect=True)
+@pytest.mark.soak(unless=["io_uring-single"])
+@pytest.mark.parametrize("node", SETTINGS, indirect=True)
 def test_databases_that_are_just_read_keep_nobody_from_forgetting_the_others(node, soak):
     """The kernel waits for the pages that somebody is reading, and who would answer is dead."""
     names = [f"{i}.db" for i in range(12 if soak else 4)]
@@ -157,8 +158,8 @@ def test_databases_that_are_just_read_keep_nobody_from_forgetting_the_others(nod
         assert errors_of(connection, ["SELECT sum(length(x)) FROM t"])[0], f"{db} is still read"
 
 
-@pytest.mark.soak(unless=["dev_fuse"])
-@pytest.mark.parametrize("node", TRANSPORTS, indirect=True)
+@pytest.mark.soak(unless=["dev_fuse-single"])
+@pytest.mark.parametrize("node", SETTINGS, indirect=True)
 def test_connection_that_outlives_daemon_and_guard_is_kept_from_the_wal(node, db):
     """Killed in one go, as by the end of a container: nobody makes the kernel forget the former mount."""
     make(node, db, "delete")
@@ -175,8 +176,8 @@ def test_connection_that_outlives_daemon_and_guard_is_kept_from_the_wal(node, db
     assert "refused the -wal to a program" in node.log_text()
 
 
-@pytest.mark.soak(unless=["io_uring"])
-@pytest.mark.parametrize("node", TRANSPORTS, indirect=True)
+@pytest.mark.soak(unless=["io_uring-single"])
+@pytest.mark.parametrize("node", SETTINGS, indirect=True)
 def test_database_beneath_the_mount_is_not_taken_for_the_one_in_it(node):
     """A program that started before the daemon has made itself a local one."""
     local = {}

@@ -1,5 +1,6 @@
 """A data directory on a disk that is full. Applications are told so, or another node takes over; what
-was acknowledged stays, reads go on, and once there is space again everything goes on by itself."""
+was acknowledged stays, reads go on unless the node lacks a commit, and once there is space again everything goes on
+by itself."""
 
 import os
 import time
@@ -10,6 +11,7 @@ import pytest
 import small_disks
 from conditions import provokes, seen_everywhere
 from fetching import LARGE_PAGES, Fetches, fill, push_log, segments
+from freshness import reads
 from harness import PROGRAM, Cluster, Connection, Hang, Node, SqlError, Writer, check_acknowledged, run, sql, until
 from small_disks import MIB, OPTIONS, try_sql
 
@@ -20,6 +22,8 @@ small = small_disks.small  # a fixture
 NO_LOG = 3 << 19
 ROWS = 100  # that are written over and over, a page each
 FULL = "database or disk is full"
+# A follower's reader delays a commit there, and the follower answers while it lacks that commit.
+READERS_DELAY = "--mode=single", "--reads=fresh"
 OVERWRITE = "DELETE FROM t", "INSERT INTO t VALUES(randomblob(800000))"
 
 
@@ -318,12 +322,10 @@ def test_leader_with_a_full_disk_hands_over(workspace, disks, db):
         new = until("another one leads", other, 60, 0.2)
         # by its majority, while the first is still full
         until("another one writes", lambda: try_sql(new, db, again), 30, 0.2)
-        assert connection.value("SELECT count(*) FROM t") == ROWS
-    # A fixed amount: a read on the full node takes seconds, in which a writer could exceed the whole disk.
+    # A fixed amount: a writer without a limit could exceed the whole disk.
     options = ["more.db", "--rows", 20, "--body", 3000]
     writers = [Writer([new], *options, "--count", 20)]
     writers[0].wait()
-    assert sql(leader, db, "SELECT count(*) FROM t", busy_ms=5000) == str(ROWS)
     disk.give_back()
     writers.append(Writer([new], *options, "--count", 5))
     writers[1].wait()
@@ -370,11 +372,12 @@ def test_follower_with_a_full_disk_holds_nobody_up(workspace, disks, db):
         until("it is", lambda: needed in run([PROGRAM, "drain", str(cluster.nodes[1].mnt)]).err)
         run([PROGRAM, "drain", "--undo", str(cluster.nodes[1].mnt)])  # a look that had no reply drained it
         writer.wait_acks(20, 60)
-        first = reader.value("SELECT count(*) FROM rows")
-        assert int(sql(victim, db, "SELECT count(*) FROM rows", busy_ms=5000)) >= first >= 400
+        assert not reads(victim)["fresh"]
         assert victim.running and not writer.fails()
         disk.give_back()
-        cluster.wait_caught_up(60)
+        acknowledged = 20 * len(writer.acks())
+        until("it is fresh", lambda: reads(victim)["fresh"])
+        assert reader.value("SELECT count(*) FROM rows") >= acknowledged
     writer.wait_acks(20, 60)
     writer.stop()
     assert cluster.check_rows(db, [writer], 60) >= 60 * 20
@@ -384,7 +387,7 @@ def test_follower_with_a_full_disk_holds_nobody_up(workspace, disks, db):
 @provokes("disk-full")
 def test_follower_with_a_full_disk_is_read_and_cuts_its_log(workspace, disks, db, mode):
     """Nobody has the database open there when what comes finds no room."""
-    cluster = Cluster(workspace)
+    cluster = Cluster(workspace, options=["--reads=fresh"])
     victim = cluster.nodes[2]
     disk = disks(victim)
     cluster.start()
@@ -425,7 +428,7 @@ def test_follower_uses_the_reserve_and_takes_no_room_for_holes(workspace, disks,
 
 def test_padding_is_no_room_on_a_follower(workspace, disks, db):
     """A transaction that stopped halfway through the padding would keep readers out."""
-    cluster = Cluster(workspace)
+    cluster = Cluster(workspace, options=READERS_DELAY)
     victim = cluster.nodes[2]
     disk = disks(victim)
     cluster.start()
@@ -448,7 +451,7 @@ def test_padding_is_no_room_on_a_follower(workspace, disks, db):
 
 def test_readers_of_a_full_follower_are_let_in_again(workspace, disks, db):
     """Somebody read when the transaction came, and was waited for; then there was no room for it."""
-    cluster = Cluster(workspace)
+    cluster = Cluster(workspace, options=READERS_DELAY)
     victim = cluster.nodes[2]
     disk = disks(victim)
     cluster.start()

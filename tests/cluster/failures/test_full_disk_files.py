@@ -7,7 +7,8 @@ import pytest
 
 import small_disks
 from copies import succeeds
-from harness import Cluster, Network, read_proc, until
+from freshness import reads
+from harness import Cluster, Network, SqlError, read_proc, sql, until
 from interpreters import Program
 from preloads import preloaded
 from small_disks import MIB
@@ -42,6 +43,19 @@ def test_truncation_on_a_full_disk_outlasts_the_daemon(small, call):
     assert node.path("a").read_text() == ""
 
 
+def test_refused_write_keeps_no_read_and_no_removal_waiting(small):
+    node, disk = small
+    node.path("old").write_text("old")
+    sql(node, "a.db", "CREATE TABLE t AS SELECT 1 AS x")
+    periods = reads(node)["stale_periods"]
+    disk.keep_full()
+    with pytest.raises(SqlError, match="disk is full"):
+        sql(node, "a.db", "INSERT INTO t VALUES(randomblob(1000000))")
+    assert (node.path("old").read_text(), sql(node, "a.db", "SELECT x FROM t", busy_ms=5000)) == ("old", "1")
+    node.path("old").unlink()
+    assert reads(node)["stale_periods"] == periods
+
+
 @pytest.fixture
 def behind(workspace, disks):
     """The last node has written "log", has "big" open, and finds no room for a commit to that."""
@@ -71,7 +85,7 @@ def test_removed_file_that_lacks_a_commit_has_no_false_end(behind):
 
 def test_removing_an_import_that_does_not_fit_makes_room(workspace, disks, tmp_path):
     """Each file comes with the entry that creates it, and all later removals wait behind that entry."""
-    cluster = Cluster(workspace)
+    cluster = Cluster(workspace, options=["--reads=fresh"])
     leader, _, full = cluster.nodes
     disk = disks(full)
     cluster.start().have_lead(leader)
@@ -108,7 +122,7 @@ def test_file_with_a_part_of_a_commit_is_unreadable_until_there_is_room(workspac
     flag, hold = workspace.base / "fills", workspace.base / "hold"
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'fills_amid_a_file')}", f"FILLS_WHILE={flag}"]
     prefix.append(f"HOLD={hold}")
-    cluster = Cluster(workspace, prefixes=[(), (), prefix]).start()
+    cluster = Cluster(workspace, options=["--reads=fresh"], prefixes=[(), (), prefix]).start()
     leader, _, full = cluster.nodes
     cluster.have_lead(leader)
     leader.path("victim").write_bytes(b"o" * size)

@@ -27,6 +27,7 @@ STEPS = {
     "write": ("DELETE", ["main"], "pwrite", "/a.db"),
     "sync": ("DELETE", ["main"], "fdatasync", "/a.db"),
 }
+CLUSTER_MODES = pytest.mark.parametrize("cluster_mode", ["single", "all"])
 CONTAINED = ["unshare", "--pid", "--fork", "--kill-child"]
 
 
@@ -165,9 +166,12 @@ def test_unseen_writer_that_lost_its_pages_removes_no_journal_of_one_that_is_see
     check_rows(cluster, "a.db", "first,other,next")
 
 
+@pytest.mark.soak(unless=["MEMORY-single", "OFF-all"])
+@CLUSTER_MODES
 @pytest.mark.parametrize("mode", ["MEMORY", "OFF"])
-def test_writer_that_closes_another_descriptor_commits_no_half(node, mode):
+def test_writer_that_closes_another_descriptor_commits_no_half(workspace, mode, cluster_mode):
     """That ends its locks, as its death would."""
+    node = Cluster(workspace, 1, [f"--mode={cluster_mode}"]).start().wait_follows()
     sql(node, "a.db", "CREATE TABLE t AS SELECT 0 AS v, zeroblob(1000) FROM generate_series(1, 500)")
     script = f"""
         import sqlite3, sys
@@ -182,8 +186,9 @@ def test_writer_that_closes_another_descriptor_commits_no_half(node, mode):
     assert "open the file only through SQLite" in node.log_text()
 
 
-def test_writer_of_a_previous_mount_cannot_commit_by_removing_a_later_journal(workspace, kill_at):
-    cluster = Cluster(workspace, 1).start()
+@CLUSTER_MODES
+def test_writer_of_a_previous_mount_cannot_commit_by_removing_a_later_journal(workspace, kill_at, cluster_mode):
+    cluster = Cluster(workspace, 1, [f"--mode={cluster_mode}"]).start()
     node = cluster.wait_follows()
     for db in "a.db", "b.db":
         sql(node, db, "CREATE TABLE t(x)", busy_ms=5000)
@@ -347,9 +352,10 @@ def test_dead_mount_of_another_node_is_not_suspected_after_an_upgrade(workspace)
             os.close(pin)
 
 
-def test_hidden_writer_of_a_previous_mount_cannot_remove_a_later_journal(workspace, kill_at):
+@CLUSTER_MODES
+def test_hidden_writer_of_a_previous_mount_cannot_remove_a_later_journal(workspace, kill_at, cluster_mode):
     blind = ["setpriv", "--bounding-set=-sys_ptrace"]
-    node = Cluster(workspace, 1, prefixes=[blind]).start().wait_follows()
+    node = Cluster(workspace, 1, [f"--mode={cluster_mode}"], prefixes=[blind]).start().wait_follows()
     for db in "a.db", "b.db":
         sql(node, db, "CREATE TABLE t(x)", busy_ms=5000)
     writer = stop_at_commit(node, kill_at, "delete")
@@ -360,8 +366,9 @@ def test_hidden_writer_of_a_previous_mount_cannot_remove_a_later_journal(workspa
     assert sql(node, "a.db", "SELECT group_concat(x) FROM t") == "1,2"
 
 
-def test_lock_file_of_a_previous_mount_does_not_hinder_a_thread_pool(workspace):
-    node = Cluster(workspace, 1).start().wait_follows()
+@CLUSTER_MODES
+def test_lock_file_of_a_previous_mount_does_not_hinder_a_thread_pool(workspace, cluster_mode):
+    node = Cluster(workspace, 1, [f"--mode={cluster_mode}"]).start().wait_follows()
     lock = os.open(node.path("app.pid"), os.O_RDWR | os.O_CREAT)
     try:
         fcntl.lockf(lock, fcntl.LOCK_EX)

@@ -1,5 +1,5 @@
-"""A node that starts while most others are down: what it knows it answers, what it cannot know fails after a
-while, and all goes on once there is a majority."""
+"""A node that starts while most others are down: calls fail after a while, and all goes on once there is a majority.
+With fresh reads it answers what it knows."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -9,6 +9,7 @@ from harness import PROGRAM, PYTHON, Cluster, SqlError, run, sql, until
 
 TIMEOUT = 3
 UNANSWERED = 110  # ETIMEDOUT
+FRESH = "--reads=fresh"
 
 # Prints the errno of a system call on a path, 0 for none.
 CALL = """
@@ -29,9 +30,9 @@ def call(node, what, name):
 
 
 @pytest.fixture
-def alone(workspace):
-    """One of two nodes, restarted while the other is down."""
-    cluster = Cluster(workspace, 2, options=["--commit-timeout", str(TIMEOUT)]).start()
+def alone(request, workspace):
+    """One of two nodes, restarted while the other is down. The parameter has further options."""
+    cluster = Cluster(workspace, 2, options=["--commit-timeout", str(TIMEOUT), *getattr(request, "param", [])]).start()
     leader = cluster.leader()
     assert run(["mkdir", str(leader.path("sub"))]).code == 0
     sql(leader, "a.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1);")
@@ -47,6 +48,7 @@ def alone(workspace):
     return node
 
 
+@pytest.mark.parametrize("alone", [[FRESH]], ids=["fresh"], indirect=True)
 def test_known_names_without_a_majority_are_answered_at_once(alone):
     listing = run(["ls", "-la", str(alone.mnt), str(alone.path("sub"))])
     assert listing.code == 0 and "a.db" in listing.out and "b.db" in listing.out, listing
@@ -64,7 +66,7 @@ def test_unknown_names_without_a_majority_fail_and_are_not_said_to_be_missing(al
     assert call(alone, "stat", "sub/new.db") == UNANSWERED
     with pytest.raises(SqlError, match="unable to open"):
         sql(alone, "new.db", "CREATE TABLE t(a);")
-    assert "new.db" not in run(["ls", str(alone.mnt)]).out
+    assert not (alone.data / "new.db").exists()
     assert "recover" in alone.log_text() and "name=new.db" in alone.log_text()
 
 
@@ -107,12 +109,12 @@ def test_opens_without_a_majority_fail_after_the_commit_timeout(alone):
     status = alone.status()
     assert status["state"] == "catching up" and "majority" in status["waits"]
     assert "majority" in run([PROGRAM, "status", str(alone.mnt)]).out
-    assert "name=a.db" in alone.log_text()
+    assert "refused a read" in alone.log_text()
     check_commands(alone)
 
 
 def test_open_waits_although_the_lookup_of_its_name_has_waited_in_vain(workspace):
-    cluster = Cluster(workspace, 2, options=["--commit-timeout", "60", "--election-timeout", "500"]).start()
+    cluster = Cluster(workspace, 2, options=["--commit-timeout", "60", "--election-timeout", "500", FRESH]).start()
     node, other = cluster.nodes
     sql(node, "a.db", "CREATE TABLE t AS SELECT 1")
     node.stop()
@@ -139,7 +141,7 @@ def test_node_without_a_majority_serves_once_there_is_one(alone):
 
 def test_name_removed_by_the_others_meanwhile_is_gone_once_the_node_knows(workspace):
     """It is listed as of before until then; an open of it waits, and finds what the others have made of it."""
-    cluster = Cluster(workspace, options=["--commit-timeout", "20"]).start()
+    cluster = Cluster(workspace, options=["--commit-timeout", "20", FRESH]).start()
     leader = cluster.leader()
     for name in ("gone.db", "moved.db", "new.db"):
         sql(leader, name, f"CREATE TABLE t(a); INSERT INTO t VALUES('{name}');")
@@ -179,6 +181,6 @@ def test_node_that_knows_no_names_fails_to_list_them(workspace):
     listing = run(["ls", str(node.mnt)])
     assert listing.code != 0 and "Connection timed out" in listing.err, listing
     assert call(node, "stat", "a.db") == UNANSWERED
-    assert "name=a.db" in node.log_text()
+    assert "it knows of no leader" in node.log_text()
     cluster.restart_dead()
     until("it lists them", lambda: run(["ls", str(node.mnt)]).out.split() == ["a.db"])

@@ -374,8 +374,11 @@ def check_alone(cluster, operation, seed):
 
 @pytest.mark.limit(300)
 def test_power_cut_in_every_operation_of_a_follower_loses_nothing(workspace, soak):
-    """The others keep all of their log, so what the node lacks it gets from there."""
-    cluster = Trio(workspace, LONG_LOG)
+    """The others keep all of their log, so what the node lacks it gets from there.
+
+    Only in the mode single does a reader keep commits waiting in a backlog.
+    """
+    cluster = Trio(workspace, (*LONG_LOG, "--mode=single"))
     node = cluster.recorded
     if power.recording():
         cluster.load()

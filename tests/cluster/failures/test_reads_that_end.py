@@ -26,19 +26,18 @@ from harness import (
 )
 
 MODES = ("wal", "delete")
-TRANSPORTS = ["dev_fuse", "io_uring"]
+SETTINGS = ["dev_fuse-single", "dev_fuse-all", "io_uring-single", "io_uring-all"]
 JOURNALS = ["delete", "truncate", "persist"]
 DAMAGE = ("SQLITE_CORRUPT", "SQLITE_NOTADB", "SQLITE_ERROR")  # the last: "no such table"
 
 
 @pytest.fixture
-def transport(request):
-    if request.param == "dev_fuse":
-        return ["--fuse-uring=off"]
-    options = over_io_uring()
+def options(request):
+    transport, mode = request.param.split("-")
+    options = ["--fuse-uring=off"] if transport == "dev_fuse" else over_io_uring()
     if not options:
         pytest.skip("FUSE over io_uring is missing from this kernel, or the run has --passthrough=off")
-    return options
+    return [*options, f"--mode={mode}"]
 
 
 def make(node, db, mode, rows=200):
@@ -64,11 +63,11 @@ def check(results, ended=True):
         assert not ended or result["errors"], f"never noticed: {result}"
 
 
-@pytest.mark.soak(unless=["dev_fuse-sigterm", "dev_fuse-umount", "io_uring-kill9"])
+@pytest.mark.soak(unless=["dev_fuse-single-sigterm", "dev_fuse-all-umount", "io_uring-all-kill9"])
 @pytest.mark.parametrize("how", ["sigterm", "kill9", "umount"])
-@pytest.mark.parametrize("transport", TRANSPORTS, indirect=True)
-def test_readers_of_a_node_that_ends_hear_of_no_damage(workspace, transport, how, soak):
-    node = Node(workspace, "n1", options=transport).start()
+@pytest.mark.parametrize("options", SETTINGS, indirect=True)
+def test_readers_of_a_node_that_ends_hear_of_no_damage(workspace, options, how, soak):
+    node = Node(workspace, "n1", options=options).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     for mode in MODES:
         make(node, f"{mode}.db", mode)
@@ -88,11 +87,11 @@ def test_readers_of_a_node_that_ends_hear_of_no_damage(workspace, transport, how
         until("the node leads", lambda: node.status()["role"] == "leader")
 
 
-@pytest.mark.soak(unless=["dev_fuse"])
+@pytest.mark.soak(unless=["dev_fuse-all"])
 @pytest.mark.limit(240)
-@pytest.mark.parametrize("transport", TRANSPORTS, indirect=True)
-def test_readers_of_a_node_that_fetches_hear_of_no_damage(workspace, transport, soak):
-    cluster = Cluster(workspace, options=["--log-size", "4M", *transport]).start()
+@pytest.mark.parametrize("options", SETTINGS, indirect=True)
+def test_readers_of_a_node_that_fetches_hear_of_no_damage(workspace, options, soak):
+    cluster = Cluster(workspace, options=["--log-size", "4M", *options]).start()
     leader, (follower, _) = cluster.leader(), cluster.followers()
     for mode in MODES:
         make(leader, f"{mode}.db", mode)
@@ -116,10 +115,10 @@ def test_readers_of_a_node_that_fetches_hear_of_no_damage(workspace, transport, 
     check([reader.stop() for reader in readers], ended=False)
 
 
-@pytest.mark.soak(unless=["io_uring"])
-@pytest.mark.parametrize("transport", TRANSPORTS, indirect=True)
-def test_readers_beside_transfers_hear_of_no_damage(workspace, transport, soak):
-    cluster = Cluster(workspace, options=["--election-timeout", "3000", *transport]).start()
+@pytest.mark.soak(unless=["io_uring-single"])
+@pytest.mark.parametrize("options", SETTINGS, indirect=True)
+def test_readers_beside_transfers_hear_of_no_damage(workspace, options, soak):
+    cluster = Cluster(workspace, options=["--election-timeout", "3000", *options]).start()
     for mode in MODES:
         make(cluster.leader(), f"{mode}.db", mode)
         cluster.check_sound(f"{mode}.db")
@@ -137,16 +136,18 @@ def test_readers_beside_transfers_hear_of_no_damage(workspace, transport, soak):
     check([reader.stop() for reader in readers], ended=False)
 
 
-@pytest.mark.soak(unless=["dev_fuse-delete-sigterm", "dev_fuse-memory-sigterm", "io_uring-persist-umount"])
+@pytest.mark.soak(
+    unless=["dev_fuse-single-delete-sigterm", "dev_fuse-all-memory-sigterm", "io_uring-single-persist-umount"]
+)
 @pytest.mark.parametrize("how", ["sigterm", "umount"])
 @pytest.mark.parametrize("mode", ["delete", "persist", "memory"])
-@pytest.mark.parametrize("transport", TRANSPORTS, indirect=True)
+@pytest.mark.parametrize("options", SETTINGS, indirect=True)
 def test_what_was_not_committed_is_not_read_once_the_node_has_ended(
-    workspace, transport, mode, how
+    workspace, options, mode, how
 ):
     """A writer whose cache spilled: its pages are in the kernel's cache. It goes when the node has gone, and
     what it left looks as if no journal undid it, since nobody can tell any more whether there is one."""
-    node = Node(workspace, "n1", options=transport).start()
+    node = Node(workspace, "n1", options=options).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     make(node, "d.db", "delete", rows=100)
     sql(node, "d.db", "CREATE TABLE other(y)")
@@ -193,15 +194,15 @@ db.close()
 """
 
 
-@pytest.mark.soak(unless=["dev_fuse-delete", "io_uring-memory"])
+@pytest.mark.soak(unless=["dev_fuse-all-delete", "io_uring-single-memory"])
 @pytest.mark.parametrize("mode", [*JOURNALS, "memory"])
-@pytest.mark.parametrize("transport", TRANSPORTS, indirect=True)
+@pytest.mark.parametrize("options", SETTINGS, indirect=True)
 def test_readers_of_a_node_that_ends_beneath_a_writer_see_whole_transactions(
-    workspace, transport, mode, soak
+    workspace, options, mode, soak
 ):
     """The writer cannot finish what it is at, and gives up its lock. From then on only its -journal, which
     SQLite finds by its path, tells readers that it was not committed; or it has none, and nothing may be left."""
-    node = Node(workspace, "n1", options=transport).start()
+    node = Node(workspace, "n1", options=options).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     make(node, "d.db", mode, rows=100)
     for _ in range(20 if soak else 1):
@@ -223,13 +224,13 @@ def test_readers_of_a_node_that_ends_beneath_a_writer_see_whole_transactions(
         until("the node leads", lambda: node.status()["role"] == "leader")
 
 
-@pytest.mark.soak(unless=["dev_fuse-delete", "dev_fuse-persist", "io_uring-truncate"])
+@pytest.mark.soak(unless=["dev_fuse-single-delete", "dev_fuse-all-persist", "io_uring-all-truncate"])
 @pytest.mark.parametrize("mode", JOURNALS)
-@pytest.mark.parametrize("transport", TRANSPORTS, indirect=True)
+@pytest.mark.parametrize("options", SETTINGS, indirect=True)
 def test_transaction_under_a_journal_that_nobody_sees_any_more_is_taken_back(
-    workspace, transport, mode
+    workspace, options, mode
 ):
-    node = Node(workspace, "n1", options=transport).start()
+    node = Node(workspace, "n1", options=options).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     make(node, "d.db", mode, rows=100)
     reader = Connection(node, "d.db", busy_ms=0)

@@ -65,10 +65,11 @@ def mapping(node, db):
 
 @pytest.fixture
 def transport(request, workspace):
-    """One node, whose requests come over io_uring, or by /dev/fuse."""
-    if request.param == "on" and not os.path.exists("/sys/module/fuse/parameters/enable_uring"):
+    """One node, whose requests come over io_uring, or by /dev/fuse. A mode can follow in the parameter."""
+    uring, *modes = request.param.split()
+    if uring == "on" and not os.path.exists("/sys/module/fuse/parameters/enable_uring"):
         pytest.skip("this kernel has no FUSE over io_uring")
-    node = Node(workspace, "n1", options=[f"--fuse-uring={request.param}"]).start()
+    node = Node(workspace, "n1", options=[f"--fuse-uring={uring}", *(f"--mode={mode}" for mode in modes)]).start()
     until("the node leads", lambda: node.status()["role"] == "leader")
     return node
 
@@ -83,7 +84,7 @@ def transport(request, workspace):
         ("on", "delete", 0, PAGE),
         pytest.param("off", "wal", 0, PAGE, marks=pytest.mark.soak),
         pytest.param("on", "wal", 0, 3 * PAGE, marks=pytest.mark.soak),
-        ("off", "delete", 0, 3 * PAGE),
+        ("off single", "delete", 0, 3 * PAGE),
         pytest.param("on", "delete", PAGE // 2, PAGE, marks=pytest.mark.soak),
         ("off", "wal", PAGE // 2, PAGE),
     ],
@@ -126,8 +127,8 @@ def test_refused_write_by_who_only_writes_is_never_in_the_cache(transport, db, m
     [
         ("on", "delete", 0, 0, PAGE),
         ("off", "wal", 0, 100, 3 * PAGE),
-        ("on", "wal", os.O_NOFOLLOW, -5 * PAGE, 20 * PAGE),
-        ("off", "delete", os.O_NOFOLLOW, 1000, 2000),
+        ("on single", "wal", os.O_NOFOLLOW, -5 * PAGE, 20 * PAGE),
+        ("off single", "delete", os.O_NOFOLLOW, 1000, 2000),
     ],
     indirect=["transport"],
 )
@@ -330,7 +331,7 @@ print(os.pread(again, 4096, 5 * 4096) == before)
 @pytest.mark.parametrize(
     "transport, mode, how, beside",
     [
-        ("on", "delete", "msync", True),
+        ("on single", "delete", "msync", True),
         pytest.param("off", "wal", "msync", False, marks=pytest.mark.soak),
         ("on", "wal", "fsync", False),
         pytest.param("off", "delete", "fsync", True, marks=pytest.mark.soak),

@@ -13,6 +13,9 @@ from database_pairs import ROWS, files, make_pair, put
 from harness import PROGRAM, Connection, Node, SqlError, flip, run, sql, until
 from preloads import preloaded
 
+# The daemon looks for SQLite's locks in the kernel, or among its own.
+WITH_BOTH_LOCKS = pytest.mark.parametrize("node", ["single", pytest.param("all", marks=pytest.mark.soak)], indirect=True)
+
 
 @pytest.fixture(scope="module")
 def passing_faults(tmp_path_factory):
@@ -20,10 +23,10 @@ def passing_faults(tmp_path_factory):
 
 
 @pytest.fixture
-def node(workspace, passing_faults):
+def node(request, workspace, passing_faults):
     """It has a copy of x.db and its side files, also in the page cache of the mount."""
     prefix = ["env", f"LD_PRELOAD={passing_faults}", f"FAULTS={workspace.base}"]
-    options = "--commit-interval=5", "--scrub-rate=0"
+    options = "--commit-interval=5", "--scrub-rate=0", f"--mode={getattr(request, 'param', 'all')}"
     node = Node(workspace, "n1", options=options, prefix=prefix).start().wait_settled()
     pair = make_pair(workspace)
     put(node.path(""), pair)
@@ -51,6 +54,7 @@ def test_header_that_is_damaged_only_in_memory_is_read_again(node, workspace, na
         assert first.execute(ROWS)[0][0] == sql(node, "x.db", ROWS) == f"{expected},3,4"
 
 
+@WITH_BOTH_LOCKS
 def test_damaged_header_is_noticed_beside_an_uncommitted_write(node):
     with open(node.path("x.db"), "r+b", buffering=0) as database:
         os.pwrite(database.fileno(), b"x", 20000)
@@ -60,6 +64,7 @@ def test_damaged_header_is_noticed_beside_an_uncommitted_write(node):
             os.close(os.open(node.path("x.db-wal"), os.O_RDWR | os.O_NOFOLLOW))
 
 
+@WITH_BOTH_LOCKS
 def test_other_program_opens_its_own_wal_beside_an_uncommitted_write(node):
     put(node.path(""), {"other": b"text" * 9000, "other-wal": b"log"})
     with open(node.path("other"), "r+b", buffering=0) as file:
@@ -100,6 +105,7 @@ def test_bad_read_does_not_admit_an_overwrite_with_the_flags_of_sqlite(node, wor
 
 
 @pytest.mark.parametrize("sign", ["open", "side", "write"])
+@WITH_BOTH_LOCKS
 def test_each_sign_of_sqlite_joins_after_a_bad_read(node, workspace, sign):
     node.path("x.db-wal").unlink()
     (workspace.base / "x.db.cache").touch()
@@ -156,6 +162,7 @@ def test_no_bad_read_of_a_side_file_changes_what_is_played(node, workspace, mode
     assert sql(node, f"{sound}/x.db", ROWS) == "1,2"
 
 
+@WITH_BOTH_LOCKS
 def test_unreadable_database_gets_no_replicated_wal(node, workspace):
     node.path("x.db-wal").unlink()
     with node.path("x.db").open("r+b") as database:
@@ -178,6 +185,7 @@ def test_bad_read_does_not_remove_the_wal_of_a_database_that_is_yet_to_come(node
 
 
 @pytest.mark.parametrize("is_committed", [False, True])
+@WITH_BOTH_LOCKS
 def test_reader_of_a_database_that_a_copier_has_just_truncated_gets_no_wal(node, is_committed):
     image = node.path("x.db").read_bytes()
     with node.path("x.db").open("rb") as reader, node.path("x.db").open("wb") as copier:

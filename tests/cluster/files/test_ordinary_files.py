@@ -428,7 +428,7 @@ def test_files_are_written_on_the_node_where_their_program_runs(cluster):
 
 def test_without_a_majority_close_says_so_and_nothing_is_seen(workspace):
     """The leader does not know yet that it has none: else it would not let the file be opened."""
-    options = ["--commit-timeout", "2", "--election-timeout", "5000"]
+    options = ["--commit-timeout", "2", "--election-timeout", "5000", "--reads=fresh"]
     cluster = Cluster(workspace, options=options).start()
     leader = cluster.wait_follows()
     python(leader, "open('a', 'w').write('before')")

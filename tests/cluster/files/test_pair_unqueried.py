@@ -179,7 +179,7 @@ def test_refusal_and_its_end_outlast_a_restart(workspace, source, way):
 @pytest.mark.soak(unless=["delete"])
 @pytest.mark.parametrize("mode", ["wal", "delete"])
 def test_first_query_needs_no_majority(workspace, source, mode):
-    cluster = Cluster(workspace, 3).start()
+    cluster = Cluster(workspace, 3, ["--reads=fresh"]).start()
     reader = cluster.leader()
     join(reader.mnt, make_pair(workspace, mode))
     for node in cluster.followers():
