@@ -1,4 +1,4 @@
-"""Only a node that declares itself stale answers with old data."""
+"""A node declares itself stale before it could answer with old data."""
 
 import json
 import os
@@ -177,7 +177,7 @@ def test_reader_that_only_the_writer_cannot_reach_is_stale_before_the_commit_ret
             assert reads(there)["stale_periods"] > periods
             assert get(there, "/readyz") == (503, "stale: it has not confirmed a commit in time\n")
             assert "dqlitefs_reads_fresh 0\n" in get(there, "/metrics")[1]
-            assert "reads    may be stale on this node" in there.text_status()
+            assert "reads    wait on this node" in there.text_status()
             until("an event tells", lambda: kinds(there)[-1:] == ["stale"])
         fresh_nodes(cluster)
         assert reader.value(VALUE) == 2
