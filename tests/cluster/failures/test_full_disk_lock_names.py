@@ -91,6 +91,8 @@ def test_lock_fails_if_an_earlier_commit_finds_no_space_after_the_proposal(scene
     flag.unlink()
     assert {call: agent.receive() for call, agent in agents.items()} == dict.fromkeys(LOCKS, "EIO")
     until("the log names them", lambda: full.log_text().count("remove the name if it is a lock") == len(LOCKS))
+    flag.with_name("fills").unlink(missing_ok=True)
+    disk.give_back()
     until("the names are there all the same", lambda: taken(full) == list(LOCKS))
     until("the old ones go", lambda: not any(full.path(n).exists() for n in ("rename/own", "rename_directory/free")))
     assert creator.wait(60) == 0

@@ -14,7 +14,7 @@ places = database_pairs.places  # a fixture
 def test_close_of_the_journal_fails(places, workspace, first_bytes):
     pair = make_pair(workspace, "delete")
     with open_as_sqlite(places[0] / "x.db") as database:
-        fcntl.lockf(database, fcntl.LOCK_SH)
+        fcntl.lockf(database, fcntl.LOCK_SH, 510, 0x40000002)  # SQLite's SHARED
         database.write(pair["x.db"])
         with pytest.raises(OSError, match="busy"), open_as_sqlite(places[0] / "x.db-journal") as journal:
             journal.write(pair["x.db-journal"][:first_bytes])
