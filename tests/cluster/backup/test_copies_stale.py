@@ -17,10 +17,11 @@ def listed(backup):
         return json.load(tar.extractfile(".dqlitefs-backup.json"))
 
 
-@pytest.mark.parametrize("reads", ["fresh", pytest.param("eventual", marks=pytest.mark.soak)])
-def test_stale_node_dates_its_copies_and_spares_newer_ones(workspace, reads):
+@pytest.mark.soak(unless=["strict"])
+@pytest.mark.parametrize("options", [[], ["--reads=fresh"], ["--reads=eventual"]], ids=["strict", "fresh", "eventual"])
+def test_stale_node_dates_its_copies_and_spares_newer_ones(workspace, options):
     began = time.time()
-    cluster = Cluster(workspace, 3, [f"--reads={reads}"]).start()
+    cluster = Cluster(workspace, 3, options).start()
     leader, (stale, other) = cluster.wait_follows(), cluster.followers()
     older, newer, export, archive = (workspace.base / name for name in ("old.tar", "new.tar", "export", "archive"))
     sql(leader, "a.db", "CREATE TABLE t(x)")

@@ -25,10 +25,10 @@ def run_commands(node, folder):
             archiver.terminate()
 
 
-@pytest.mark.parametrize("mode", ["any", "all"])
+@pytest.mark.parametrize("mode", ["all", "single"])
 @pytest.mark.parametrize("journal", ["wal", "delete"])
 def test_commands_fail_no_transaction(workspace, tmp_path, journal, mode):
-    node = Cluster(workspace, options=["--mode=all"] if mode == "all" else []).start().wait_leader()
+    node = Cluster(workspace, options=["--mode=single"] if mode == "single" else []).start().wait_leader()
     sql(node, "a.db", f"PRAGMA journal_mode={journal}; CREATE TABLE t(n)", busy_ms=5000)
     writer = sqlite3.connect(node.path("a.db"), timeout=0, isolation_level=None)
     count = 0

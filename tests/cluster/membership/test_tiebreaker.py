@@ -97,7 +97,7 @@ def supervise(node, *options):
 def trio():
     with Workspace() as workspace:
         address = f"127.0.0.1:{free_port()}"
-        cluster = Trio(workspace, ["--mode=all"], ["--mode=single", "--http", address]).start()
+        cluster = Trio(workspace, [], ["--mode=single", "--http", address]).start()
         cluster.http = address
         make_tree(cluster.servers[0])
         yield cluster
@@ -369,7 +369,7 @@ def test_owner_that_its_user_namespace_lacks_stops_it_and_is_not_lost(workspace,
     for name in ("uid_map", "gid_map"):
         (proc / name).write_text("0 0 65536")
     rootless = ["nsenter", "--user", "--target", str(holder.pid)]
-    trio = Trio(workspace, ["--mode=all"])
+    trio = Trio(workspace)
     tiebreaker = trio.tiebreaker
     tiebreaker.prefix = [*rootless, *confined()]
     server = trio.start().wait_leader()
@@ -416,7 +416,7 @@ def random_changes(rng, count):
 @pytest.mark.soak
 def test_after_random_changes_and_crashes_it_has_the_files_of_the_servers(workspace, soak):
     rng = random.Random(seed_for(soak))
-    trio = Trio(workspace, ["--mode=all", SMALL_LOG], [SMALL_LOG]).start()
+    trio = Trio(workspace, [SMALL_LOG], [SMALL_LOG]).start()
     tiebreaker = trio.tiebreaker
     for turn in range(8):
         server = rng.choice(trio.servers)
@@ -432,7 +432,7 @@ def test_after_random_changes_and_crashes_it_has_the_files_of_the_servers(worksp
         succeeds(tiebreaker.cli("verify"))
     assert not tiebreaker.status()["damage"]["found"] and " E " not in tiebreaker.log_text()
     tiebreaker.kill9()
-    tiebreaker.options, tiebreaker.prefix = ["--role=voter", "--mode=all"], []
+    tiebreaker.options, tiebreaker.prefix = ["--role=voter"], []
     tiebreaker.start()
     trio.wait_voters()
     show = r"find . -mindepth 1 ! -name '*-[swj][hao]*' -printf '%p %y %U:%G %m %l\n' | sort"  # without side files

@@ -83,7 +83,7 @@ def leave_interrupted(folder, name, script):
     shutil.rmtree(draft)
 
 
-@pytest.mark.parametrize("mode", [[], ["--mode=single"], ["--mode=all"]], ids=["default", "single", "all"])
+@pytest.mark.parametrize("mode", [[], ["--mode=single"]], ids=["default", "single"])
 def test_first_mount_serves_the_files_as_they_were(node, mode):
     grow(node.mnt, random.Random(1), 30)
     node.path("text").write_text("text")

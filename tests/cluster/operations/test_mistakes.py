@@ -191,7 +191,11 @@ def test_cluster_check_warns_of_another_owner(workspace):
         ("mode = single", "single", "node"),
         ("mode = single\nlocks = CLUSTER\nfollow-writer = off", "single", "cluster"),
         ("locks = cluster", "all", "cluster"),
-        ("", None, "node"),
+        ("", "all", "cluster"),
+        ("mode = Any", "all", "cluster"),
+        ("locks = node", "all", "cluster"),
+        ("follow-writer = on\nlocks = node", "all", "cluster"),
+        ("follow-writer = off\nlocks = node", "single", "node"),
     ],
 )
 def test_mode_stands_for_its_options_in_any_letter_case(workspace, text, mode, locks):
@@ -203,14 +207,12 @@ def test_mode_stands_for_its_options_in_any_letter_case(workspace, text, mode, l
         status = json.loads(succeeds("status", mnt, "--json").out)
         assert (status["mode"], status["locks"]["mode"]) == (mode, locks)
         assert status["follow_writer"]["on"] == (mode != "single") and (workspace.base / "Data").is_dir()
-        assert f"\nmode     {mode or 'none'}: " in succeeds("status", mnt).out
+        assert f"\nmode     {mode}: " in succeeds("status", mnt).out
     finally:
         dqlitefs("umount", mnt)
 
 
-@pytest.mark.parametrize(
-    "mode, other", [("mode=single", "follow-writer=on"), ("mode=all", "follow-writer=off"), ("mode=all", "locks=node")]
-)
+@pytest.mark.parametrize("mode, other", [("mode=single", "follow-writer=on"), ("mode=all", "follow-writer=off")])
 def test_option_that_contradicts_the_mode_is_refused_wherever_it_stands(tmp_path, mode, other):
     config = tmp_path / "node.conf"
     for words in ([mode, other], [other, mode]):

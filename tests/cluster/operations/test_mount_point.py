@@ -51,7 +51,7 @@ def place(workspace):
 
 def mount(place, *options):
     (place / "mnt").mkdir(exist_ok=True)
-    result = run([PROGRAM, "mount", place / "mnt", "--data", place / "data", "--mode=any", *options])
+    result = run([PROGRAM, "mount", place / "mnt", "--data", place / "data", *options])
     assert result.code == 0, result
     return result.err.removeprefix("dqlitefs: started a new, empty cluster\n")
 

@@ -85,7 +85,7 @@ def test_node_names_the_longest_request_timeout_only_if_one_applies(node_with, t
 
 @pytest.mark.parametrize("call", ["flock", "lockf"])
 def test_lock_call_fails_before_the_request_timeout_aborts_the_mount(node_with, call):
-    node = node_with("--mode=all", max_request_timeout=15)
+    node = node_with(max_request_timeout=15)
     waiter = [PYTHON, "-BS", "-c", f"import fcntl; fcntl.{call}(open('{node.path('file')}', 'a'), fcntl.LOCK_EX)"]
     with open(node.path("file"), "wb", 0) as holder:
         holder.write(b"held")

@@ -60,10 +60,10 @@ def paste(text, runs=lambda *words: run(words)):
 
 
 def test_word_as_the_source_is_a_label_unless_it_names_a_directory(machine):
-    assert FOUNDED in helper(machine, "dqlitefs", "rw,mode=all", cwd=machine.dir)
+    assert FOUNDED in helper(machine, "dqlitefs", "rw,mode=single", cwd=machine.dir)
     first = essence(machine)
     machine.umount()
-    assert FOUNDED not in helper(machine, "dqlitefs", "rw,mode=all", cwd=machine.dir.parent)
+    assert FOUNDED not in helper(machine, "dqlitefs", "rw,mode=single", cwd=machine.dir.parent)
     assert essence(machine) == first and not (machine.dir / "dqlitefs").exists()
     machine.umount()
     machine.data.mkdir()
@@ -79,7 +79,7 @@ def test_device_or_server_as_the_source_is_refused(machine, source):
 
 
 def test_helper_without_options_repeats_the_last_mount_also_after_a_crash(machine):
-    machine.mount("--data", machine.data, "--mode=all", "--secret", machine.dir / "key", "-onoexec")
+    machine.mount("--data", machine.data, "--mode=single", "--secret", machine.dir / "key", "-onoexec")
     before = essence(machine)
     machine.umount()
     assert "repeating the last mount" in helper(machine, "none")
@@ -94,10 +94,10 @@ def test_helper_without_options_repeats_the_last_mount_also_after_a_crash(machin
 
 
 def test_forgotten_secret_is_answered_with_the_last_command(machine):
-    machine.mount("--mode=all", "--secret", machine.dir / "key")
+    machine.mount("--mode=single", "--secret", machine.dir / "key")
     before = essence(machine)
     machine.umount()
-    assert "its last mount was" in helper(machine, "none", "rw,mode=all", code=1)
+    assert "its last mount was" in helper(machine, "none", "rw,mode=single", code=1)
     paste(machine.mount("--forget=all", code=1).rpartition("its last mount was: ")[2], machine.run)
     assert essence(machine) == before
 
@@ -107,7 +107,7 @@ def test_file_without_options_repeats_the_last_mount(machine, text):
     config = machine.dir / "node.conf"
     if text:
         config.write_text(text)
-    machine.mount("--data", machine.data, "--mode=all", "--secret", machine.dir / "key")
+    machine.mount("--data", machine.data, "--mode=single", "--secret", machine.dir / "key")
     before = essence(machine)
     for _ in range(2):
         machine.umount()
@@ -138,17 +138,13 @@ def test_host_without_a_port_gets_the_default_one(workspace, machine):
     until("both are members", lambda: sorted(member["address"] for member in other.status()["members"]) == both)
 
 
-def test_new_cluster_without_a_mode_says_what_to_choose(machine):
-    (line,) = [line for line in machine.mount().splitlines() if "--mode" in line]
-    assert "'any'" in line and "--mode=all" in line and "--mode=single" in line
-    machine.umount()
-    assert "--mode" not in machine.mount("--mode=any")
-    status = machine.status()
-    assert (status["mode"], status["follow_writer"]["on"], status["locks"]["mode"]) == (None, True, "node")
-    machine.umount()
-    assert "--mode=all" not in machine.mount("--mode=any", "--data", machine.data)
-    for opposite in "--locks=cluster", "--follow-writer=off":
-        assert f"--mode=any contradicts {opposite}" in machine.mount("--mode=any", opposite, code=2)
+def test_mount_without_a_mode_is_in_the_mode_all_with_strict_reads_and_so_are_the_spellings_of_any(machine):
+    for options in [], ["--mode=any"], ["--locks=node"], ["--follow-writer=on"], []:  # each adds to the remembered ones
+        assert "--mode" not in machine.mount(*options)
+        status = machine.status()
+        assert (status["mode"], status["locks"]["mode"], status["reads"]["mode"]) == ("all", "cluster", "strict")
+        machine.umount()
+    assert "contradicts --follow-writer=off" in machine.mount("--mode=any", "--follow-writer=off", code=2)
 
 
 def shown(node):
@@ -179,7 +175,7 @@ def test_prepared_directory_of_a_joining_node_changes_no_owner_and_names_the_rem
 
 
 def test_bare_status_names_the_stopped_node_until_it_is_forgotten(machine):
-    machine.mount("--mode=all")
+    machine.mount("--mode=single")
     before = essence(machine)
     machine.umount()
     result = machine.run(PROGRAM, "status")
@@ -191,7 +187,7 @@ def test_bare_status_names_the_stopped_node_until_it_is_forgotten(machine):
 
 
 def test_single_plain_node_is_not_sent_to_setup(machine):
-    machine.mount("--mode=all")
+    machine.mount()
     (entry,) = until("it lacks voters", lambda: [c for c in machine.status()["conditions"] if "few" in c["name"]])
     assert "--listen" in entry["remedy"] and "member token" in entry["remedy"] and "setup" not in entry["remedy"]
 

@@ -83,14 +83,13 @@ def test_sleeping_run_ignores_a_pause_of_two_seconds_and_follows_a_move_and_a_cr
     wait_starts(first, second, cluster.wait_leader(other_than=second))
 
 
-@pytest.mark.parametrize("timeout_ms", [200, 500])
-def test_member_with_a_shorter_timeout_keeps_its_leader(workspace, timeout_ms):
+def test_member_with_a_shorter_timeout_keeps_its_leader(workspace):
     cluster = Cluster(workspace, options=AS_AFTER_SETUP).start()
     leader = cluster.wait_follows()
     hasty = cluster.followers()[0]
-    assert run([PROGRAM, "settings", leader.mnt, f"--election-timeout={timeout_ms}"]).code == 0
+    assert run([PROGRAM, "settings", leader.mnt, "--election-timeout=400"]).code == 0
     hasty.stop()
-    hasty.options = ["--mode=single", f"--election-timeout={timeout_ms}"]
+    hasty.options = ["--mode=single", "--election-timeout=400"]
     hasty.start()
     term = leader.status()["term"]
 

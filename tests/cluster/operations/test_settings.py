@@ -102,9 +102,9 @@ def test_node_that_missed_a_change_adopts_it_despite_its_previous_option(workspa
 
 @provokes("mode-changing", "settings-differ")
 def test_nodes_of_two_modes_never_serve_together(workspace):
-    cluster = start(workspace, "--commit-timeout=2")
+    cluster = start(workspace, "--mode=single", "--commit-timeout=2")
     first, second, last = cluster.nodes
-    holder = Agent(last, "LOCK")
+    holder = Agent(cluster.have_lead(last), "LOCK")
     assert holder(LOCK) == DONE
     told = succeeds("settings", second.mnt, "--mode=all").out
     assert all(f"restart {node.address}" in told for node in cluster.nodes) and "serves no files" in told
@@ -138,23 +138,23 @@ def test_member_that_is_stopped_does_not_prolong_the_previous_mode(workspace):
 
 
 def test_choice_between_differing_members_revokes_nothing(workspace):
-    cluster = Cluster(workspace, 2)
+    cluster = Cluster(workspace, 2, ["--mode=single"])
     first, last = cluster.nodes
     last.options.append("--locks=cluster")
     cluster.start(hold=OLDEST)
     succeeds("upgrade", "finalize", first.mnt)
     until("the rest is stored", lambda: len(stored(first)) == 3)
-    holder = Agent(first, "file")
-    assert f"restart {first.address}" in succeeds("settings", first.mnt, "--mode=all").out
+    holder = Agent(cluster.have_lead(first), "file")
+    assert f"restart {first.address}" in succeeds("settings", first.mnt, "--locks=cluster").out
     until("it has the choice", lambda: len(stored(first)) == 4)
     assert not has(first, "mode-changing") and holder("os.write(fd, b'old'), os.fsync(fd)") == "(3, None)"
     holder.end()
-    assert restart(first).status()["mode"] == "all"
+    assert restart(first).status()["locks"]["mode"] == "cluster"
     until("the change has ended", lambda: "previous mode" not in succeeds("settings", first.mnt).out)
 
 
 def test_silent_member_prolongs_the_previous_mode_and_the_others_are_not_ready(workspace):
-    cluster = start(workspace)
+    cluster = start(workspace, "--mode=single")
     first, second, last = cluster.nodes
     cluster.have_lead(first)
     succeeds("settings", first.mnt, "--mode=all")
@@ -186,7 +186,7 @@ def test_changes_on_several_nodes_at_once_all_take_effect(workspace):
 
 
 def test_change_can_be_taken_back_before_all_have_restarted(workspace):
-    cluster = start(workspace, "--mode=all")
+    cluster = start(workspace)
     first, _, last = cluster.nodes
     succeeds("settings", first.mnt, "--mode=single")
     assert has(restart(last), "mode-changing")
@@ -196,7 +196,7 @@ def test_change_can_be_taken_back_before_all_have_restarted(workspace):
 
 
 def test_only_member_changes_the_settings_with_its_options(workspace):
-    (node,) = start(workspace, "--mode=all", count=1).nodes
+    (node,) = start(workspace, count=1).nodes
     sql(restart(node, "--mode=single", "--xattrs"), "a.db", "CREATE TABLE t(x)")
     expected = {"follow-writer": "off", "locks": "node", "xattrs": "on", "election-timeout": "3000"}
     until("they are stored", lambda: stored(node) == expected)
@@ -216,29 +216,47 @@ def test_cluster_without_a_leader_takes_another_election_timeout(workspace):
 def test_rise_stores_only_what_the_members_agree_on(workspace):
     cluster = Cluster(workspace, options=["--xattrs"])
     first, _, last = cluster.nodes
-    last.options.append("--locks=cluster")
+    last.options.append("--mode=single")
     cluster.start(hold=OLDEST)
     fails("each node uses its own options", "settings", first.mnt, "--mode=all")
     until("they are compared", lambda: has(first, "settings-differ"))
     assert not stored(first)
     succeeds("upgrade", "finalize", first.mnt)
-    expected = {"follow-writer": "on", "xattrs": "on", "election-timeout": "3000"}
+    expected = {"xattrs": "on", "election-timeout": "3000"}
     until("it has risen", lambda: levels(cluster) == {LEVEL} and stored(last) == expected)
     for node in first, last:
-        sql(node, f"{node}.db", "CREATE TABLE t(x)", busy_ms=20000)
+        sql(cluster.have_lead(node), f"{node}.db", "CREATE TABLE t(x)", busy_ms=20000)
     assert has(first, "settings-differ") and "not stored" in succeeds("settings", first.mnt).out
     restart(last)
-    until("the last value is stored", lambda: stored(first) == {**expected, "locks": "node"})
+    until("the mode is stored", lambda: stored(first) == {**expected, "follow-writer": "on", "locks": "cluster"})
     until("nothing differs", lambda: not has(first, "settings-differ"))
 
 
-def test_change_that_a_strict_node_could_not_start_with_is_refused(workspace):
-    (node,) = start(workspace, "--mode=all", "--reads=strict", count=1).nodes
-    fails("needs --locks=cluster", "settings", node.mnt, "--mode=any")
-    fails("at least 400 ms", "settings", node.mnt, "--election-timeout=300")
-    for wrong in ["--mode=both"], ["--mode=all", "--locks=node"], ["--xattrs=maybe"], ["--election-timeout=1"]:
-        assert dqlitefs("settings", node.mnt, *wrong).code == 2
-    assert succeeds("settings", node.mnt).out.split()[:2] == ["mode", "all"]
+def test_no_change_gives_a_third_mode(workspace):
+    (node,) = start(workspace, count=1).nodes
+
+    def mode_after(*options):
+        words = succeeds("settings", node.mnt, *options).out.split()
+        return words[1], words[words.index("locks") + 1]
+
+    fails("add --mode=single", "settings", node.mnt, "--locks=node")
+    for wrong in "--mode=both", "--mode=all --follow-writer=off", "--xattrs=maybe", "--election-timeout=1":
+        assert dqlitefs("settings", node.mnt, *wrong.split()).code == 2
+    assert mode_after() == ("all", "cluster")
+    for single, every in ("--mode=single", "--mode=any"), ("--follow-writer=off", "--follow-writer=on --locks=node"):
+        assert mode_after(single) == ("single", "node")
+        assert mode_after(*every.split()) == ("all", "cluster")
+
+
+def test_election_timeout_that_is_too_short_for_a_read_lease_is_raised_on_every_member(workspace):
+    """The shortest timeout of any member limits the leases of all."""
+    trio = Trio(workspace, ["--election-timeout=100"], ["--election-timeout=100"]).start()
+    for node in trio.nodes:
+        assert "--election-timeout=100 counts as 400 ms" in node.log_text()
+        until(f"{node} uses it", lambda node=node: in_use(node)["election-timeout"] == "400")
+    server = trio.servers[0]
+    until("it is stored", lambda: stored(server).get("election-timeout") == "400")
+    sql(server, "a.db", "CREATE TABLE t(x)", busy_ms=20000)
 
 
 def test_tiebreaker_needs_no_restart_for_a_change_of_the_mode(workspace):
@@ -252,9 +270,9 @@ def test_tiebreaker_needs_no_restart_for_a_change_of_the_mode(workspace):
 
 
 def test_node_without_its_copy_does_not_serve_in_a_wrong_mode(workspace):
-    cluster = start(workspace, "--mode=all")
+    cluster = start(workspace, "--mode=single")
     last = cluster.nodes[-1]
-    sql(last, "a.db", "CREATE TABLE t(x)", busy_ms=20000)
+    sql(cluster.wait_leader(), "a.db", "CREATE TABLE t(x)", busy_ms=20000)
     last.stop()
     (last.data / ".dqlitefs/settings").write_text("{damaged")
     last.options = ["--commit-timeout=1"]
@@ -262,7 +280,7 @@ def test_node_without_its_copy_does_not_serve_in_a_wrong_mode(workspace):
     until("it waits", lambda: has(last, "mode-changing"))
     assert run(["cat", last.path("a.db")]).code != 0
     assert sql(restart(last), "a.db", "SELECT count(*) FROM t", busy_ms=20000) == "0"
-    assert last.status()["mode"] == "all"
+    assert last.status()["mode"] == "single"
 
 
 def test_configuration_of_setup_changes_all_settings_but_the_mode(workspace):

@@ -216,7 +216,7 @@ def test_killed_joiner_repeats_its_command(node, tmp_path_factory):
 
 
 def test_joiner_that_repeats_a_used_token_adopts_the_mode(workspace, tmp_path_factory):
-    node = Node(workspace, "n1", options=["--mode=all"]).start()
+    node = Node(workspace, "n1", options=["--mode=single"]).start()
     joiner = Node(workspace, "joiner", options=["--token", token(node)])
     kill = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'kill_at')}", "KILL_CALL=state", "KILL_WHEN=before"]
     for count in itertools.count(1):
@@ -225,7 +225,7 @@ def test_joiner_that_repeats_a_used_token_adopts_the_mode(workspace, tmp_path_fa
         if len(addresses(node)) == 2:
             break
     joiner.prefix = []
-    assert not joiner.secret_path.exists() and joiner.start().status()["mode"] == "all"
+    assert not joiner.secret_path.exists() and joiner.start().status()["mode"] == "single"
 
 
 def test_join_that_would_leave_a_node_in_its_own_cluster_is_refused(workspace):
