@@ -39,7 +39,7 @@ def enter_mount_namespace():
 
 
 class Setup(NamedTuple):
-    locks: str
+    writers: str  # the mode of the cluster, "all" or "single"
     namespace: str  # the applications are "inside" or "outside" the PID namespace of the daemon
     role: str  # of the victims' node
 
@@ -106,16 +106,21 @@ class Case:
 class Batch:
     def __init__(self, workspace, setup, options):
         self.workspace, self.setup = workspace, setup
-        options = [f"--locks={setup.locks}", *options]
+        options = ["--mode=single", *options] if setup.writers == "single" else options
         prefix = CONTAINER if setup.namespace == "outside" else []
         self.home = Home(workspace, "home", options=options, prefix=prefix)
         self.cluster = harness.Cluster(workspace, 2, options)
-        self.away = self.cluster.nodes[0]
         self.cluster.nodes.insert(0 if setup.role == "leader" else 2, self.home)
         self.cases = []
 
     def __iter__(self):
         return iter(self.cases)
+
+    def away(self):
+        """The node of a remote rival. In the mode `single` it has to be the leader, even if that is `home`."""
+        if self.setup.writers == "single":
+            return self.cluster.wait_follows()
+        return next(node for node in self.cluster.nodes if node is not self.home)
 
     def threads(self):
         return [thread for case in self for thread in (*case.application.threads, *case.others.threads)]
@@ -153,17 +158,19 @@ class Batch:
                 thread.go()
             self.settle()
 
-    def wait_fresh(self):
+    def wait_recovered(self):
+        """Until every node is fresh, and `home` can write."""
+        if self.setup.writers == "single":
+            self.cluster.have_lead(self.home)
         self.cluster.wait_caught_up()
         harness.until("fresh nodes", lambda: all(node.status()["reads"]["fresh"] for node in self.cluster.nodes))
 
     def inspect(self):
         """One more transaction meets any journal that was left. Every node then reads everything."""
-        self.wait_fresh()
+        self.wait_recovered()
         for case in self:
             case.transact("last", case.neighbor if case.victim.state == DEAD else case.victim, self.home, PATIENT_MS)
         self.settle()
-        self.wait_fresh()
         for index in range(max(len(case.mode.files) for case in self)):
             for case in self:
                 for file in case.mode.files[index : index + 1]:

@@ -16,8 +16,9 @@ def outcome(run):
 
 
 def may_be_lost(case, event, name, setup):
-    """Without a journal file and with synchronous=OFF, only SQLite's unlock can fail, which needs cluster locks."""
-    is_struck = not event.is_healthy and not case.was_killed and setup.locks == "node"
+    """Without a journal file and with synchronous=OFF, only SQLite's unlock can fail, which `single` leaves to
+    the kernel."""
+    is_struck = not event.is_healthy and not case.was_killed and setup.writers == "single"
     return case.mode.has_no_journal_file and not case.mode.is_synchronous and is_struck and name == "victim"
 
 

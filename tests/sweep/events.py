@@ -25,7 +25,7 @@ def create(batch, node=None, skipped=0):
 
 def create_away(batch):
     """The victim's calls then have to wait for the delegation."""
-    create(batch, batch.away)
+    create(batch, batch.away())
 
 
 def create_by_sibling(batch):
@@ -50,16 +50,18 @@ def rival_next_door(batch):
 
 
 def rival_away(batch):
+    away = batch.away()
     for case in batch:
-        case.transact("remote", case.remote, batch.away)
+        case.transact("remote", case.remote, away)
     batch.give_time()
 
 
 def rival_takes_over(batch):
     """The victims' node is paused or dead, so their locks stop nobody."""
     batch.cluster.wait_follows()
+    away = batch.away()
     for case in batch:
-        case.transact("remote", case.remote, batch.away, PATIENT_MS)
+        case.transact("remote", case.remote, away, PATIENT_MS)
     batch.settle()
 
 
@@ -115,7 +117,7 @@ def close_beside(batch, is_open=False):
         case.chores["close"] = case.sibling.start(steps, f"close({FILES['main']})")
     batch.settle()
     closing = [case for case in batch if case.sibling.state == STOPPED]
-    overtake = overtake_in_daemon if batch.setup.locks == "cluster" else overtake_in_kernel
+    overtake = overtake_in_daemon if batch.setup.writers == "all" else overtake_in_kernel
     overtake(batch, closing)
     batch.settle()
     intrude(batch, [case for case in closing if case.victim.state == STOPPED])
@@ -169,7 +171,7 @@ def restart(batch, midway=False):
     batch.home.kill9()
     batch.home.start()
     batch.cluster.wait_voters()
-    batch.wait_fresh()
+    batch.wait_recovered()
     rival_reopens(batch, midway)
 
 
@@ -198,10 +200,11 @@ def revoke(batch, midway=False):
     # A rename on another node revokes the handles in every journal mode. It waits for no paused victim.
     batch.home.pause()
     rival_takes_over(batch)
-    paths = {case: (case.database(batch.away), case.directory(batch.away) / "aside.db") for case in batch}
+    away = batch.away()
+    paths = {case: (case.database(away), case.directory(away) / "aside.db") for case in batch}
     batch.prepare([case.operator.start(["rename", a, b, "rename", b, a]) for case, (a, b) in paths.items()])
     batch.home.resume()
-    batch.wait_fresh()
+    batch.wait_recovered()
     rival_reopens(batch, midway)
 
 

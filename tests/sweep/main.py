@@ -30,7 +30,7 @@ from events import EVENTS, Event, create, create_by_sibling
 from modes import MODES
 
 BATCH_CASES = 160
-LOCKS, NAMESPACES, ROLES = ("node", "cluster"), ("inside", "outside"), ("follower", "leader")
+WRITERS, NAMESPACES, ROLES = ("all", "single"), ("inside", "outside"), ("follower", "leader")
 # The sample: the points where a lock begins, a journal's name is used or half of an ATTACH is written, and others.
 # Each event gets every other one of the former.
 SAMPLE_LABELS = re.compile(r"PRAGMA|open\(a.db-journal|unlink\(a.db-(journal|mj)|sync\(b.db-journal")
@@ -63,16 +63,19 @@ def parse_arguments():
     add = parser.add_argument
     add("--event", **listed(EVENTS), help="some of the events below (all)")
     add("--mode", **listed(MODES), help=f"some of {', '.join(MODES)} (all)")
-    add("--locks", **listed(LOCKS), help="node, cluster (both)")
-    add("--namespace", **listed(NAMESPACES), help="inside, outside the daemon's PID namespace (both)")
-    add("--role", choices=ROLES, help="of the victim's node (each once for each lock mode and namespace)")
+    add("--writers", choices=WRITERS, help="the mode of the cluster (all in three setups of four)")
+    add("--namespace", choices=NAMESPACES, help="of the applications, relative to the daemon's PID namespace (both)")
+    add("--role", choices=ROLES, help="of the victim's node (both)")
     add("--at", type=numbers, metavar="N,N-M", help="the points at which to stop (all)")
     add("--sample", action="store_true", help="only a few points, and each event in one setup")
     add("--share", type=share, default=slice(None), metavar="I/N", help="only the Ith of N parts")
     add("--repeat", type=int, default=1, metavar="N", help="run everything so many times (1)")
     add("--list", action="store_true", help="print the points of the first event, and run nothing")
     add("--verbose", action="store_true", help="print what each connection was told")
-    return parser.parse_args()
+    options = parser.parse_args()
+    if (options.writers, options.role) == ("single", "follower"):
+        parser.error("in the mode single, only the leader writes")
+    return options
 
 
 @functools.cache
@@ -92,7 +95,7 @@ def chart(names, prepare, program):
             assert case.victim.run.has_passed("COMMIT"), f"{case.point.mode} fails by itself: {case.victim.run.error}"
 
     with harness.Workspace() as workspace:
-        batch = Batch(workspace, Setup("node", "inside", "leader"), ())
+        batch = Batch(workspace, Setup("all", "inside", "leader"), ())
         batch.run(Event("nothing", walk, prepare), [Point(name, 1) for name in names], program)
     return dict(sorted(points.items(), key=lambda item: names.index(item[0].mode)))
 
@@ -117,17 +120,28 @@ def choose_points(options, name, points):
             yield point
 
 
+def setups_of(options, index):
+    """The setups for the event with this index. An option replaces its field in each."""
+    usual = [
+        Setup("all", "inside", "follower"),
+        Setup("single", NAMESPACES[1 - index % 2], "leader"),
+        Setup("all", "outside", ROLES[index // 4 % 2]),
+        Setup("all", "inside", "leader"),
+    ]
+    given = {field: value for field in Setup._fields if (value := getattr(options, field))}
+    setups = dict.fromkeys(setup._replace(**given) for setup in usual)
+    return [setup for setup in setups if (setup.writers, setup.role) != ("single", "follower")]
+
+
 def plan(options, program):
     """Yields the event, the setup and the points of each batch."""
-    setups = [
-        Setup(locks, namespace, options.role or ROLES[LOCKS.index(locks) ^ NAMESPACES.index(namespace)])
-        for namespace, locks in itertools.product(options.namespace, options.locks)
-    ]
-    for index, name in enumerate(options.event):
+    for name in options.event:
+        index = list(EVENTS).index(name)
+        setups = setups_of(options, index)
         chosen = list(choose_points(options, name, points_of(options, name, program)))
         count = math.ceil(len(chosen) / BATCH_CASES)
         sampled = [setups[index % len(setups)]]
-        if name == "kill" and setups[0] not in sampled:  # only there is the writer judged by how its process ended
+        if name == "kill" and setups[0] not in sampled:  # each mode learns of a writer's death in its own way
             sampled.append(setups[0])
         for setup in sampled if options.sample else setups:
             for part in range(count):
@@ -165,7 +179,7 @@ def keep_logs(workspace):
 
 def sweep(name, setup, points, program, is_verbose):
     """Runs one batch. Returns the number of failed cases."""
-    command = f"scripts/sweep --event {name} --locks {setup.locks} --namespace {setup.namespace} --role {setup.role}"
+    command = f"scripts/sweep --event {name} " + " ".join(f"--{key} {value}" for key, value in setup._asdict().items())
     began, failed = time.monotonic(), len(points)
     try:
         with harness.Workspace() as workspace:

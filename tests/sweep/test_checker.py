@@ -24,7 +24,7 @@ def findings(code, first, second=None, away=None, is_healthy=False):
     }
     case = SimpleNamespace(transactions={"victim": victim}, chores={}, inspections=inspections, was_killed=False)
     case.mode = Mode(("DELETE", "DELETE"))
-    return check(case, SimpleNamespace(is_healthy=is_healthy), SimpleNamespace(namespace="inside", locks="node"))
+    return check(case, SimpleNamespace(is_healthy=is_healthy), SimpleNamespace(namespace="inside", writers="all"))
 
 
 @pytest.mark.parametrize("result", [(0, THERE), (SQLITE_BUSY, ABSENT), (SQLITE_IOERR, THERE), (SQLITE_IOERR, ABSENT)])
