@@ -111,7 +111,6 @@ class Arena:
     def __init__(self, workspace, node_count, workloads, seed, has_network, options=(), is_like_setup=False):
         self.workspace = workspace
         self.is_like_setup = is_like_setup  # so only the leader writes
-        self.election_seconds = SETUP_ELECTION_TIMEOUT_SECONDS if is_like_setup else ELECTION_TIMEOUT_SECONDS
         self.workloads = workloads
         self.seed = seed
         self.began = time.monotonic()
@@ -128,6 +127,7 @@ class Arena:
             self.nodes.append(Node(workspace, f"n{i + 1}", host, options, prefix))
         self.faults = []
         self.downtimes = []  # (the node's name, when it was ended, when it was mounted again)
+        self.pauses = []  # (the node's name, when its daemon was stopped, when it was continued)
         self.down_since = {}
         self.clients = []
         self.started_clients = 0
@@ -136,7 +136,8 @@ class Arena:
 
     def common_options(self):
         """The Raft log is the smallest possible, for snapshot transfers."""
-        options = ("--log-size", "4M", "--election-timeout", f"{self.election_seconds * 1000:.0f}")
+        election_seconds = SETUP_ELECTION_TIMEOUT_SECONDS if self.is_like_setup else ELECTION_TIMEOUT_SECONDS
+        options = ("--log-size", "4M", "--election-timeout", f"{election_seconds * 1000:.0f}")
         if not self.is_like_setup:
             return (*options, "--commit-timeout", "3", "--insecure")  # the nodes' network is private
         secret = self.workspace.base / "secret"

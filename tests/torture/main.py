@@ -1,10 +1,8 @@
 """Runs applications on every node of a real cluster while faults strike it, and checks every outcome.
 
 An acknowledged operation must be on every node at the end, and a refused one on none. An unknown one may be on all
-nodes or on none. Readers, backups and restored archives must show a prefix of the final history. Reads must be
-fresh unless their node's status says otherwise. Away from partitions and stopped nodes, a commit on a surviving
-node must get no I/O error. With --locks cluster the nodes also have --reads=strict, so no read may be stale, and
-writers use a plain BEGIN.
+nodes or on none. Readers, backups and restored archives must show a prefix of the final history. No read may be
+stale. Away from partitions and stopped nodes, a commit on a surviving node must get no I/O error.
 
 With --setup the nodes have the options that `dqlitefs setup` gives them: --mode=single, a secret and its election
 timeout. Only the leader's clients can then write, and what must succeed on each node must do so on one.
@@ -50,7 +48,8 @@ PLANTS = {
     "seen-refused": "clients record some acknowledged operations as refused",
     "stale-reads": "the nodes are mounted with --reads=eventual",
 }
-NAME_CACHES = ("0", "1s", "0", "off")  # the seed chooses; with 0, the kernels also keep busy directories
+# By the seed modulo 8; the other seeds keep the defaults. With --name-cache=0, the kernels also keep busy directories.
+SEED_OPTIONS = {3: ("--name-cache=0", "--xattrs"), 5: ("--name-cache=0",), 7: ("--name-cache=off", "--xattrs")}
 NEED_ALL_WRITERS = (PosixCalls.name, "sick")  # a workload and a nemesis
 QUOTA = 40
 SHOWN_FINDINGS = 3  # of one workload
@@ -85,8 +84,6 @@ def parse_arguments():
     add("--nodes", type=int, default=3, choices=range(1, 8), metavar="N", help="1 to 7 (3)")
     add("--workload", type=listed(WORKLOADS), metavar="W,...", help=f"some of {', '.join(WORKLOADS)} (all)")
     add("--nemesis", type=listed(NEMESES), metavar="X,...", help="some nemeses, or none (all that the nodes allow)")
-    locks = os.environ.get("DQLITEFS_LOCKS") or "node"
-    add("--locks", choices=("node", "cluster"), default=locks, metavar="MODE", help=f"node or cluster ({locks})")
     add("--setup", action="store_true", help="mount with the options of `dqlitefs setup`")
     add("--plant", choices=PLANTS, metavar="FAULT", help="break a guarantee, to show that the checks notice")
     options = parser.parse_args()
@@ -98,8 +95,6 @@ def parse_arguments():
         options.nemesis = [name for name in possible if name not in unfit]
     for name in set(unfit) & {*options.workload, *options.nemesis}:
         parser.error(f"{name} writes on every node: leave it out with --setup")
-    if options.setup and options.locks == "cluster":
-        parser.error("--setup has no cluster locks: give --locks node")
     if not 0 <= options.seconds < float("inf"):
         parser.error("--seconds must be a number from 0 on")
     if not writers(options.workload):
@@ -111,23 +106,10 @@ def parse_arguments():
     return options
 
 
-def has_xattrs(options):
-    """One seed in three keeps the mount's default."""
-    return Bystanders.name in options.workload and options.seed % 3 != 0 and not options.setup
-
-
 def mount_options(options):
-    return cache_options(options) + ("--xattrs",) * has_xattrs(options)
-
-
-def cache_options(options):
     if options.plant == "stale-reads":
         return ("--reads=eventual",)
-    if options.locks == "cluster":
-        return ("--reads=strict",)
-    if options.setup:
-        return ()
-    return (f"--name-cache={NAME_CACHES[options.seed % len(NAME_CACHES)]}",)
+    return () if options.setup else SEED_OPTIONS.get(options.seed % 8, ())
 
 
 def wait_clients(arena, what, check):
@@ -199,7 +181,7 @@ def wait_maintenance(arena):
 
 
 def wait_bystanders(arena, options):
-    activities = [activity for activity in ACTIVITIES if activity != "xattrs" or has_xattrs(options)]
+    activities = [activity for activity in ACTIVITIES if activity != "xattrs" or "--xattrs" in mount_options(options)]
     pairs = set(itertools.product(activities, (node.name for node in arena.nodes)))
 
     def have_succeeded():
@@ -252,7 +234,6 @@ def torture(arena, options, struck):
     if "sick" in options.nemesis:
         arena.give_disk(arena.nodes[-1])
     arena.start()
-    promises.observe(arena)
     if Maintenance.name in options.workload:
         arena.start_archiver(choice.choice(arena.nodes))
         wait("the archiver starts", arena.archive.exists)
@@ -314,7 +295,7 @@ def print_findings(findings):
 def keep_evidence(arena):
     parent = os.environ.get("DQLITEFS_LOGS") or arena.workspace.base.parent  # scripts/test removes the second
     kept = Path(tempfile.mkdtemp(prefix="torture-", dir=parent))
-    for path in (*arena.scratch.glob("*.journal"), *arena.scratch.glob("*.errors"), *arena.scratch.glob("*.statuses")):
+    for path in (*arena.scratch.glob("*.journal"), *arena.scratch.glob("*.errors")):
         if path.stat().st_size:
             shutil.copy(path, kept)
     for node in arena.nodes:
@@ -331,10 +312,9 @@ def main():
         signal.signal(number, lambda received, _: sys.exit(128 + received))
     repeat = f"scripts/torture --seed {options.seed} --seconds {options.seconds:g} --nodes {options.nodes}"
     repeat += f" --workload {','.join(options.workload)} --nemesis {','.join(options.nemesis) or 'none'}"
-    repeat += f" --locks {options.locks}" + " --setup" * options.setup
+    repeat += " --setup" * options.setup
     repeat += f" --plant {options.plant}" if options.plant else ""
     print(repeat)
-    os.environ["DQLITEFS_LOCKS"] = options.locks  # for the harness, and for the clients
     os.environ["DQLITEFS_TORTURE_SETUP"] = str(int(options.setup))
     findings, struck = [], Counter()
     with guarded_workspace() as workspace:

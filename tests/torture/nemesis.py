@@ -59,11 +59,13 @@ def blackout(arena, choice):
 def stop(arena, choice):
     """SIGSTOP for some nodes, perhaps a majority"""
     nodes = victims(arena, choice, len(arena.nodes) - 1)
+    began = time.monotonic()
     for node in nodes:
         node.pause()
     yield names(nodes)
     for node in nodes:
         node.resume()
+    arena.pauses += [(node.name, began, time.monotonic()) for node in nodes]
 
 
 @contextmanager
@@ -288,9 +290,9 @@ SICKNESSES = (deaf, slow_link, hung_disk, slow_disk, full_disk)
 
 
 def serves_reads(node):
-    """With --reads=strict, a node refuses them once it has been stale for --commit-timeout."""
+    """A node refuses them once it has been stale for --commit-timeout."""
     reads = node.status()["reads"]
-    return reads["fresh"] or reads["mode"] != "strict"
+    return reads["fresh"] or reads["mode"] == "eventual"
 
 
 def take_turn(node):

@@ -1,10 +1,9 @@
 """The workload `shared`: all nodes write the same regular files, and rely on the rules of one machine.
 
-Three files only grow, each by another rule: O_APPEND, a lock file as git uses it, and flock, or fcntl with
---locks=cluster. Besides, the nodes race to create the same names with O_EXCL.
+Three files only grow, each by another rule: O_APPEND, a lock file as git uses it, and fcntl, or flock with
+--setup. Besides, the nodes race to create the same names with O_EXCL.
 """
 
-import errno
 import fcntl
 import os
 import stat
@@ -13,19 +12,12 @@ from contextlib import contextmanager, suppress
 
 import content
 from history import ACKNOWLEDGED, UNKNOWN, check_sequence
-from workload import Workload, has_cluster_locks, is_like_setup, probe
+from workload import Workload, is_like_setup, probe
 
 APPENDED, BRANCH, LOCKED = "appended", "branch", "locked"
 RECORD_BYTES = 64  # divides the page size, so the kernel never splits a write
 RACE_SECONDS = 1  # each such period has one name to win
 RACE_WAIT_SECONDS = 0.25
-
-
-def has_won(operation):
-    """Where only the leader writes, a former leader may create the file on its node alone: "New files" in
-    differences.md. Its write or its close then gets EROFS."""
-    is_excused = is_like_setup() and operation.facts.get("error") == os.strerror(errno.EROFS)
-    return "won" in operation.facts and not is_excused
 
 
 @contextmanager
@@ -80,7 +72,7 @@ class SharedFiles(Workload):
 
     def write_under_lock(self, attempt, record):
         with opened(self.root / LOCKED, os.O_RDWR) as fd:
-            (fcntl.lockf if has_cluster_locks() else fcntl.flock)(fd, fcntl.LOCK_EX)
+            (fcntl.flock if is_like_setup() else fcntl.lockf)(fd, fcntl.LOCK_EX)
             end = os.fstat(fd).st_size
             time.sleep(self.choice.choice((0, 0, 0.02)))
             attempt.outcome = UNKNOWN
@@ -115,7 +107,7 @@ class SharedFiles(Workload):
             entry = tree.get(name, content.holding("file", []))
             if entry["problem"]:
                 yield f"{name} is {content.brief(entry)}"
-            winners = [str(operation) for operation in operations if has_won(operation)]
+            winners = [str(operation) for operation in operations if "won" in operation.facts]
             if len(winners) > 1:
                 yield f"{name} has several winners: {', '.join(winners)}"
             yield from check_sequence(name, operations, entry["ids"])

@@ -19,13 +19,8 @@ def is_like_setup():
     return os.environ.get("DQLITEFS_TORTURE_SETUP") == "1"
 
 
-def has_cluster_locks():
-    """Are the nodes mounted with --locks=cluster and --reads=strict? main.py tells its clients so."""
-    return os.environ.get("DQLITEFS_LOCKS") == "cluster"
-
-
 def begin_writing(connection):
-    connection.execute("BEGIN" if has_cluster_locks() else "BEGIN IMMEDIATE")
+    connection.execute("BEGIN IMMEDIATE" if is_like_setup() else "BEGIN")
 
 
 def primary_code(error):
