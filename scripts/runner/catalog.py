@@ -135,7 +135,7 @@ PLACES_ON_TWO_CORES = ("test_kernels", "test_mailman", "test_selinux")
 
 # Parts of the names of the cases in tests/compat/cases.py whose results depend on locks.
 LOCK_CASES = ("busy", "checkpoint[PASSIVE", "checkpoint[TRUNCATE", "exclusive_locking", "snapshots", "wal_last_close")
-COMPAT_PLACES: dict[str, list[str]] = {"compat": [], "compat-locks": ["--locks=cluster", "--cluster"]}
+COMPAT_PLACES: dict[str, list[str]] = {"compat": ["--cluster"], "compat-single": ["--single"]}
 COMPAT_SEQUENCES = 10  # random ones, in each suite of the soak
 
 
@@ -457,7 +457,6 @@ class Catalog:
         if self.soak:
             long = ["--seconds", "120", "--seed", SEED]
             runs = {f"torture-{nodes}": [*long, "--nodes", nodes] for nodes in ("3", "5")}
-            runs["torture-strict"] = [*long, "--locks", "cluster"]
             runs["torture-setup"] = [*long, "--setup"]
         for name, words in runs.items():
             suite = self.script(name, "torture", words, 210 if self.soak else 120, self.mounting_needs())
@@ -482,13 +481,13 @@ class Catalog:
             yield self.script(name, "tools", words, guess, needs)
 
     def compat(self) -> Iterator[Suite]:
-        """A short run repeats only the cases about locks with --locks=cluster. --soak repeats all, on three nodes."""
+        """A short run repeats only the cases about locks in the mode single. --soak repeats all."""
         needs = self.mounting_needs()
         if not self.soak:
-            short, locks = ["--quick", "--seed=1"], ["--locks=cluster", *(f"-k{text}" for text in LOCK_CASES)]
+            short, locks = ["--quick", "--seed=1"], ["--single", *(f"-k{text}" for text in LOCK_CASES)]
             yield self.script("compat", "compat", short, 240, needs)
             yield self.script("compat-sqlite", "compat", [*short, "--mptest"], 30, needs)
-            yield self.script("compat-locks", "compat", [*short, *locks], 30, needs)
+            yield self.script("compat-single", "compat", [*short, *locks], 30, needs)
             return
         for name, place in COMPAT_PLACES.items():
             for number, share in shares(8):
