@@ -19,7 +19,7 @@ def directory(way):
 
 
 def options(way):
-    return f"mode=all,secret=/root/key,listen={HOSTS[way]},join={HOSTS['hand']}"
+    return f"secret=/root/key,listen={HOSTS[way]},join={HOSTS['hand']}"
 
 
 def wait(what, check):
@@ -62,11 +62,11 @@ def machine(module_directory):
         )
         machine.sh(
             f"""mkdir {" ".join(map(directory, WAYS))}; systemctl daemon-reload; cd /root; dqlitefs secret key
-            dqlitefs mount /srv/hand --mode=all --secret key --listen {HOSTS["hand"]}
+            dqlitefs mount /srv/hand --secret key --listen {HOSTS["hand"]}
             mount /srv/fstab
             systemctl start srv-mountunit.mount
             mount -t dqlitefs -o {options("mount-type")} none /srv/mounttype
-            dqlitefs mount /srv/unit --mode=all --secret key --listen {HOSTS["unit"]} --join {HOSTS["hand"]}
+            dqlitefs mount /srv/unit --secret key --listen {HOSTS["unit"]} --join {HOSTS["hand"]}
             dqlitefs umount /srv/unit --force; systemctl start dqlitefs@srv-unit"""
         )
         wait_whole(machine)
