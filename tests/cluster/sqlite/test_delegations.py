@@ -306,7 +306,7 @@ def test_leader_that_does_not_follow_writers_is_the_only_writer(workspace, db):
         until("the other node stops delegating", lambda: not other.status()["delegations"]["on"])
         until("the leader writes", lambda: not is_refused(second))
         assert is_refused(first)
-        until("it says why", lambda: is_refused(first) and "the leader was mounted without" in other.text_status())
+        until("it says why", lambda: is_refused(first) and "mounted with --mode=single" in other.text_status())
         assert "Read-only" in run(["mkdir", other.path(f"{db}.d")]).err
         cluster.have_lead(other)
         until("the new leader writes", lambda: not is_refused(first))
