@@ -790,24 +790,44 @@ static int make_plain_ready(struct wrep_db *db)
 	return WREP_APPLY_TO_FILE;
 }
 
-/* Will an SQLite that has the database open notice the transaction? Under a rollback journal its cache goes by the
- * counter in page 1. A writer with locking_mode=EXCLUSIVE leaves that as it is, since nobody else reads on its node;
- * and SQLite brings an older one back where it undoes what was committed here already (ATTACH without journals), which
- * the next transaction may have again. After a failed first commit, SQLite keeps that commit's counter beside its cache
- * of the empty file, and every first commit has the same counter. */
-static bool is_noticed(struct wrep_db *db, const struct wrep_gathered *g) REQUIRES(db->lock)
+enum counter { IRRELEVANT, RISES, STAYS, MISLEADS };
+
+/* What the transaction does to the counter in page 1, by which SQLite's cache goes under a rollback journal. A writer with
+ * locking_mode=EXCLUSIVE raises it only in its first commit. SQLite brings an older one back where it undoes what was committed
+ * here already (ATTACH without journals), which the next transaction may have again. After a failed first commit, SQLite keeps
+ * that commit's counter beside its cache of the empty file, and every first commit has the same counter. */
+static enum counter counter_of(struct wrep_db *db, const struct wrep_gathered *g) REQUIRES(db->lock)
 {
 	uint8_t head[WREP_DB_HEADER_BYTES];
 	const void *image;
 	uint32_t pgno;
+	int32_t step;
 
 	if (g->mode != WREP_COMMIT_ROLLBACK || db->local.wal_mode || !g->txn.image_count ||
 	    !db->files[WREP_DB])
-		return true;
+		return IRRELEVANT;
 	if (rlog_read_exact(db->files[WREP_DB]->fd, head, sizeof head, 0))
-		return !db->users.wrote_header;
-	return wrep_conn_txn_fetch(&g->txn, 0, 1, &pgno, &image) == 0 && pgno == 1 &&
-	       (int32_t)(wrep_db_counter(image) - wrep_db_counter(head)) > 0;
+		return db->users.wrote_header ? MISLEADS : IRRELEVANT;
+	if (wrep_conn_txn_fetch(&g->txn, 0, 1, &pgno, &image))
+		return MISLEADS;
+	step = pgno == 1 ? (int32_t)(wrep_db_counter(image) - wrep_db_counter(head)) : 0;
+	return step > 0 ? RISES : step == 0 ? STAYS : MISLEADS;
+}
+
+/* Has no application locked the database since its counter last rose? Then each cache has an older counter. Only cluster locks
+ * tell, and the answer lasts only while readers are kept out. */
+static bool is_unread(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	return db->extra->locked_version && db->extra->locked_version < db->extra->raised_version;
+}
+
+/* Keeps readers out for a transaction that relies on is_unread(). -EBUSY: one has come, which the next attempt finds. */
+static int keep_unread(struct wrep_db *db)
+{
+	const int rc = wrep_conn_drain(db->conn);
+
+	return rc || is_unread(db) ? rc : -EBUSY;
 }
 
 static bool are_all_among(const struct wrep_conn_txn *txn, const uint8_t *pages)
@@ -875,7 +895,8 @@ static bool needs_revocation(const struct wrep_db *db, const struct wrep_gathere
 
 int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 {
-	bool open, undecided, noticed, is_damaged;
+	bool open, undecided, noticed, unread, is_damaged;
+	enum counter counter;
 	int rc;
 
 	g->needs_locks = false;
@@ -887,7 +908,10 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	is_damaged = db->local.damaged;
 	db->apply.found_unused = !open && !undecided && !is_damaged && g->mode != WREP_COMMIT_PLAIN;
 	/* After a failed attempt, the file may have this transaction's own counter. */
-	noticed = !open || db->local.half_applied || g->was_written || is_noticed(db, g);
+	counter =
+		!open || db->local.half_applied || g->was_written ? IRRELEVANT : counter_of(db, g);
+	if (counter == RISES)
+		wrep_db_extra(db)->raised_version = db->local.version + 1;
 	pthread_mutex_unlock(&db->lock);
 	if (undecided) /* that commit will be refused: its base is outdated */
 		return -EBUSY;
@@ -898,6 +922,8 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 	}
 	if (g->mode == WREP_COMMIT_PLAIN)
 		return make_plain_ready(db);
+	unread = counter == STAYS && is_unread(db);
+	noticed = counter == IRRELEVANT || counter == RISES || unread;
 	if (!noticed && !g->only_free_pages)
 		g->only_free_pages = writes_only_free_pages(db, &g->txn);
 	noticed |= g->only_free_pages;
@@ -918,6 +944,8 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 		return WREP_APPLY_TO_FILE;
 	if (rc == -EBUSY && !has_tail(g))
 		rc = wrep_fence_close(db);
+	if (!rc && unread && open)
+		rc = keep_unread(db);
 	return rc ? rc : WREP_APPLY_THROUGH_SQLITE;
 }
 

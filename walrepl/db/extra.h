@@ -135,6 +135,8 @@ struct wrep_extra {
 	/* Until then, a lock call on the database [0] or its -shm [1] repeats one that gave up waiting for the cluster. The lock
 	 * table cannot remember that: the file may have no lock between the two. */
 	uint64_t retries_until_ms[2];
+	/* The delivered version when an application last got a lock on the readers' bytes; 0: not known. */
+	uint64_t locked_version;
 
 	/* ---- changed by snapshot/ ---- */
 	pthread_cond_t wal_free; /* db->sync.wal_hold is not RESETTING any more */
@@ -146,6 +148,8 @@ struct wrep_extra {
 	} overwriter;
 	/* About handles that were revoked, because applications would not notice a change. */
 	struct rlog_allowance unnoticed_lines;
+	/* The last version of another node that has raised the change counter, or an earlier one. */
+	uint64_t raised_version;
 	uint32_t frames_to_copy; /* in the -wal that the daemon wrote, not checkpointed yet */
 	pid_t holder; /* who kept it busy when that was asked last, or 0 (apply/apply.c) */
 

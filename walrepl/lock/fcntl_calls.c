@@ -6,6 +6,7 @@
  *
  *	intent   bytes                              waits for                    fails at once if
  *	WRITE    RESERVED; 120 of the -shm          the delegation               the holder's application is writing
+ *	         SHARED and EXCLUSIVE in one call
  *	ALONE    EXCLUSIVE, of a WAL database       the other nodes' answers,    an application on another node is attached
  *	                                            then the delegation
  *	PASS     any other of a database;           the daemon, to unlock        -
@@ -204,6 +205,21 @@ static enum intent intent_of_shm(const struct attempt *a)
 	return repeats || wrep_lock_table_meets(own, F_WRLCK, of_writers) ? WRITE : RETRY;
 }
 
+/* Is a call for EXCLUSIVE its owner's first lock, on a node that can get the delegation? The VFS unix-excl takes no other, so
+ * it meets neither the write fence nor a bar. */
+static bool locks_all_at_once(const struct attempt *a)
+{
+	const struct wrep_lock_request *r = a->r;
+	const struct wrep_lock_holder *own;
+
+	if (!wrep_bar_is_needed(a->db, r) || !wrep_writers_may_begin(a->w))
+		return false;
+	LOCK_SCOPE(a->w->locks->lock);
+	own = wrep_lock_table_holder(wrep_lock_table_file(&a->w->locks->table, r->number),
+				     &r->owner);
+	return !wrep_lock_table_meets(own, F_WRLCK, WREP_SHARED_RANGE);
+}
+
 static enum intent intent_of(const struct attempt *a)
 {
 	const struct wrep_lock_request *r = a->r;
@@ -216,8 +232,9 @@ static enum intent intent_of(const struct attempt *a)
 		return WRITE;
 	if (r->lock.type == F_RDLCK || !a->db || !wrep_lock_covers(&r->lock, WREP_SHARED_FIRST))
 		return PASS;
+	const bool is_first_lock = locks_all_at_once(a);
 	LOCK_SCOPE(a->db->lock);
-	return a->db->local.wal_mode ? ALONE : PASS;
+	return a->db->local.wal_mode ? ALONE : is_first_lock ? WRITE : PASS;
 }
 
 /* Does the applier wait for the caller's process, or for a reader that is not about to leave? SQLite holds a mutex during the
@@ -414,15 +431,26 @@ static int await_answers(const struct attempt *a)
 	return gives_up(a, ANSWERS_MS) ? -EAGAIN : wait_for_change(a, SIGNALS_MS);
 }
 
-/* Must a call for EXCLUSIVE wait for the readers of other nodes, or fail? */
-static bool meets_readers(const struct attempt *a)
+/* May this node write `db`, with all commits applied? The delegation can come before the last holder's commits are applied. */
+static bool shows_all_commits(struct wrep_db *db)
+{
+	if (!wrep_db_may_begin(db))
+		return false;
+	LOCK_SCOPE(db->lock);
+	return !wrep_db_lags(db);
+}
+
+/* Must a call for EXCLUSIVE wait for the readers of other nodes, or fail? One that also begins to write waits for their
+ * writers first. */
+static bool meets_readers(const struct attempt *a, enum intent intent)
 {
 	if (!a->db || a->is_shm || !wrep_bar_is_needed(a->db, a->r))
 		return false;
 	pthread_mutex_lock(&a->w->locks->lock);
 	enlist(a, false);
 	pthread_mutex_unlock(&a->w->locks->lock);
-	return wrep_bar_awaits_readers(a->db, a->r);
+	return (intent == WRITE && !shows_all_commits(a->db)) ||
+	       wrep_bar_awaits_readers(a->db, a->r);
 }
 
 static uint64_t shown_version(struct wrep_db *db)
@@ -567,15 +595,6 @@ static bool finds_shut(const struct attempt *a)
 	       wrep_lock_table_meets(own, F_WRLCK, marks);
 }
 
-/* May this node write `db`, with all commits applied? The delegation can come before the last holder's commits are applied. */
-static bool shows_all_commits(struct wrep_db *db)
-{
-	if (!wrep_db_may_begin(db))
-		return false;
-	LOCK_SCOPE(db->lock);
-	return !wrep_db_lags(db);
-}
-
 /* Does the call begin a transaction that has to wait for this stale node? In WAL mode SQLite begins again if a commit was applied
  * meanwhile. That attempt does not wait, or a busy writer elsewhere would starve it. */
 static bool awaits_commits(const struct attempt *a)
@@ -647,7 +666,7 @@ static int decide(const struct attempt *a)
 	const bool asks = intent == ALONE && r->command == WREP_LOCK_TRY;
 	const bool may_have_company =
 		asks && (!r->wait.has_asked || r->wait.is_refused || r->wait.noes < r->wait.asked);
-	const bool has_readers = !may_have_company && meets_readers(a);
+	const bool has_readers = !may_have_company && meets_readers(a, intent);
 	enum outcome outcome;
 	int rc = 0;
 
@@ -660,7 +679,7 @@ static int decide(const struct attempt *a)
 		rc = await_answers(a);
 		if (rc)
 			return rc;
-		outcome = try_table(a, intent, meets_readers(a), &rc);
+		outcome = try_table(a, intent, meets_readers(a, intent), &rc);
 	}
 	if (outcome == MEETS_DAEMON)
 		return meet_daemon(a, intent);
@@ -683,6 +702,19 @@ static void end_wish(const struct attempt *a, int result)
 	wrep_delegation_wish(a->w, a->db->id, fails ? WREP_WISH_FAILED : WREP_WISH_SERVED);
 }
 
+/* Notes an application's new lock on the database, under which it may cache pages: see is_unread() in apply/apply.c. */
+static void note_reader(const struct attempt *a)
+{
+	const struct wrep_lock_request *r = a->r;
+
+	if (!a->db || a->is_shm || r->owner.is_daemon || r->lock.type == F_UNLCK ||
+	    !wrep_lock_covers(&r->lock, WREP_SHARED_FIRST))
+		return;
+	LOCK_SCOPE(a->db->lock);
+	if (!wrep_db_is_plain(a->db))
+		wrep_db_extra(a->db)->locked_version = a->db->state.version;
+}
+
 static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
 {
 	const struct wrep_file *f = wrep_file_now(r->file);
@@ -703,8 +735,10 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 	rc = awaits_commits(&a) ? wait_for_change(&a, 1)
 	     : awaits_turn(&a)	? wait_for_change(&a, ASK_MS)
 				: decide(&a);
-	if (!rc && r->command != WREP_LOCK_TEST && !r->is_dry)
+	if (!rc && r->command != WREP_LOCK_TEST && !r->is_dry) {
+		note_reader(&a);
 		wrep_locks_tell_exclusive(w, r->number, &r->lock);
+	}
 	if (rc != WREP_AGAIN && r->wait.has_wished && a.db)
 		end_wish(&a, rc);
 	return rc == -EAGAIN && r->owner.is_daemon && r->command == WREP_LOCK_WAIT ? -EBUSY : rc;
