@@ -65,6 +65,7 @@ fusefs_sources = files(
   'core/killpriv.c',
   'core/mapped.c',
   'core/moved.c',
+  'core/leased.c',
   'core/name_cache.c',
   'core/name_cache_kernel.c',
   'core/name_cache_state.c',

@@ -11,7 +11,7 @@
  * Bars. An application holds the directory's lock while its own change waits for a recall, so two nodes can wait for each other.
  * An urgent recall therefore *bars* the directory instead of waiting. The kernel checks permissions before it uses a name, and asks
  * for the dropped attributes to do so. That request waits until the name has expired. It may come from a call that has the lock
- * already. So after a while it goes on, and the node is stale.
+ * already. So after a while it goes on, and the node is stale. With strict reads it gets ESTALE instead (leased.h).
  *
  * Answers in flight. The kernel checks a name that it knows without the directory's lock. The timeout in that answer could
  * take effect after an expiry, and undo it. So only two kinds of answers have a timeout. One is the answer to a first lookup, which
@@ -72,6 +72,16 @@ static void bar_until_expired(struct fsd_kept_name *name) REQUIRES(fsd_names.loc
 	fsd_names_drop_attributes(name->dir->number);
 }
 
+static void bar_until_all_expired(struct dir *dir) REQUIRES(fsd_names.lock)
+{
+	if (dir->bars_all || !dir->expiring)
+		return;
+	dir->bars_all = true;
+	dir->bars++;
+	fsd_names.bars++;
+	fsd_names_drop_attributes(dir->number);
+}
+
 static void outdate_slot(struct slot *slot) REQUIRES(fsd_names.lock)
 {
 	struct fsd_kept_name *name;
@@ -97,7 +107,9 @@ bool fsd_name_cache_recall(unsigned slot_number, uint64_t hash, bool is_urgent)
 		outdate_slot(slot);
 	if (hash == WREP_ALL_NAMES) {
 		LIST_FOREACH(dir, &slot->dirs, in_slot)
-			if (!TAILQ_EMPTY(&dir->due))
+			if (is_urgent)
+				bar_until_all_expired(dir);
+			else if (!TAILQ_EMPTY(&dir->due))
 				return false;
 		return !slot->outdated;
 	}
@@ -704,7 +716,8 @@ uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_inf
 	struct dir *dir = fsd_names_find_dir(directory);
 
 	/* A recall makes the listing unknown. */
-	if (!dir || dir->listing == LISTING_UNKNOWN || dir->old_handles)
+	if (!dir || dir->listing == LISTING_UNKNOWN || dir->old_handles ||
+	    fsd_names.fs->strict_reads)
 		return 0;
 	dir->handles++;
 	fi->cache_readdir = 1;

@@ -1,5 +1,6 @@
 /* The name cache: what the kernel keeps of directories that this node watches (watched.h): names, missing names, attributes and listings.
  * It also keeps the absence of a database's -journal and -wal, and an empty -journal, without a watch. name_cache.c explains how it forgets them.
+ * leased.h explains why that is safe with strict reads.
  *
  * Any thread may call these functions. Those with `fs` may call walrepl, so only once inside (admission.h).
  */
@@ -114,6 +115,8 @@ void fsd_name_cache_doubt_ends(struct fsd_inode *inode);
 
 /* May a GETATTR of the directory have to wait? The kernel sends one before it uses a name there, unless it keeps the answer. */
 bool fsd_name_cache_is_barred(fuse_ino_t directory);
+/* Is it barred for a name that has yet to expire, and not merely paused? */
+bool fsd_name_cache_awaits_expiry(fuse_ino_t directory);
 /* The longest wait at a barred directory: half an election timeout. */
 unsigned fsd_name_cache_hold_ms(const struct fsd *fs);
 /* Parks the GETATTR `pend` of a directory while a recalled name in it has yet to expire. True: it waits, and is resumed

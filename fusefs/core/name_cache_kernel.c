@@ -10,6 +10,7 @@
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/inode.h"
+#include "core/leased.h"
 #include "core/name_cache_state.h"
 #include "core/request.h"
 #include "mount/clone.h"
@@ -27,7 +28,7 @@ void fsd_names_drop_attributes(fuse_ino_t number)
 	struct fsd *fs = fsd_names.fs;
 
 	if (fsd_clone_is_there(fs->clone))
-		fsd_session_invalidate(fs->session, number, FSD_ATTRIBUTES_ONLY, 0);
+		fsd_leased_drop(fs, number, FSD_ATTRIBUTES_ONLY);
 }
 
 /* ---- the workers -------------------------------------------------------------------------------- */
@@ -147,6 +148,14 @@ bool fsd_name_cache_is_barred(fuse_ino_t directory)
 	return dir && (dir->bars > 0 || dir->paused_for);
 }
 
+bool fsd_name_cache_awaits_expiry(fuse_ino_t directory)
+{
+	LOCK_SCOPE(fsd_names.lock);
+	const struct dir *dir = fsd_names_find_dir(directory);
+
+	return dir && dir->bars > 0;
+}
+
 unsigned fsd_name_cache_hold_ms(const struct fsd *fs)
 {
 	return fs->names_timeout_ms / 8;
@@ -235,7 +244,7 @@ static void drop_unlocked(struct fsd *fs, struct slot *slot, fuse_ino_t number, 
 {
 	slot->outdated++;
 	pthread_mutex_unlock(&fsd_names.lock);
-	fsd_session_invalidate(fs->session, number, from, 0);
+	fsd_leased_drop(fs, number, from);
 	pthread_mutex_lock(&fsd_names.lock);
 	slot->outdated--;
 }
@@ -286,7 +295,7 @@ static int run_task(void *arg)
 
 void fsd_name_cache_init(struct fsd *fs, const struct fuse_conn_info *conn)
 {
-	if (!fs->keeps_names || fs->strict_reads || !(conn->capable & FSD_CAP_EXPIRE_ONLY))
+	if (!fs->keeps_names || !(conn->capable & FSD_CAP_EXPIRE_ONLY))
 		return;
 	fsd_task_start(&fsd_names.task, FSD_ON_WORKER, run_task, fs, FSD_TASK_IDLE);
 	fsd_inodes_report(fs, fsd_names_forget_inode);

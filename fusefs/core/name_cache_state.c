@@ -113,6 +113,7 @@ static void unlist(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
 
 	TAILQ_REMOVE(list, name, link);
 	slot_of(name->dir->id)->outdated -= name->state == OUTDATED;
+	name->dir->expiring -= name->state >= OUTDATED;
 	free(name->path);
 	name->path = NULL;
 }
@@ -130,6 +131,7 @@ static void enlist(struct fsd_kept_name *name, enum name_state state, bool is_fi
 	else
 		TAILQ_INSERT_TAIL(list, name, link);
 	slot_of(dir->id)->outdated += state == OUTDATED;
+	dir->expiring += state >= OUTDATED;
 	if (state == KEPT || state == OUTDATED || dir->worker || (dir->is_ready && !is_first))
 		return;
 	if (dir->is_ready)
@@ -192,6 +194,7 @@ void fsd_names_pause_for(struct dir *dir, const struct fsd_kept_name *name)
 void fsd_names_free(struct fsd_kept_name *name)
 {
 	struct dir *dir = name->dir;
+	unsigned ended_bars;
 
 	unlist(name);
 	fsd_names_point_to(name, NULL);
@@ -199,8 +202,10 @@ void fsd_names_free(struct fsd_kept_name *name)
 	dir->names--;
 	if (dir->paused_for == name)
 		fsd_names_pause_for(dir, NULL);
-	dir->bars -= name->is_barring;
-	fsd_names.bars -= name->is_barring;
+	ended_bars = name->is_barring + (dir->bars_all && !dir->expiring);
+	dir->bars_all &= dir->expiring > 0;
+	dir->bars -= ended_bars;
+	fsd_names.bars -= ended_bars;
 	dir->has_given_up &= dir->bars > 0;
 	if (name->state >= OUTDATED &&
 	    (name->is_barring || name->is_awaited || TAILQ_EMPTY(&dir->due)))

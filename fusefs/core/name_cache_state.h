@@ -50,6 +50,8 @@ struct dir {
 	bool is_forgotten;	    /* by the kernel */
 	struct names kept, wanted, due;
 	unsigned names, bars;
+	unsigned expiring; /* names that are OUTDATED or DUE */
+	bool bars_all;	   /* one of its bars lasts until none is left */
 
 	pid_t worker;		       /* 0: it has none */
 	struct fsd_kept_name *current; /* the worker's, until it has the lock again */

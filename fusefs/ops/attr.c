@@ -3,7 +3,8 @@
  * The kernel keeps a database's attributes, since SQLite asks for its size in every transaction while
  * the -wal is empty. It knows the changes that applications here make. The daemon's own changes are
  * invalidated together with the content. An empty -journal is the only side file whose attributes it keeps. Those of directories and
- * regular files it keeps while this node watches them (core/name_cache.h).
+ * regular files it keeps while this node watches them (core/name_cache.h), and with strict reads only under the read lease
+ * (core/leased.h).
  *
  * A stat(2) of a lost file waits for its repair, or fails. The kernel also asks for attributes to check a permission, so an open
  * does the same. A removal or a rename needs only the lookup, which succeeds.
@@ -30,6 +31,7 @@
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/killpriv.h"
+#include "core/leased.h"
 #include "core/moved.h"
 #include "core/recheck.h"
 #include "core/request.h"
@@ -40,6 +42,7 @@
 #include "mount/session.h"
 #include "mount/status_socket.h"
 #include "ops/lookup.h"
+#include "strict_reads.h"
 #include "watched.h"
 
 /* The kernel asks for them whenever a path leads through there: five times for a commit with journal_mode=DELETE. Names
@@ -85,39 +88,57 @@ static bool is_watched(struct fsd *fs, const struct fsd_inode *inode)
 	return fsd_name_cache_attributes(&look);
 }
 
+/* The timeout of attributes that other nodes can change, which is `usual_s` unless reads are strict. */
+static double shared_timeout(struct fsd *fs, fuse_req_t req, double usual_s)
+{
+	return fs->strict_reads ? fsd_leased_timeout(fs, req) : usual_s;
+}
+
 /* Seconds for which the kernel may keep them. A removed file that somebody has open: once it is closed, its name must lead
  * nowhere. The daemon clears set-ID bits unknown to the kernel. */
-static double attr_timeout(struct fsd *fs, const struct fsd_inode *inode, const struct stat *st,
-			   bool is_covered)
+static double attr_timeout(struct fsd *fs, fuse_req_t req, const struct fsd_inode *inode,
+			   const struct stat *st, bool is_covered)
 {
-	const double moment_s = inode->dir ? fsd_directory_moment(fs, inode->id) : 0;
-
 	if (!st->st_nlink)
 		return 0;
 	if (inode->dir)
-		return is_covered && moment_s > 0 ? DIRECTORY_TIMEOUT_S : moment_s;
+		return is_covered && !fsd_name_cache_is_barred(inode->id)
+			       ? shared_timeout(fs, req, DIRECTORY_TIMEOUT_S)
+			       : fsd_directory_moment(fs, inode->id);
 	if (is_journal(inode))
 		return is_covered && !st->st_size ? JOURNAL_TIMEOUT_S : 0;
 	if (wrep_stat_may_wait(inode->file) || !wrep_stat_time_may_be_kept(inode->file, st))
 		return 0;
+	if (wrep_file_is_database(inode->file))
+		return FSD_KEPT_S;
 	is_covered &= !(st->st_mode & (S_ISUID | S_ISGID));
-	return is_covered || wrep_file_is_database(inode->file) ? FSD_KEPT_S : 0;
+	return is_covered ? shared_timeout(fs, req, FSD_KEPT_S) : 0;
+}
+
+/* Must the caller get the top's attributes even on a stale node? */
+static bool never_waits(pid_t tid)
+{
+	char name[32];
+
+	fsd_process_name(fsd_process_of(tid), name, sizeof(name));
+	return !strcmp(name, "dqlitefs") || !strcmp(name, "df") || !strcmp(name, "umount");
 }
 
 static void answer_root(struct fsd *fs, fuse_req_t req)
 {
 	const bool inside = fsd_enter_as(fs, req, false);
 	struct stat st;
-	const int rv = root_attr(fs, inside, &st);
-	/* On a stale node, a strict read may have to wait in this request (strict.c). */
-	const bool is_kept = !fsd_name_cache_is_barred(FUSE_ROOT_ID) &&
-			     !(inside && fs->strict_reads && fsd_moved_may_be_late(fs));
+	/* A daemon that has closed walrepl gets no recalls, so no path may go on to a kept name. */
+	const bool refuses = !inside && fs->strict_reads && fsd_admission_is_shut(fs) &&
+			     !never_waits(fuse_req_ctx(req)->pid);
+	const int rv = refuses ? -ENOTCONN : root_attr(fs, inside, &st);
+	const bool is_kept = !fsd_name_cache_is_barred(FUSE_ROOT_ID) && (inside || !fs->strict_reads);
 
 	fsd_session_note_uring(fs->session, fuse_req_is_uring(req));
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else
-		fuse_reply_attr(req, &st, is_kept ? ROOT_TIMEOUT_S : 0);
+		fuse_reply_attr(req, &st, is_kept ? shared_timeout(fs, req, ROOT_TIMEOUT_S) : 0);
 	if (inside)
 		fsd_leave(fs);
 }
@@ -195,7 +216,8 @@ static bool try_answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_h
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else
-		reply_attr(req, inode, &st, is_lost ? 0 : attr_timeout(fs, inode, &st, is_covered));
+		reply_attr(req, inode, &st,
+			   is_lost ? 0 : attr_timeout(fs, req, inode, &st, is_covered));
 	if (inode)
 		fsd_inode_unref(fs, inode);
 	fsd_leave(fs);
@@ -223,11 +245,43 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handl
 		fsd_request_begin(req, &awaits_repair, &(struct fsd_pend){.ino = ino});
 }
 
+/* With strict reads, no path passes a bar. But the call may hold the directory's lock, which the expiry needs. After ESTALE the
+ * kernel releases that, and repeats the call. */
+static int start_at_bar(struct fsd_pend *pend)
+{
+	const uint64_t waited_ms = rlog_clock_ms() - pend->request.arrived_ms;
+
+	if (!fsd_name_cache_awaits_expiry(pend->ino))
+		return 0;
+	if (waited_ms >= fsd_name_cache_hold_ms(pend->fs) &&
+	    (waited_ms >= pend->fs->commit_timeout_ms || !pend->tid ||
+	     fsd_process_intent(pend->tid) != FSD_READS_NAME))
+		return -ESTALE;
+	return wrep_wait_change(&pend->op, NULL, 0, 1);
+}
+
+static void reply_at_bar(struct fsd_pend *pend, int result)
+{
+	if (result)
+		fuse_reply_err(pend->req,
+			       result == -ESTALE || result == -ETIMEDOUT ? ESTALE : ENOTCONN);
+	else
+		answer(pend->fs, pend->req, pend->ino, false);
+}
+
 /* A path may lead through the directory to a name that has to expire first. */
 static void reply_passage(struct fsd_pend *pend, int result)
 {
-	struct fsd_pend *held = fsd_pend_new(pend->req, &(struct fsd_pend){.ino = pend->ino});
+	static const struct fsd_request_kind at_bar = {.enters = FSD_ENTERS_TO_READ,
+						       .start = start_at_bar,
+						       .reply = reply_at_bar};
+	struct fsd_pend *held;
 
+	if (pend->fs->strict_reads) {
+		fsd_request_begin(pend->req, &at_bar, &(struct fsd_pend){.ino = pend->ino});
+		return;
+	}
+	held = fsd_pend_new(pend->req, &(struct fsd_pend){.ino = pend->ino});
 	if (!held) {
 		fuse_reply_err(pend->req, ENOMEM);
 		return;
@@ -289,6 +343,15 @@ static void reply_paused(struct fsd_pend *pend, int result)
 	fsd_request_begin(pend->req, &passes, &(struct fsd_pend){.ino = pend->ino});
 }
 
+/* May a GETATTR of the directory have to wait? With strict reads, a stale node first bars all names that it has watched. */
+static bool is_barred(struct fsd *fs, fuse_req_t req, fuse_ino_t directory)
+{
+	const bool is_stale = fs->strict_reads && wrep_watches_end_if_stale(fs->wrep);
+
+	return fsd_name_cache_is_barred(directory) &&
+	       !(is_stale && directory == FUSE_ROOT_ID && never_waits(fuse_req_ctx(req)->pid));
+}
+
 /* False: the request need not wait for anything, and is still to be answered. Only once inside. */
 static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 {
@@ -304,7 +367,8 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 	struct fsd_inode *inode = fsd_inode_find(fs, ino);
 	const bool is_in_doubt = inode && inode->file && fsd_name_cache_cover(inode) == FSD_IN_DOUBT;
 	const bool has_writer = inode && inode->file && wrep_stat_may_wait(inode->file);
-	const bool waits = (is_in_doubt || has_writer || fsd_name_cache_is_barred(ino)) &&
+	const bool is_directory = !inode || inode->dir;
+	const bool waits = (is_in_doubt || has_writer || (is_directory && is_barred(fs, req, ino))) &&
 			   is_of_application(fs, req);
 
 	if (waits && has_writer)

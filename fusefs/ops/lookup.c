@@ -534,6 +534,13 @@ static bool is_shared(struct fsd *fs, fuse_ino_t parent, const char *name, bool 
 	return is;
 }
 
+bool fsd_lookup_is_shared(struct fsd *fs, fuse_ino_t parent, const char *name)
+{
+	char path[FSD_PATH_SIZE];
+
+	return is_shared(fs, parent, name, fsd_name_cache_look(fs, parent).is_watched, path);
+}
+
 static void reply_caught_up(struct fsd_pend *pend, int result)
 {
 	if (!fsd_enter(pend->fs, pend->req))

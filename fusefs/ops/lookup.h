@@ -41,6 +41,9 @@ void fsd_alias_keeps(struct fsd_inode *inode, uint64_t parent, const char *name)
 
 /* ---- lookups ------------------------------------------------------------------------------------ */
 
+/* Must a lookup catch up? Not if a watch covers the name, nor for a directory whose move nobody has announced. Only once inside. */
+bool fsd_lookup_is_shared(struct fsd *fs, fuse_ino_t parent, const char *name);
+
 /* Seconds for which the kernel may keep the attributes of a directory that is not watched. */
 double fsd_directory_moment(const struct fsd *fs, fuse_ino_t directory);
 

@@ -18,8 +18,9 @@
  * that. So the lookup is *sent back* with ESTALE. The kernel walks the path again, and asks for the attributes of a directory on
  * the way, without a lock. That request lingers instead.
  *
- * A paused daemon cannot empty the kernel's caches. So with this option the kernel keeps no shared name, and of attributes only
- * those of databases. Regular files bypass the page cache (open.c). Each of SQLite's read transactions begins with a lock call.
+ * A paused daemon cannot empty the kernel's caches. So the kernel uses shared names and attributes only under the read lease
+ * (core/leased.h), except for the attributes of databases. Regular files bypass the page cache (open.c). Each of SQLite's read
+ * transactions begins with a lock call.
  *
  * These requests never wait:
  *
@@ -47,11 +48,14 @@
 #include "core/caller.h"
 #include "core/catch_up.h"
 #include "core/inode.h"
+#include "core/leased.h"
 #include "core/moved.h"
+#include "core/name_cache.h"
 #include "core/request.h"
 #include "core/signals.h"
 #include "locks.h"
 #include "mount/status_socket.h"
+#include "ops/lookup.h"
 #include "reads.h"
 #include "strict_reads.h"
 
@@ -392,23 +396,24 @@ static void caught_up(struct wrep_op *op, int result)
 		fsd_request_run(pend, &kind);
 }
 
-/* Catches up, as wrep_catch_up(), except for names of directories and databases: writers wait for this node to show those. */
+/* Catches up, as wrep_catch_up(), except for what writers wait for: the names of databases, and all that is watched. */
 static int catch_up(struct fsd_pend *pend)
 {
 	const struct call *call = call_of(pend);
 	struct fsd_inode *inode;
-	int rv;
+	int rv = 0;
 
-	if (call->op == READDIR)
+	if (call->op == READDIR && !fsd_name_cache_look(pend->fs, pend->ino).is_watched)
 		return wrep_catch_up(pend->fs->wrep, "", &pend->op);
-	if (call->op == LOOKUP && call->subject != ABOUT_DIRECTORY &&
-	    call->subject != ABOUT_DATABASE)
+	if (call->op == LOOKUP && call->subject != ABOUT_DATABASE &&
+	    fsd_lookup_is_shared(pend->fs, pend->parent, pend->name))
 		return wrep_catch_up(pend->fs->wrep, pend->new_name, &pend->op);
-	if (call->op == LOOKUP || call->op == SETLK || call->subject == ABOUT_DIRECTORY ||
-	    !(inode = fsd_inode_find(pend->fs, pend->ino)))
+	if (call->op == LOOKUP || call->op == READDIR || call->op == SETLK ||
+	    call->subject == ABOUT_DIRECTORY || !(inode = fsd_inode_find(pend->fs, pend->ino)))
 		return 0;
-	rv = call->op == OPEN ? wrep_catch_up_file(inode->file, &pend->op)
-			      : wrep_catch_up_open_file(inode->file, &pend->op);
+	if (fsd_name_cache_cover(inode) != FSD_COVERED)
+		rv = call->op == OPEN ? wrep_catch_up_file(inode->file, &pend->op)
+				      : wrep_catch_up_open_file(inode->file, &pend->op);
 	fsd_inode_unref(pend->fs, inode);
 	return rv;
 }
@@ -599,7 +604,9 @@ static void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 
 static void op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 {
+	fsd_leased_begin(req, ino);
 	admit(req, &(struct fsd_pend){.ino = ino}, &(struct call){.op = GETATTR}, fi);
+	fsd_leased_end();
 }
 
 static void op_open(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)

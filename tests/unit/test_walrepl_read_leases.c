@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "fresh/confirmations.h"
+#include "strict_reads.h"
 
 enum { READER = 2, DB = 7, PATIENCE_MS = 450, LEASE_MS = 500, LIMIT_MS = 750, WAITS = 8 };
 
@@ -205,6 +206,14 @@ static void word_of_the_last_leader_does_not_end_a_lease_of_the_new_one(void **s
 	assert_true(wrep_lessor_suspend(&t.lessor, READER, false, t.now_ms + LEASE_MS));
 }
 
+static void lease_of_an_ended_process_lasts_as_long_as_its_cache(void **state)
+{
+	wrep_lessor_begin(&t.lessor, LEASE_MS, t.now_ms);
+	assert_false(wrep_lessor_suspend(&t.lessor, READER, true, t.now_ms));
+	assert_false(wrep_lessor_suspend(&t.lessor, READER, true, t.now_ms + WREP_CACHE_MS - 1));
+	assert_true(wrep_lessor_suspend(&t.lessor, READER, true, t.now_ms + WREP_CACHE_MS));
+}
+
 static void new_leader_renews_at_once(void **state)
 {
 	wrep_lessor_begin(&t.lessor, LEASE_MS, t.now_ms);
@@ -247,6 +256,7 @@ int main(void)
 		TEST(new_leader_waits_out_the_leases_of_the_last),
 		TEST(new_leader_does_not_wait_for_a_lease_that_the_last_has_seen_end),
 		TEST(word_of_the_last_leader_does_not_end_a_lease_of_the_new_one),
+		TEST(lease_of_an_ended_process_lasts_as_long_as_its_cache),
 		TEST(new_leader_renews_at_once),
 		TEST(wait_without_a_leader_is_abandoned_and_says_so),
 		TEST(guessed_reader_that_is_none_is_not_waited_for),

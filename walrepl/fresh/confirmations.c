@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include "bytes.h"
 #include "hash.h"
+#include "strict_reads.h"
 
 /* ---- messages ----------------------------------------------------------------------------------- */
 
@@ -122,7 +123,9 @@ bool wrep_lessor_suspend(struct wrep_lessor *l, uint64_t node, bool is_gone, uin
 	if (!e)
 		return false;
 	e->suspended_until_ms = now_ms + WREP_SUSPENSION_MS;
-	return is_gone || e->leased_until_ms <= now_ms;
+	if (is_gone && e->leased_until_ms > now_ms + WREP_CACHE_MS)
+		e->leased_until_ms = now_ms + WREP_CACHE_MS;
+	return e->leased_until_ms <= now_ms;
 }
 
 /* ---- confirmations ------------------------------------------------------------------------------ */

@@ -185,7 +185,8 @@ bool wrep_lessor_renew(struct wrep_lessor *l, const struct wrep_lease_request *r
 
 /* Does `node` neither have a lease nor ask for one? Then a suspension takes nothing from it. */
 bool wrep_lessor_is_out(struct wrep_lessor *l, uint64_t node, uint64_t now_ms);
-/* Suspends `node` for WREP_SUSPENSION_MS. `is_gone`: its process has ended. True: it has no lease any more. */
+/* Suspends `node` for WREP_SUSPENSION_MS. `is_gone`: its process has ended, so the lease ends with its kernel's cache
+ * (WREP_CACHE_MS). True: it has no lease any more. */
 bool wrep_lessor_suspend(struct wrep_lessor *l, uint64_t node, bool is_gone, uint64_t now_ms);
 
 /* ---- confirmations ------------------------------------------------------------------------------ */

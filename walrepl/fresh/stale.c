@@ -15,6 +15,7 @@
 #include "fresh/reader.h"
 #include "rest.h"
 #include "scope.h"
+#include "strict_reads.h"
 
 #define ELECTION_TIMEOUTS 3U /* without a leader, after which no election is expected */
 #define RENEW_MS 90U	     /* every other tick, or every tick of a node that rests */
@@ -47,8 +48,9 @@ struct wrep_stale {
 	/* What users are told. */
 	enum wrep_staleness staleness GUARDED_BY(lock);
 	uint64_t periods GUARDED_BY(lock), since_ms GUARDED_BY(lock), earlier_ms GUARDED_BY(lock);
-	uint64_t fresh_ms GUARDED_BY(lock);   /* when it was last seen fresh; 0: never */
-	uint64_t awaited_ms GUARDED_BY(lock); /* see wrep_stale_awaited_ms() */
+	uint64_t fresh_ms GUARDED_BY(lock);	   /* when it was last seen fresh; 0: never */
+	uint64_t awaited_ms GUARDED_BY(lock);	   /* see wrep_stale_awaited_ms() */
+	uint64_t cached_until_ms GUARDED_BY(lock); /* see wrep_lease_covers_cache() */
 	/* The member that is being removed, or 0; and whether its lease has ended. */
 	uint64_t leaving GUARDED_BY(lock);
 	bool has_left GUARDED_BY(lock);
@@ -159,6 +161,20 @@ bool wrep_stale_has_lease(struct wrep *w)
 uint64_t wrep_stale_lease_end_ms(struct wrep *w)
 {
 	return wrep_fresh_has_leases(w->fresh) ? w->fresh->stale->lease_until_ms : UINT64_MAX;
+}
+
+bool wrep_lease_covers_cache(struct wrep *w)
+{
+	struct wrep_stale *s = w->fresh->stale;
+	const uint64_t until_ms = wrep_now_ms() + WREP_CACHE_MS;
+	bool covers;
+
+	enter(s);
+	covers = !s->staleness && until_ms <= wrep_stale_lease_end_ms(w);
+	if (covers && until_ms > s->cached_until_ms && wrep_fresh_has_leases(w->fresh))
+		s->cached_until_ms = until_ms;
+	pthread_mutex_unlock(&s->lock);
+	return covers;
 }
 
 bool wrep_stale_now(struct wrep *w)
@@ -439,7 +455,10 @@ static void renew(struct wrep_stale *s)
 	note.flags |= s->w->config.strict_reads ? WREP_RENEW_STRICT : 0;
 	note.subject = s->serial;
 	note.version = s->renewed_ms = wrep_now_ms();
-	if (s->view.leader_id && !((note.flags & WREP_RENEW_NEW) && wrep_veils_are_owed(s->w)))
+	/* A request for a new lease gives the previous one back. */
+	if (s->view.leader_id &&
+	    !((note.flags & WREP_RENEW_NEW) &&
+	      (wrep_veils_are_owed(s->w) || s->renewed_ms < s->cached_until_ms)))
 		wrep_fresh_post(s->w, s->view.leader_id, &note);
 	pthread_mutex_unlock(&s->lock);
 }
@@ -546,12 +565,12 @@ static bool end_lease_of(struct wrep_stale *s, uint64_t node)
 }
 
 /* Ends the read lease that the previous leader may have, if it was the only writer and is lost. Its own ended before this
- * node was elected, and any older one during its silence. */
+ * node was elected, and any older one during its silence. One whose process has ended may not have been silent for long. */
 static void disinherit_lost_writer(struct wrep_stale *s)
 {
 	const uint64_t node = wrep_delegation_lost_writer(s->w);
 
-	if (node)
+	if (node && !contact_of(s->w, node).is_gone)
 		wrep_lessor_disinherit(&s->lessor, node, wrep_now_ms());
 }
 

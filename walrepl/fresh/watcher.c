@@ -21,6 +21,7 @@
 #include "reads.h"
 #include "scope.h"
 #include "sqlite/names.h"
+#include "strict_reads.h"
 
 /* A rename recalls the most: two names, the directory that moves, the one it replaces, and two announcements. */
 #define NAME_SUBJECTS_MAX 6U
@@ -66,10 +67,14 @@ static void send_note(void *ctx, uint64_t node, const struct wrep_fresh_note *no
 	rlog_post(w->log, node, &bytes);
 }
 
-static bool recall_from_host(void *ctx, unsigned slot, uint64_t name, bool is_urgent)
+/* With strict reads a stale node cannot wait for names to expire: a lookup that waits for the node has locked their directory. */
+static bool recall_from_host(void *ctx, unsigned slot, uint64_t name,
+			     bool is_urgent) UNCHECKED /* the watcher's lock is held */
 {
-	const struct wrep_config *config = &((struct wrep *)ctx)->config;
+	const struct wrep *w = ctx;
+	const struct wrep_config *config = &w->config;
 
+	is_urgent |= name == WREP_ALL_NAMES && config->strict_reads && !w->fresh->watcher->is_fresh;
 	return !config->host.recall || config->host.recall(config->host_ctx, slot, name, is_urgent);
 }
 
@@ -404,8 +409,8 @@ static void recall(struct change *c)
 	struct wrep_watcher *k = c->w->fresh->watcher;
 	struct rlog_contact others[RLOG_MEMBERS_MAX];
 	const unsigned count = other_members(c->w, others);
-	/* A leader waives a member whose process has ended. Without a leader to ask, this node judges alike. */
-	const bool skips_gone = !atomic_load(&c->w->fresh->follows);
+	/* A leader waives a member whose process has ended. If no leader is to be expected, this node judges alike. */
+	const bool skips_gone = !wrep_stale_expects_leader(c->w);
 	struct wrep_op *op = &c->op;
 
 	for (unsigned i = 0; i < c->count && count; i++) {
@@ -578,18 +583,26 @@ static void note_members(struct wrep_watcher *k)
 		k->committed_members = index;
 }
 
-void wrep_watcher_tick(struct wrep *w)
+bool wrep_watches_end_if_stale(struct wrep *w)
 {
-	struct wrep_watcher *k = w->fresh->watcher;
 	struct wrep_reads_status reads;
 
-	note_members(k);
-	wrep_moves_tick(w, last_applied(w));
 	wrep_stale_describe(w, &reads);
 	if (reads.staleness)
 		give_up(w);
+	return reads.staleness;
+}
+
+void wrep_watcher_tick(struct wrep *w)
+{
+	struct wrep_watcher *k = w->fresh->watcher;
+	bool is_stale;
+
+	note_members(k);
+	wrep_moves_tick(w, last_applied(w));
+	is_stale = wrep_watches_end_if_stale(w);
 	pthread_mutex_lock(&k->lock);
-	k->is_fresh = !reads.staleness;
+	k->is_fresh = !is_stale;
 	pthread_mutex_unlock(&k->lock);
 	advance(k);
 }

@@ -12,6 +12,15 @@ int wrep_wait_fresh(struct wrep *w, struct wrep_op *op);
 /* The same for F_SETLK, whose caller may hold a mutex. It also ends, with -EAGAIN, as soon as no leader is to be expected. */
 int wrep_wait_fresh_to_lock(struct wrep *w, struct wrep_op *op);
 
+/* For so long the kernel may answer from its cache, whatever becomes of the daemon. A leader therefore ends the lease of a member
+ * whose process has ended only after this time. */
+#define WREP_CACHE_MS 150U
+
+/* Is this node fresh, with a read lease that lasts for WREP_CACHE_MS? If so, the node does not give it back any sooner. */
+bool wrep_lease_covers_cache(struct wrep *w);
+/* Is this node stale? If so, it has given up its watches, by urgent recalls of all their names (watched.h). */
+bool wrep_watches_end_if_stale(struct wrep *w);
+
 /* Is a read lock that begins at this byte of the file the first lock of one of SQLite's read transactions? */
 bool wrep_lock_begins_read(const struct wrep_file *f, uint64_t start);
 

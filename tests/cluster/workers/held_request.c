@@ -6,6 +6,8 @@
  * With "symlink", the first answer that finds a symbolic link waits; with "found", the first that finds anything.
  * With "announcement", the applier waits before it queues the expiry of a name in the top directory, as "./NAME".
  * With "listing", a listing waits when it collects the name "pause-here".
+ * With "leased", the whole process stops before and after the first answer that lets the kernel keep a directory's attributes.
+ * It makes "sent" before the second stop.
  * A thread that waits first writes to that file.
  */
 #define _GNU_SOURCE
@@ -13,6 +15,7 @@
 #include <fnmatch.h>
 #include <limits.h>
 #include <linux/fuse.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -62,6 +65,27 @@ static void hold_first(const char *name)
 		hold(name);
 }
 
+static int takes_leased(const struct fuse_attr_out *answer)
+{
+	char path[PATH_MAX];
+
+	snprintf(path, sizeof(path), "%s/leased", getenv("HOLD"));
+	return answer->attr_valid_nsec && S_ISDIR(answer->attr.mode) && unlink(path) == 0;
+}
+
+static ssize_t write_between_stops(int fd, const struct iovec *parts, int count)
+{
+	char path[PATH_MAX];
+	ssize_t written;
+
+	raise(SIGSTOP);
+	written = syscall(SYS_writev, fd, parts, count);
+	snprintf(path, sizeof(path), "%s/sent", getenv("HOLD"));
+	mkdir(path, 0700);
+	raise(SIGSTOP);
+	return written;
+}
+
 /* Only an expiry has flags, which older headers call padding. */
 ssize_t writev(int fd, const struct iovec *parts, int count)
 {
@@ -76,6 +100,9 @@ ssize_t writev(int fd, const struct iovec *parts, int count)
 	if (count == 2 && parts[1].iov_len == sizeof(struct fuse_entry_out) &&
 	    ((const struct fuse_entry_out *)parts[1].iov_base)->nodeid)
 		hold_first("found");
+	if (count == 2 && parts[1].iov_len == sizeof(struct fuse_attr_out) &&
+	    takes_leased(parts[1].iov_base))
+		return write_between_stops(fd, parts, count);
 	return syscall(SYS_writev, fd, parts, count);
 }
 

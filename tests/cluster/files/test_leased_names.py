@@ -1,0 +1,173 @@
+"""With strict reads the kernel answers from its cache only under the read lease, whatever becomes of the daemon."""
+
+import errno
+import os
+import signal
+import sqlite3
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import closing, contextmanager
+
+import pytest
+
+from freshness import fresh_nodes
+from harness import Cluster, Workspace, until
+from name_cache import wait_cached
+from preloads import preloaded
+
+OPTIONS = ["--name-cache=0", "--election-timeout=1000"]
+
+
+@pytest.fixture(scope="module", params=["all", "single"])
+def leasing(request):
+    with Workspace() as workspace:
+        cluster = Cluster(workspace, options=[*OPTIONS, f"--mode={request.param}"]).start()
+        cluster.mode = request.param
+        yield cluster
+
+
+def exists(path, directory=None):
+    """Unlike os.path.exists(), it takes no other error for a missing name."""
+    try:
+        os.stat(path, dir_fd=directory)
+    except FileNotFoundError:
+        return False
+    return True
+
+
+@contextmanager
+def opened(path):
+    fd = os.open(path, os.O_PATH)
+    try:
+        yield fd
+    finally:
+        os.close(fd)
+
+
+def test_stat_asks_nothing_at_any_depth(leasing, db):
+    nodes = fresh_nodes(leasing)
+    nodes[0].path(f"{db}.d/a/b/c").mkdir(parents=True)
+    for name in (f"{db}.file", f"{db}.d/a/b/c/file"):
+        nodes[0].path(name).write_text("content")
+        for node in nodes[:2]:
+            wait_cached(node.path(name).stat)
+            wait_cached(node.path(f"{name}.missing").exists)
+
+
+def test_select_with_a_rollback_journal_asks_only_for_its_locks(leasing, db):
+    nodes = fresh_nodes(leasing)
+    nodes[0].path(f"{db}.d").mkdir()
+    with closing(sqlite3.connect(nodes[0].path(f"{db}.d/a.db"), timeout=20)) as connection:
+        connection.execute("CREATE TABLE t AS SELECT 1")
+    for node in nodes[:2]:
+        with closing(sqlite3.connect(node.path(f"{db}.d/a.db"), timeout=20)) as connection:
+            wait_cached(lambda: connection.execute("SELECT * FROM t").fetchall(), 4 if leasing.mode == "all" else 0)
+
+
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_paused_daemon_leaves_nothing_old_in_the_kernel(leasing, db, role):
+    leader, follower, _ = fresh_nodes(leasing)
+    paused = leader if role == "leader" else follower
+    leader.path(f"{db}.d/moved").mkdir(parents=True)
+    for name in ("removed", "grown"):
+        leader.path(f"{db}.d/{name}").write_text("old")
+    with opened(paused.path(f"{db}.d")) as directory, opened(paused.path(f"{db}.d/grown")) as grown:
+        looks = [
+            lambda: exists(paused.path(f"{db}.new")),
+            lambda: exists(paused.path(f"{db}.d/moved")),
+            lambda: exists("new", directory),
+            lambda: exists("removed", directory),
+            lambda: os.fstat(grown).st_size,
+        ]
+        with ThreadPoolExecutor(len(looks)) as pool:
+            wait_cached(paused.path(f"{db}.d/grown").stat)
+            wait_cached(lambda: [look() for look in looks])
+            paused.pause()
+            try:
+                others = [node for node in leasing.nodes if node is not paused]
+                writer = until("another leads", lambda: [n for n in others if n.status()["role"] == "leader"])[0]
+                until("it writes", lambda: creates(writer.path(f"{db}.new")))
+                writer.path(f"{db}.d/moved").rename(writer.path(f"{db}.d/other"))
+                writer.path(f"{db}.d/new").touch()
+                writer.path(f"{db}.d/removed").unlink()
+                writer.path(f"{db}.d/grown").write_text("longer")
+                results = [pool.submit(look) for look in looks]
+                assert not wait(results, 0.2).done
+            finally:
+                paused.resume()
+            assert [result.result() for result in results] == [True, False, True, False, 6]
+
+
+def creates(path):
+    """In the mode single, a new leader refuses changes for a moment."""
+    try:
+        path.touch()
+    except OSError:
+        return False
+    return True
+
+
+@contextmanager
+def watching(directory, name):
+    """Looks for the name without a pause. Yields a list with the time at which the last call began that missed it."""
+    missed, ends = [], threading.Event()
+
+    def look():
+        while not ends.is_set():
+            began = time.monotonic()
+            try:
+                if exists(name, directory):
+                    return
+            except OSError as error:
+                assert error.errno in (errno.ENOTCONN, errno.ECONNABORTED)
+                return
+            missed[:] = [began]
+
+    with ThreadPoolExecutor(1) as pool:
+        looking = pool.submit(look)
+        try:
+            yield missed
+        finally:
+            ends.set()
+        looking.result()
+
+
+def test_answer_that_is_sent_after_the_lease_has_ended_is_not_kept(workspace, tmp_path, tmp_path_factory):
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={tmp_path}"]
+    cluster = Cluster(workspace, options=[*OPTIONS, "--fuse-uring=off"], prefixes=[[], prefix, []]).start()
+    writer, reader, _ = cluster.nodes
+    cluster.have_lead(writer)
+    fresh_nodes(cluster)
+    writer.path("directory").mkdir()
+    with opened(reader.path("directory")) as directory:
+        wait_cached(lambda: exists("new", directory))
+        with watching(directory, "new") as missed:
+            try:
+                (tmp_path / "leased").touch()
+                until("it stops before the answer", lambda: set(reader.thread_states()) == {"T"})
+                writer.path("directory/new").touch()
+                acknowledged = time.monotonic()
+                reader.process.send_signal(signal.SIGCONT)
+                until("the answer is sent", (tmp_path / "sent").exists)
+                until("it stops after the answer", lambda: set(reader.thread_states()) == {"T"})
+                time.sleep(0.1)  # in which the next calls could use that answer
+            finally:
+                reader.resume()
+            assert all(began < acknowledged for began in missed)
+        assert exists("new", directory)
+
+
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_killed_daemon_leaves_nothing_old_in_the_kernel(workspace, role):
+    cluster = Cluster(workspace, options=OPTIONS).start()
+    leader, follower, _ = fresh_nodes(cluster)
+    killed, writer = (leader, follower) if role == "leader" else (follower, leader)
+    writer.path("directory").mkdir()
+    with opened(killed.path("directory")) as directory:
+        wait_cached(lambda: exists("new", directory))
+        killed.process.kill()
+        writer.path("directory/new").mkdir()
+        with pytest.raises(OSError, match="not connected|connection abort"):
+            exists("new", directory)
+    killed.wait_ended()
