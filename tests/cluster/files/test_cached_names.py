@@ -37,12 +37,26 @@ def eager():
         yield Cluster(workspace, options=["--name-cache=0"]).start()
 
 
-@pytest.fixture
-def places(eager, db):
+@pytest.fixture(scope="module")
+def unleased():
+    """Only without strict reads does the kernel keep listings and pages, which have no timeout."""
+    with Workspace() as workspace:
+        yield Cluster(workspace, options=["--name-cache=0", "--reads=fresh"]).start()
+
+
+def places_in(cluster, db):
     """The test's directory on the leader and on two followers."""
-    nodes = fresh_nodes(eager)
+    nodes = fresh_nodes(cluster)
     nodes[0].path(f"{db}.d").mkdir()
     return [node.path(f"{db}.d") for node in nodes]
+
+
+@pytest.fixture
+def places(eager, db):
+    return places_in(eager, db)
+
+
+SELECT_LOCKS = 4  # requests of a select with a rollback journal, where the daemon keeps the locks
 
 
 def stale_periods(cluster):
@@ -50,11 +64,11 @@ def stale_periods(cluster):
 
 
 @pytest.mark.parametrize("mode", ["DELETE", "TRUNCATE"])
-def test_select_with_a_rollback_journal_asks_nothing_and_finds_a_hot_journal(shared_node, db, mode):
+def test_select_with_a_rollback_journal_asks_for_no_name_and_finds_a_hot_journal(shared_node, db, mode):
     path = shared_node.path(db)
     with closing(sqlite3.connect(path, timeout=20)) as reader:
         reader.executescript(f"PRAGMA journal_mode={mode}; CREATE TABLE t AS SELECT zeroblob(99999) AS x")
-        wait_cached(lambda: reader.execute("SELECT length(x) FROM t").fetchall())
+        wait_cached(lambda: reader.execute("SELECT length(x) FROM t").fetchall(), SELECT_LOCKS)
         with Connection(shared_node, db) as writer:
             for statement in (f"PRAGMA journal_mode={mode}", "PRAGMA cache_size=1", "BEGIN"):
                 writer.execute(statement)
@@ -63,8 +77,8 @@ def test_select_with_a_rollback_journal_asks_nothing_and_finds_a_hot_journal(sha
         assert reader.execute("SELECT x FROM t").fetchall() == [(bytes(99999),)]
 
 
-def test_unchanged_things_come_from_the_kernel(cluster, db):
-    leader, follower, _ = fresh_nodes(cluster)
+def test_unchanged_things_come_from_the_kernel(unleased, db):
+    leader, follower, _ = fresh_nodes(unleased)
     leader.path(f"{db}.d/static").mkdir(parents=True)
     leader.path(f"{db}.d/static/logo").write_bytes(b"x" * 5000)
     with closing(sqlite3.connect(leader.path(f"{db}.d/a.db"))) as connection:
@@ -72,15 +86,15 @@ def test_unchanged_things_come_from_the_kernel(cluster, db):
     for node in (leader, follower):
         logo = node.path(f"{db}.d/static/logo")
         with closing(sqlite3.connect(node.path(f"{db}.d/a.db"))) as connection:
-            wait_cached(lambda: connection.execute("SELECT * FROM t").fetchall())
+            wait_cached(lambda: connection.execute("SELECT * FROM t").fetchall(), SELECT_LOCKS)
         wait_cached(logo.stat)
         wait_cached(logo.with_suffix(".gz").exists)
-        wait_cached(lambda: read(logo), 1)
+        wait_cached(lambda: read(logo), 2)
         wait_cached(lambda: os.listdir(logo.parent), 1)
 
 
 def test_second_walk_on_the_only_writer_asks_for_no_name_and_no_listing(workspace):
-    cluster = Cluster(workspace, 2, options=["--mode=single", "--name-cache=0"]).start()
+    cluster = Cluster(workspace, 2, options=["--mode=single", "--name-cache=0", "--reads=fresh"]).start()
     first, second = fresh_nodes(cluster)
     first.path("later").mkdir()
     for number in range(12):
@@ -171,7 +185,9 @@ CHANGES = {
 
 
 @pytest.mark.parametrize("change", CHANGES)
-def test_change_shows_at_once_on_every_node_that_has_cached_it(places, change):
+@pytest.mark.parametrize("nodes", ["eager", "unleased"])
+def test_change_shows_at_once_on_every_node_that_has_cached_it(request, db, nodes, change):
+    places = places_in(request.getfixturevalue(nodes), db)
     writer = places[1]
     (writer / "sub").mkdir()
     (writer / "sub/inner").write_text("inner")
@@ -181,7 +197,8 @@ def test_change_shows_at_once_on_every_node_that_has_cached_it(places, change):
     for top in places:
         before = view(top)
         wait_cached(lambda: attributes(top))
-        wait_cached(lambda: os.listdir(top), 1)
+        if nodes == "unleased":
+            wait_cached(lambda: os.listdir(top), 1)
     CHANGES[change](writer)
     views = [view(top) for top in places]
     assert views[0] != before and views == [views[0]] * 3
@@ -287,8 +304,8 @@ def test_name_that_is_looked_up_during_its_rename_is_not_kept_afterwards(eager, 
     assert not (here / "target/file").exists()
 
 
-def test_listing_that_begins_in_the_cache_has_each_unchanged_name_once(places):
-    here, there = places[1:]
+def test_listing_that_begins_in_the_cache_has_each_unchanged_name_once(unleased, db):
+    here, there = places_in(unleased, db)[1:]
     names = {f"name{i}" for i in range(20)}
     for name in names:
         (there / name).mkdir()
@@ -329,7 +346,7 @@ def test_side_files_are_found_after_their_absence_was_cached(places):
     with closing(sqlite3.connect(there / "a.db", timeout=20)) as writer:
         writer.execute("CREATE TABLE t AS SELECT 1")
         with closing(sqlite3.connect(here / "a.db", timeout=20)) as reader:
-            wait_cached(lambda: reader.execute("SELECT * FROM t").fetchall())
+            wait_cached(lambda: reader.execute("SELECT * FROM t").fetchall(), SELECT_LOCKS)
             until("the mode has changed", lambda: writer.execute("PRAGMA journal_mode=WAL").fetchall() == [("wal",)])
             writer.executescript("INSERT INTO t VALUES (2)")
             assert (here / "a.db-wal").exists()
@@ -341,7 +358,7 @@ def test_empty_file_in_the_place_of_a_database_gets_its_write_fence(eager, place
     with closing(sqlite3.connect(there / "data")) as writer:
         writer.execute("CREATE TABLE t(x)")
     with closing(sqlite3.connect(here / "data")) as reader:
-        wait_cached(lambda: reader.execute("SELECT * FROM t").fetchall())
+        wait_cached(lambda: reader.execute("SELECT * FROM t").fetchall(), SELECT_LOCKS)
     (there / "data").unlink()
     with closing(sqlite3.connect(there / "data", isolation_level=None)) as writer:
         writer.execute("BEGIN IMMEDIATE")
@@ -362,8 +379,8 @@ def test_watcher_that_missed_a_recall_is_fresh_only_without_its_cache(workspace)
 
 
 def test_directory_that_two_nodes_change_needs_no_leader_and_no_cache(workspace):
-    """As .git, in which each node rewrites the index."""
-    cluster = Cluster(workspace, options=["--name-cache=0.5", "--election-timeout=5000"]).start()
+    """As .git, in which each node rewrites the index. With strict reads, the open of an uncached file asks the leader."""
+    cluster = Cluster(workspace, options=["--name-cache=0.5", "--election-timeout=5000", "--reads=fresh"]).start()
     leader, follower, _ = fresh_nodes(cluster)
     there, here = leader.path("git"), follower.path("git")
     there.mkdir()

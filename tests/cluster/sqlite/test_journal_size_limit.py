@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from harness import PYTHON, run, sql, until
+from harness import PYTHON, Cluster, run, sql, until
 from name_cache import wait_cached
 
 KILLED = """import signal, sqlite3, sys
@@ -38,8 +38,10 @@ for _ in range(2):
 
 
 @pytest.mark.parametrize("limit", [1, 100000])
-def test_reader_cuts_a_journal_that_is_removed_after_its_rollback(shared_cluster, workspace, db, limit):
-    node, other = shared_cluster.leader(), shared_cluster.followers()[0]
+def test_reader_cuts_a_journal_that_is_removed_after_its_rollback(workspace, db, limit):
+    """Only where the kernel keeps the locks can another node write beside the stopped reader."""
+    cluster = Cluster(workspace, 2, options=["--mode=single"]).start()
+    node, other = cluster.leader(), cluster.followers()[0]
     sql(node, db, "CREATE TABLE t(x); INSERT INTO t VALUES(zeroblob(300000));", busy_ms=20000)
     reader = subprocess.Popen([PYTHON, "-c", READER, node.path(db), str(limit)], stdin=subprocess.PIPE,
                               stdout=subprocess.PIPE, text=True)
@@ -50,7 +52,8 @@ def test_reader_cuts_a_journal_that_is_removed_after_its_rollback(shared_cluster
     assert run([PYTHON, "-c", KILLED, node.path(db)]).code == -signal.SIGKILL
     print(file=reader.stdin, flush=True)
     assert os.WIFSTOPPED(os.waitpid(reader.pid, os.WUNTRACED)[1])
-    sql(other, db, "BEGIN IMMEDIATE; COMMIT;", busy_ms=20000)
+    cluster.have_lead(other)
+    until("it writes", lambda: sql(other, db, "BEGIN IMMEDIATE; COMMIT;", busy_ms=20000) is not None)
     until("the journal is gone", lambda: not (node.data / f"{db}-journal").exists())
     reader.send_signal(signal.SIGCONT)
     assert reader.communicate(timeout=20)[0] == "[(1,)]\n" * 2

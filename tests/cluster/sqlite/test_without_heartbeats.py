@@ -45,7 +45,7 @@ def test_new_connection_waits_for_no_heartbeat(workspace, tmp_path_factory, cloc
     writer.do("c = sqlite3.connect('a.db', timeout=20, isolation_level=None)")
     writer.do(f"c.executescript('PRAGMA journal_mode={journal}; CREATE TABLE t(x)')")
     reader.do(REQUEST)
-    wait_cached(follower.path("a.db").stat, most=1)  # a lookup would ask for a read index
+    wait_cached(follower.path("a.db").stat, most=2)  # the name and the attributes of a database
     stop_ns = now_ns() + 100_000_000
     clock.symlink_to(str(stop_ns))
     until("the clock has stopped", lambda: now_ns() > stop_ns)
