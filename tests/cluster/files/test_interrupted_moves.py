@@ -151,7 +151,7 @@ def test_open_that_cannot_rule_out_a_move_makes_the_node_stale(workspace, tmp_pa
     """Only then does its first write check the name."""
     hold = tmp_path / "hold"
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_log')}", f"HOLD={hold}"]
-    options = ["--io-uring=off", "--election-timeout=2000"]
+    options = ["--io-uring=off", "--election-timeout=2000", "--reads=fresh"]  # a strict open would fail
     cluster = Cluster(workspace, 3, options, prefixes=[(), (), prefix]).start()
     leader, _, here = cluster.nodes
     cluster.have_lead(leader)

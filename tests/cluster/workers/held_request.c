@@ -7,7 +7,7 @@
  * With "announcement", the applier waits before it queues the expiry of a name in the top directory, as "./NAME".
  * With "listing", a listing waits when it collects the name "pause-here".
  * With "leased", the whole process stops before and after the first answer that lets the kernel keep a directory's attributes.
- * It makes "sent" before the second stop.
+ * It makes "sent" before the second stop. No other thread tells the kernel anything in between.
  * A thread that waits first writes to that file.
  */
 #define _GNU_SOURCE
@@ -73,16 +73,20 @@ static int takes_leased(const struct fuse_attr_out *answer)
 	return answer->attr_valid_nsec && S_ISDIR(answer->attr.mode) && unlink(path) == 0;
 }
 
+static _Atomic pid_t stopping_thread;
+
 static ssize_t write_between_stops(int fd, const struct iovec *parts, int count)
 {
 	char path[PATH_MAX];
 	ssize_t written;
 
+	stopping_thread = gettid();
 	raise(SIGSTOP);
 	written = syscall(SYS_writev, fd, parts, count);
 	snprintf(path, sizeof(path), "%s/sent", getenv("HOLD"));
 	mkdir(path, 0700);
 	raise(SIGSTOP);
+	stopping_thread = 0;
 	return written;
 }
 
@@ -91,6 +95,8 @@ ssize_t writev(int fd, const struct iovec *parts, int count)
 {
 	const struct fuse_out_header *header = count == 3 ? parts[0].iov_base : NULL;
 
+	while (stopping_thread && stopping_thread != gettid())
+		usleep(1000);
 	if (header && parts[0].iov_len == sizeof(*header) && !header->unique &&
 	    header->error == FUSE_NOTIFY_INVAL_ENTRY && ((const uint32_t *)parts[1].iov_base)[3])
 		hold("expiry");
