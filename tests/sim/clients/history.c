@@ -304,7 +304,7 @@ void version_end(struct version *v, enum outcome outcome)
 		version_show(v, v->node);
 }
 
-static void check_version_is_fresh(const struct version *v, uint64_t began_at)
+static void check_version_is_fresh(const struct version *v, uint64_t began_at, const char *remark)
 {
 	if (!sim_has_strict_reads() && may_be_replaced(v->generation))
 		return;
@@ -312,8 +312,9 @@ static void check_version_is_fresh(const struct version *v, uint64_t began_at)
 		if (change_is_due(&later->change, began_at))
 			change_missed(
 				"%s is stale on node %u: it shows version %u, after node %u has "
-				"acknowledged %u",
-				path_of(v), process_node()->index, v->id, later->node, later->id);
+				"acknowledged %u%s",
+				path_of(v), process_node()->index, v->id, later->node, later->id,
+				remark);
 	if (v->change.node != process_node()->index && change_is_due(&v->change, began_at))
 		sim_count("fresh reads of another node's commit");
 }
@@ -340,7 +341,10 @@ void version_seen_under_lock(struct version *v, uint64_t began_at, uint64_t lock
 	if (v->next && is_before(v->next->seen_at[node->index], began_at))
 		sim_finding("%s: node %u shows version %u, but had shown the later version %u",
 			    path_of(v), node->index, seen->id, v->next->id);
-	check_version_is_fresh(v, locked_at);
+	check_version_is_fresh(v, locked_at, "");
+	if (sim_has_strict_reads() && locked_at < began_at)
+		check_version_is_fresh(v, began_at,
+				       "; the read may share an older lock of its process");
 	/* If the outcome stays unknown, its node shows the previous state again until it learns more (docs/reference/sqlite.md). */
 	while (v && is_early_on(v, node) && !sim_is_gentle())
 		v = v->parent;

@@ -22,6 +22,7 @@ world_sources += files(
   'mutex.c',
   'names.c',
   'plants.c',
+  'pollers.c',
   'posix.c',
   'process.c',
   'publish.c',

@@ -162,14 +162,6 @@ static void resident_main(void *arg)
 
 /* ---- absences ---- */
 
-static void cut_off(const struct sim_node *node, uint64_t until)
-{
-	for (unsigned i = 0; i < sim_node_count; i++)
-		if (i != node->index)
-			sim_routes[i][node->index].cut_until =
-				sim_routes[node->index][i].cut_until = until;
-}
-
 /* Another node hears nothing while this one writes more than the Raft log holds. */
 static void absence_main(void *arg)
 {
@@ -183,7 +175,7 @@ static void absence_main(void *arg)
 	for (size_t bytes = 0; bytes < 2 * log_bytes && sim_in_trouble(); bytes += BALLAST_BYTES) {
 		struct bytes content = bytes_pattern(sim_random(), BALLAST_BYTES);
 
-		cut_off(away, sim_now() + SIM_S);
+		sim_net_isolate(away, sim_now() + SIM_S);
 		copy_file(BALLAST, content, NULL);
 		free(content.data);
 	}

@@ -87,9 +87,7 @@ static void note_read_lock(int fd, off_t byte, uint64_t called_at)
 
 uint64_t sqlite_os_locked_at(const char *path, uint64_t began_at)
 {
-	for (const struct event *e = may_share_locks() && !sim_has_strict_reads() ? read_locks
-										  : NULL;
-	     e; e = e->earlier) {
+	for (const struct event *e = may_share_locks() ? read_locks : NULL; e; e = e->earlier) {
 		if (e->process != process_id() || strcmp(e->path, path))
 			continue;
 		/* In WAL mode only strict reads with cluster locks rely on the lock. */

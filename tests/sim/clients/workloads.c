@@ -17,7 +17,7 @@ static const struct workload *const workloads[] = {
 	&publish_workload,   &ledger_workload,	&locals_workload,	&browser_workload,
 	&operator_workload,  &appends_workload, &winners_workload,	&refs_workload,
 	&mutex_workload,     &posix_workload,	&turns_workload,	&residents_workload,
-	&relay_workload,     &stores_workload,	&housekeeping_workload,
+	&relay_workload,     &stores_workload,	&housekeeping_workload, &pollers_workload,
 };
 
 static bool is_chosen[COUNT_OF(workloads)];

@@ -24,7 +24,8 @@ struct workload {
 extern const struct workload databases_workload, huge_workload, imports_workload, trees_workload,
 	publish_workload, ledger_workload, locals_workload, browser_workload, operator_workload,
 	appends_workload, winners_workload, refs_workload, mutex_workload, posix_workload,
-	turns_workload, residents_workload, relay_workload, stores_workload, housekeeping_workload;
+	turns_workload, residents_workload, relay_workload, stores_workload, pollers_workload,
+	housekeeping_workload;
 
 /* The seed's rules for names and sizes, which are the same on all nodes. */
 void workloads_configure(struct wrep_config *config);

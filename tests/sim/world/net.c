@@ -734,3 +734,11 @@ void __wrap_freeaddrinfo(struct addrinfo *info)
 {
 	free(info);
 }
+
+void sim_net_isolate(const struct sim_node *node, uint64_t until)
+{
+	for (unsigned i = 0; i < sim_node_count; i++)
+		if (i != node->index)
+			sim_routes[i][node->index].cut_until =
+				sim_routes[node->index][i].cut_until = until;
+}

@@ -35,5 +35,7 @@ bool sim_net_is_slow(void);
 
 unsigned sim_socket_readiness(const struct sim_socket *s); /* as poll(2) reports it */
 void sim_socket_close(struct sim_socket *s);
+/* No packet reaches or leaves the node until then. */
+void sim_net_isolate(const struct sim_node *node, uint64_t until);
 
 #endif
