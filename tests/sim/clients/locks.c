@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <stdlib.h>
 #include "clients/kernel.h"
-#include "clock.h"
 
 #define LAST_BYTE ((uint64_t)INT64_MAX)
 
@@ -97,10 +96,8 @@ static void trace(struct inode *inode, const struct byte_lock *range, int type, 
 		.pid = !p    ? DAEMON_PID
 		       : tid ? p->pid
 			     : 0,
-		.tid = tid,
 		.result = result,
 		.is_close = is_close,
-		.at_ns = rlog_clock_ns(),
 	};
 	STAILQ_INSERT_TAIL(&m->traced, record, link);
 	sim_wake(&m->traced);
