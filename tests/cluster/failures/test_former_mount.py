@@ -68,6 +68,12 @@ def open_before(node, db, statements, first="SELECT min(v), max(v), sum(length(x
     return connection
 
 
+def is_io_error(node, error, journal):
+    """In the mode all, the wal-index makes SQLite refuse the database before its lock call could fail."""
+    is_refused = journal == "wal" and "--mode=all" in node.options
+    return error == "SQLITE_CANTOPEN" if is_refused else bool(error) and error.startswith("SQLITE_IOERR")
+
+
 def errors_of(connection, statements):
     """How each of them failed, or None."""
     errors = []
@@ -118,7 +124,7 @@ def test_reader_of_a_former_mount_gets_errors(node, how):
             # one that leaves WAL mode removes the -wal
             statements = ["SELECT sum(v) FROM t", UPDATE, "PRAGMA journal_mode=delete"]
             for error in errors_of(former[db], statements)[:2]:
-                assert error and error.startswith("SQLITE_IOERR"), f"{db}: {error}"
+                assert is_io_error(node, error, db.removesuffix(".db")), f"{db}: {error}"
             former[db].close()
             current.execute("UPDATE t SET v=8")
             assert current.execute("SELECT min(v), max(v), count(*) FROM t") == [(8, 8, ROWS)]
@@ -140,7 +146,7 @@ def test_reader_of_a_former_mount_that_has_all_in_its_cache_gets_errors(node, ho
     assert former.value("SELECT sum(v) FROM t") == 5 * ROWS
     mount_again(node, how)
     [error] = errors_of(former, ["SELECT sum(v) FROM t"])
-    assert error and error.startswith("SQLITE_IOERR"), error
+    assert is_io_error(node, error, "wal"), error
     former.close()
 
 
@@ -159,9 +165,12 @@ def test_databases_that_are_just_read_keep_nobody_from_forgetting_the_others(nod
 
 
 @pytest.mark.soak(unless=["dev_fuse-single"])
-@pytest.mark.parametrize("node", SETTINGS, indirect=True)
+@pytest.mark.parametrize("node", ["dev_fuse-single", "io_uring-single"], indirect=True)
 def test_connection_that_outlives_daemon_and_guard_is_kept_from_the_wal(node, db):
-    """Killed in one go, as by the end of a container: nobody makes the kernel forget the former mount."""
+    """Killed in one go, as by the end of a container: nobody makes the kernel forget the former mount.
+
+    Only with the kernel's locks does the connection get as far as the -wal.
+    """
     make(node, db, "delete")
     former = open_before(node, db, [])
     os.kill(guard_of(node), signal.SIGKILL)

@@ -45,14 +45,19 @@ def test_creation_within_a_transaction_that_a_pause_waits_for_reaches_all_nodes(
     node, other, _ = Cluster(workspace, options=["--mode=single"]).start().nodes
     for db in "long.db", "probe.db":
         sql(node, db, "CREATE TABLE t(a)")
+    creator = Agent(node, "unused")  # the pause gives up after five seconds
     with Connection(node, "long.db") as writer:
         writer.execute("BEGIN IMMEDIATE")
         pause = begin_pause(node)
         until("the writers pause", lambda: is_locked(node, "probe.db"))
-        found = [python(node, CREATE, *kind, other.mnt) for kind in KINDS]
+        found = [
+            creator(f"os.open('{name}', eval('O_CREAT | {flags}', vars(os))) and os.path.exists('{other.path(name)}')")
+            for name, flags in KINDS
+        ]
         writer.execute("COMMIT")
     with standstill(node, pause):
         assert found == ["True"] * len(KINDS)
+    creator.end()
 
 
 def test_creation_outlasts_a_pause_that_is_longer_than_the_commit_timeout(workspace):
