@@ -18,6 +18,7 @@ import random
 import re
 import signal
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -109,13 +110,23 @@ class limited:
     def late(self, *_):
         raise harness.Hang(f"{self.what}: over its limit of {self.seconds} s")
 
+    @staticmethod
+    def abort():
+        """No signal that is handled ends a call that waits for a stale node."""
+        for workspace in list(harness.workspaces):
+            workspace.abort_connections()
+
     def __enter__(self):
+        self.aborter = threading.Timer(self.seconds + 20, self.abort)
+        self.aborter.daemon = True
+        self.aborter.start()
         self.former = signal.signal(signal.SIGALRM, self.late)
         signal.alarm(self.seconds)
         faulthandler.dump_traceback_later(self.seconds + 90, exit=True)
 
     def __exit__(self, *_):
         faulthandler.cancel_dump_traceback_later()
+        self.aborter.cancel()
         signal.alarm(0)
         signal.signal(signal.SIGALRM, self.former)
 
