@@ -172,6 +172,9 @@ static int start_opendir(struct fsd_pend *pend)
 {
 	struct fsd *fs = pend->fs;
 
+	/* `df` opens the top directory, and must not wait. With strict reads the listing itself does. */
+	if (fs->strict_reads && pend->ino == FUSE_ROOT_ID)
+		return 0;
 	/* The daemon opens the root of its own mount for its clone. */
 	if (wrep_is_ready(fs->wrep) || pend->tid == getpid() || fsd_is_internal(fs, pend->req) ||
 	    is_kept(fs, pend->ino))
