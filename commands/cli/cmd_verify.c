@@ -266,10 +266,22 @@ static int note_lost_file(void *verify, struct fsd_entry *entry)
 	return FSD_WALK_SKIP;
 }
 
-/* A tiebreaker has no mount to walk, so its daemon lists each directory. False after a line on stderr. */
-static bool list_by_daemon(struct verify *v)
+/* A tiebreaker has no mount to walk, and a stale node with strict reads lists nothing there. */
+static bool can_walk(const struct fsd_mountinfo *mount, const json_t *status)
 {
-	json_auto_t *directories = json_pack("[s]", "");
+	return !fsd_client_is_tiebreaker(mount) &&
+	       (fsd_flag_at(status, "reads.fresh") || !fsd_says_at(status, "reads.mode", "strict"));
+}
+
+/* Has the daemon list each directory. False after a line on stderr. */
+static bool list_by_daemon(struct verify *v, const struct fsd_mountinfo *mount)
+{
+	const size_t length = fsd_client_is_tiebreaker(mount) ? 0 : strlen(mount->folder);
+	char top[PATH_MAX];
+
+	snprintf(top, sizeof(top), "%.*s", length ? (int)length - 1 : 0, mount->folder);
+
+	json_auto_t *directories = json_pack("[o]", fsd_bytes_json(top));
 
 	for (size_t i = 0; i < json_array_size(directories); i++) {
 		json_auto_t *answer =
@@ -356,7 +368,7 @@ int fsd_cmd_verify(int argc, char **argv)
 	v.names = json_array();
 	v.links = json_object();
 	if (!status ||
-	    !(fsd_client_is_tiebreaker(&mount) ? list_by_daemon(&v) : list_files(&v, &mount))) {
+	    !(can_walk(&mount, status) ? list_files(&v, &mount) : list_by_daemon(&v, &mount))) {
 		json_decref(v.links);
 		json_decref(v.names);
 		json_decref(v.sizes);

@@ -56,8 +56,22 @@ def test_verify_fails_for_a_connected_member_that_does_not_answer(workspace):
     assert [(one["address"], one["result"]) for one in json.loads(result.out)] == [(silent.address, "not read")]
 
 
+def test_verify_and_df_do_not_wait_for_a_majority(workspace):
+    cluster = Cluster(workspace, 2, ["--commit-timeout=1h", "--election-timeout=30s"]).start()
+    node, other = cluster.nodes
+    node.path("sub").mkdir()
+    sql(node, "sub/a.db", "CREATE TABLE t(a)")
+    cluster.wait_equal()
+    node.kill9()
+    until("it is stale", lambda: not other.status()["reads"]["fresh"])
+    results = {(one["name"], one["address"]): one["result"] for one in json.loads(verify(other, "--json").out)}
+    assert results == {("sub/a.db", other.address): "sound", ("sub/a.db", node.address): "not read"}
+    other.kill9()
+    assert run(["df", other.start().mnt]).code == 0
+
+
 def test_verify_names_a_snapshot_transfer_and_succeeds_after_it(workspace, db):
-    cluster = Cluster(workspace, options=OPTIONS).start()
+    cluster = Cluster(workspace, options=[*OPTIONS, "--reads=fresh"]).start()  # strict reads would revoke the reader
     leader, node = cluster.wait_leader(), cluster.followers()[0]
     write(leader, db, "CREATE TABLE t(a)")
     with Connection(node, db, BUSY_MS, timeout=90) as reader:  # it keeps the transfer from ending
