@@ -14,6 +14,7 @@ from transfers import OPTIONS, away, wait_serving, write
 
 agents = lock_agents.agents  # a fixture
 
+PATIENT = [*OPTIONS, "--reads=fresh"]  # with strict reads, a reader that holds up a transfer is soon revoked
 COUNT = "db.execute('SELECT count(*) FROM t').fetchall()[0][0]"
 
 
@@ -125,7 +126,7 @@ def test_revoked_handle_keeps_its_lock_and_gets_no_new_one(shared_cluster, db, a
 
 
 def test_reader_that_holds_up_a_transfer_is_refused_a_lock_and_others_wait(workspace, agents):
-    cluster = start_cluster(workspace, *OPTIONS)
+    cluster = start_cluster(workspace, *PATIENT)
     leader, node = cluster.wait_leader(), cluster.followers()[0]
     write(leader, "a.db", "CREATE TABLE t(x)")
     (leader.mnt / "job").write_text("1")
@@ -146,7 +147,7 @@ def test_reader_that_holds_up_a_transfer_is_refused_a_lock_and_others_wait(works
 
 @pytest.mark.parametrize("command, in_child", [(fcntl.F_OFD_SETLK, False), (fcntl.F_SETLK, True)], ids=["ofd", "child"])
 def test_ofd_reader_and_child_of_a_reader_are_refused_too(workspace, agents, command, in_child):
-    cluster = start_cluster(workspace, *OPTIONS)
+    cluster = start_cluster(workspace, *PATIENT)
     leader, node = cluster.wait_leader(), cluster.followers()[0]
     write(leader, "a.db", "CREATE TABLE t(x)")
     (leader.mnt / "job").write_text("1")

@@ -92,10 +92,12 @@ def test_mapping_shrinks_with_the_database(shared_cluster, db, journal):
     shared_cluster.check_sound(db)
 
 
+@pytest.mark.leader_only
 @pytest.mark.parametrize(
     ("journal", "killed"), [("MEMORY", False), pytest.param("OFF", False, marks=pytest.mark.soak), ("DELETE", True)]
 )
 def test_mapping_made_between_a_commit_and_its_truncation(shared_cluster, db, kill_at, journal, killed):
+    """In the mode `all`, the writer's lock would keep the other node out."""
     leader = shared_cluster.leader()
     other = next(node for node in shared_cluster.nodes if node is not leader)
     sql(leader, db, "CREATE TABLE t AS SELECT randomblob(1000000) AS b; DELETE FROM t")
@@ -113,6 +115,7 @@ def test_mapping_made_between_a_commit_and_its_truncation(shared_cluster, db, ki
             else:
                 writer.process.send_signal(signal.SIGCONT)
                 writer.receive()
+        shared_cluster.have_lead(other)
         mapper.execute("BEGIN")
         for length in (300_000, 330_000):
             mapper.execute("INSERT INTO t VALUES(zeroblob(?))", length)

@@ -347,7 +347,9 @@ def test_who_only_has_a_database_open_does_not_keep_it_in_wal_mode(cluster):
     cluster.check_sound("a.db")
 
 
+@pytest.mark.parametrize("cluster", [(LEADER_ONLY, "--reads=fresh")], indirect=True, ids=["fresh"])
 def test_who_reads_a_database_that_leaves_wal_mode_goes_on(cluster):
+    """It keeps its node stale. With strict reads it would be revoked for that."""
     leader, follower = make_wal_database(cluster)
     with Connection(follower, "a.db") as reader:
         reader.execute("BEGIN")

@@ -163,7 +163,7 @@ def test_reader_misses_no_commit_of_a_revoked_exclusive_connection(workspace, ga
     connection from a new one, which has to work beside it."""
     prefixes = [UNSEEN if opener == "unseen" else ()] * 3
     cluster = Cluster(workspace, options=[*IMPATIENT, *options], prefixes=prefixes).start()
-    node, other = [cluster.wait_follows()] * 2 if SINGLE in options else cluster.followers()
+    node, other = (cluster.wait_follows(), cluster.followers()[0]) if SINGLE in options else cluster.followers()
     sql(node, "a.db", "PRAGMA journal_mode=WAL;" + TWO_TABLES, busy_ms=10000)
     script = """
         writer = threading.Thread(target=attempt, args=(old, "PRAGMA locking_mode=EXCLUSIVE", "PRAGMA user_version=2"))
@@ -177,11 +177,15 @@ def test_reader_misses_no_commit_of_a_revoked_exclusive_connection(workspace, ga
         attempt(new, "UPDATE t SET v = 3", "SELECT * FROM t, u")
         """
     process = start_until_pause(node, script, {**gate, "KILL_SUFFIX": "-wal"})
+    if SINGLE in options:
+        cluster.have_lead(other)
     os.rename(other.path("a.db"), other.path("b.db"))
     os.rename(other.path("b.db"), other.path("a.db"))
     until("the handles are revoked", lambda: "revoke" in node.log_text())
     cluster.wait_shown("a.db")
 
+    if SINGLE in options:
+        cluster.have_lead(node)
     assert finish(process) == ["[(1,)]", "[]", "[(2,)]", "[(3, 1)]"]
     assert sql(node, "a.db", "PRAGMA user_version; PRAGMA integrity_check").split() == ["2", "ok"]
 

@@ -23,6 +23,7 @@ MAP = "PRAGMA mmap_size=16000000"
 SPARE_PAGE = PAGE  # the offset of a page that no commit changes
 ROW_PAGE = 5 * PAGE  # and of one that each does
 WAL_END = 32 + ROWS * FRAME  # after one commit
+CACHES_FILES = "--reads=fresh"  # with strict reads, only mappings use the cache of a regular file
 HAS_DIRECT_MAPPINGS = tuple(map(int, os.uname().release.split(".")[:2])) >= (6, 6)
 
 
@@ -310,6 +311,13 @@ def test_event_beside_a_held_request_leaves_cache_and_data_right(stage_with, db,
     race_of(stage_with(), db, held).run(event)
 
 
+@pytest.mark.soak(unless=["file_read_reply-remote_commit", "file_write-remote_commit", "file_write-drop_of_pages"])
+@pytest.mark.parametrize("event", EVENTS)
+@pytest.mark.parametrize("held", [held for held, request in REQUESTS.items() if not request.journal_mode])
+def test_races_of_a_cached_regular_file(stage_with, db, held, event):
+    race_of(stage_with(CACHES_FILES), db, held).run(event)
+
+
 def kernel_drops_refilled_page(stage, name):
     """Does a write(2) take a page out of the cache that was read while the write was under way?"""
     path, writer, watcher = stage.node.path(name), stage.actor("victim"), stage.actor("watcher")
@@ -329,7 +337,8 @@ def kernel_drops_refilled_page(stage, name):
 
 @pytest.mark.parametrize("plant, held, event", PLANTS)
 def test_planted_fault_is_caught(stage_with, db, plant, held, event):
-    stage = stage_with()
+    """One of them needs the cache of a regular file, and so does the probe."""
+    stage = stage_with(CACHES_FILES)
     race = race_of(stage, db, held)
     stage.gate(f"plant {plant}")
     with pytest.raises(Incoherent):

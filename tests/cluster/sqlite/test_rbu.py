@@ -190,28 +190,37 @@ def test_update_beside_running_queries_is_seen_whole(three, db):
         assert list(results) == [({before, AFTER["update"]}, "delete")] * 3
 
 
+@pytest.fixture(scope="module")
+def unbarred():
+    """The SHARED lock of a job on its leader keeps no other node's writer out, as if the leader had been cut off."""
+    with Workspace() as workspace:
+        cluster = Cluster(workspace)
+        cluster.nodes[0].options.append("--reads=eventual")
+        yield cluster.start()
+
+
 @pytest.mark.parametrize("kind", AFTER)
 @pytest.mark.parametrize("is_built", [False, True], ids=["begun", "built"])
-def test_job_never_overwrites_a_later_commit(shared_cluster, db, kind, is_built):
-    leader = shared_cluster.leader()
+def test_job_never_overwrites_a_later_commit(unbarred, db, kind, is_built):
+    leader = unbarred.have_lead(unbarred.nodes[0])
     prepare(leader.path(db))
     job = Job(kind, leader.path(db))
     job = job.build() if is_built else job.step(5)
-    with Connection(shared_cluster.followers()[0], db, busy_ms=10000) as other:
+    with Connection(unbarred.followers()[0], db, busy_ms=10000) as other:
         other.execute("INSERT INTO t VALUES(1000, 7, NULL)")
     # An update may fail earlier, at its lock.
     assert job.step().close() in (BUSY, IOERR)
     if is_built:  # RBU compares the change counter with its saved state, which a vacuum then drops
         assert Job(kind, leader.path(db)).step().close() == BUSY
-    check_rows(shared_cluster, db, "21|27")
+    check_rows(unbarred, db, "21|27")
     if kind == "vacuum" or not is_built:
         assert Job(kind, leader.path(db)).step().close() == DONE
-        check_everywhere(shared_cluster, db, "21 27 0" if kind == "vacuum" else "301 607 0")
+        check_everywhere(unbarred, db, "21 27 0" if kind == "vacuum" else "301 607 0")
 
 
 @pytest.mark.parametrize("change, rows", [("commit", "21|27"), ("rename", "1|5")])
-def test_vacuum_never_overwrites_what_came_just_before_its_oal(shared_cluster, db, change, rows):
-    leader, other = shared_cluster.leader(), shared_cluster.followers()[0]
+def test_vacuum_never_overwrites_what_came_just_before_its_oal(unbarred, db, change, rows):
+    leader, other = unbarred.have_lead(unbarred.nodes[0]), unbarred.followers()[0]
     prepare(leader.path(db))
     sql(other, f"new-{db}", OTHER, busy_ms=10000)
     actions = {
@@ -220,10 +229,10 @@ def test_vacuum_never_overwrites_what_came_just_before_its_oal(shared_cluster, d
     }
     with before_oal_is_made(actions[change]):
         result = Job("vacuum", leader.path(db)).step().close()
-    check_rows(shared_cluster, db, rows)
+    check_rows(unbarred, db, rows)
     assert result == IOERR
     assert Job("vacuum", leader.path(db)).step().close() == DONE
-    check_rows(shared_cluster, db, rows)
+    check_rows(unbarred, db, rows)
 
 
 @pytest.mark.parametrize("kind", AFTER)

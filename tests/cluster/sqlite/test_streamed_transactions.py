@@ -14,6 +14,8 @@ from log_contents import MIB, log_bytes
 from transfers import away
 
 MODES = ["WAL", "DELETE"]
+# In the mode `all`, a writer that has spilled beside a rollback journal keeps the readers of all nodes out.
+BESIDE_A_READER = ["WAL", pytest.param("DELETE", marks=pytest.mark.leader_only)]
 IDLE = 5  # seconds without a write after which what was sent is discarded
 LARGE = 20 << 8  # pages: parts leave from 16 MiB on
 OPTIONS = ("--log-size", "16M")
@@ -74,7 +76,7 @@ def check_streamed(cluster, base, writer):
 
 @pytest.mark.soak
 @pytest.mark.limit(180)
-@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("mode", BESIDE_A_READER)
 def test_parts_arrive_before_the_commit(shared_cluster, mode):
     """In what memory: see test_large_transactions.py."""
     cluster, db = shared_cluster, f"arrives-{mode.lower()}.db"
@@ -105,7 +107,7 @@ def test_parts_arrive_before_the_commit(shared_cluster, mode):
 
 @pytest.mark.soak(unless=["DELETE"])
 @pytest.mark.limit(180)
-@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("mode", BESIDE_A_READER)
 def test_pages_written_again_come_out_as_they_are_at_last(shared_cluster, mode, newer_sqlite, soak):
     cluster, db = shared_cluster, f"again-{mode.lower()}.db"
     leader = cluster.wait_follows()
