@@ -10,6 +10,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "db/attach.h"
 #include "db/db.h"
 #include "db/difference.h"
 #include "db/files.h"
@@ -22,6 +23,7 @@
 #include "scope.h"
 #include "snapshot/snapshotter.h"
 #include "sqlite/conn.h"
+#include "txn/abort.h"
 
 #define HOLD_MS 200  /* readers are kept out of what is ready meanwhile */
 #define LET_IN_MS 50 /* and then not */
@@ -29,7 +31,8 @@
  * of several members gets one chance to finish. */
 #define FRESH_HOLD_MS 20
 /* A reader that holds one member may itself wait at the bar of another. Once it has held the transaction up for so long, those
- * bars open now and then, for longer than the pauses of SQLite's busy handler. */
+ * bars open now and then, for longer than the pauses of SQLite's busy handler. That makes the node stale. So not where it would then
+ * veil all its databases (fresh/veil.h): there the reader's busy timeout ends the deadlock. */
 #define DEADLOCK_MS 3000
 #define UNBARRED_MS 300
 
@@ -220,7 +223,8 @@ static pid_t holder_of(struct wrep_db *db)
 static void break_deadlock(struct wrep_multi *multi, struct wrep_multi_attempt *a)
 {
 	const uint64_t waited_ms = a->waiting.since ? wrep_now_ms() - a->waiting.since : 0;
-	const bool opens = waited_ms >= DEADLOCK_MS && waited_ms % DEADLOCK_MS < UNBARRED_MS;
+	const bool opens = !wrep_needs_veils(multi->members[a->at].db->w) &&
+			   waited_ms >= DEADLOCK_MS && waited_ms % DEADLOCK_MS < UNBARRED_MS;
 	const pid_t reader = holder_of(multi->members[a->at].db);
 
 	for (uint32_t i = 0; i < multi->count; i++) {
@@ -234,6 +238,24 @@ static void break_deadlock(struct wrep_multi *multi, struct wrep_multi_attempt *
 	a->has_unbarred = opens;
 }
 
+/* The reader that was waited for has lost one member, and goes on with the pages that it has cached. In another member it
+ * would see the other half of the transaction. */
+static void revoke_others(struct wrep_multi *multi, const struct wrep_multi_attempt *a)
+{
+	const pid_t reader = holder_of(multi->members[a->at].db);
+
+	for (uint32_t i = 0; i < multi->count; i++) {
+		struct wrep_db *db = multi->members[i].db;
+
+		if (i != a->at && may_have_open(reader, db) && wrep_db_revoke(db))
+			wrep_logf(
+				db->w, 'W',
+				"an application kept a transaction over several databases waiting, so its file "
+				"handles are revoked: it gets I/O errors, and must reopen the database database=%s",
+				db->name);
+	}
+}
+
 /* One member was busy, or the disk is full. */
 static void put_off(struct wrep_multi *multi, struct wrep_multi_attempt *a, int rc)
 {
@@ -241,6 +263,8 @@ static void put_off(struct wrep_multi *multi, struct wrep_multi_attempt *a, int 
 
 	wrep_apply_put_off(&multi->work, multi->members[a->at].db, rc,
 			   a->of[a->at].gathered.needs_locks, &a->waiting);
+	if (rc == -EBUSY && !a->waiting.since && !multi->of_transfer) /* the wait is given up */
+		revoke_others(multi, a);
 	if (a->has_begun || a->kept < multi->count)
 		return;
 	if (wrep_is_shortage(rc)) {

@@ -28,9 +28,13 @@ def test_reader_sees_no_half(workspace, connect, held, ends):
     until("the removal is delivered", lambda: value(mark) == 1)
     if ends:
         assert value(reader) == 0
+        reader.execute("COMMIT")
+        until("it is applied", lambda: value(reader) == 1)
     else:
         until("the limit ends the wait", lambda: not (here.data / "b.db").exists())
-    reader.execute("COMMIT")
-    until("it is applied", lambda: value(reader) == 1)
+        with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+            value(reader)
+        reader.rollback()
+        assert value(connect(here.path("a.db"))) == 1
     with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
         reader.execute("SELECT n FROM b.t").fetchall()

@@ -20,6 +20,7 @@ from local_connections import counter, value
 connect = local_connections.connect  # a fixture
 
 ROUNDS = 12
+BOTH = "SELECT main.t.n, b.t.n FROM main.t, b.t"
 
 
 def is_locked(connection):
@@ -157,25 +158,50 @@ def test_long_reader_of_one_attached_database_locks_the_other_too(shared_cluster
     assert value(other) == 1
 
 
-@pytest.mark.leader_only
-def test_reader_of_two_attached_databases_is_not_deadlocked_between_them(shared_cluster, db, connect):
-    leader, follower, _ = fresh_nodes(shared_cluster)
+def commit_between_two_reads(cluster, db, connect, timeout=20):
+    """Returns a follower's connection that has read the first database, before a commit to both."""
+    leader, follower, *_ = fresh_nodes(cluster)
     writer = counter(connect(leader.path(db)), "DELETE")
     counter(connect(leader.path(f"b_{db}")), "DELETE")
     writer.execute("ATTACH ? AS b", (str(leader.path(f"b_{db}")),))
-    reader = connect(follower.path(db))
+    reader = connect(follower.path(db), timeout=timeout)
     reader.execute("ATTACH ? AS b", (str(follower.path(f"b_{db}")),))
     reader.execute("BEGIN")
     assert value(reader) == 0
     writer.executescript("BEGIN IMMEDIATE; UPDATE main.t SET n = 1; UPDATE b.t SET n = 1; COMMIT")
+    return reader
+
+
+def test_fresh_reader_of_two_attached_databases_is_not_deadlocked_between_them(workspace, db, connect):
+    cluster = Cluster(workspace, 2, ["--mode=single", "--reads=fresh"]).start()
+    reader = commit_between_two_reads(cluster, db, connect)
     assert reader.execute("SELECT n FROM b.t").fetchall() == [(0,)]
     reader.execute("COMMIT")
-    assert reader.execute("SELECT main.t.n, b.t.n FROM main.t, b.t").fetchall() == [(1, 1)]
+    assert reader.execute(BOTH).fetchall() == [(1, 1)]
 
 
 @pytest.mark.leader_only
-def test_database_that_is_opened_behind_a_waiting_transaction_is_locked(shared_cluster, db, connect):
-    leader, follower, _ = fresh_nodes(shared_cluster)
+def test_strict_reader_between_two_attached_databases_is_busy_and_stops_no_node(shared_cluster, db, connect):
+    follower = fresh_nodes(shared_cluster)[1]
+    periods = reads(follower)["stale_periods"]
+    reader = commit_between_two_reads(shared_cluster, db, connect, timeout=4)  # a fresh reader passes after 3 seconds
+    with pytest.raises(sqlite3.OperationalError, match="locked"):
+        reader.execute("SELECT n FROM b.t").fetchall()
+    reader.execute("COMMIT")
+    assert reader.execute(BOTH).fetchall() == [(1, 1)]
+    assert reads(follower)["stale_periods"] == periods
+
+
+def test_reader_that_loses_one_attached_database_sees_no_half_in_the_other(workspace, db, connect):
+    cluster = Cluster(workspace, 2, ["--mode=single", "--reader-limit=1"]).start()
+    reader = commit_between_two_reads(cluster, db, connect)
+    with pytest.raises(sqlite3.OperationalError, match="disk I/O error"):
+        reader.execute("SELECT n FROM b.t").fetchall()
+
+
+def test_database_that_is_opened_behind_a_waiting_transaction_is_locked(workspace, db, connect):
+    """With strict reads the open waits instead, until the reader is revoked."""
+    leader, follower = fresh_nodes(Cluster(workspace, 2, ["--mode=single", "--reads=fresh"]).start())
     writer = counter(connect(leader.path(db)), "DELETE")
     counter(connect(leader.path(f"b_{db}")), "DELETE")
     writer.execute("ATTACH ? AS b", (str(leader.path(f"b_{db}")),))
@@ -285,4 +311,4 @@ def test_eventual_node_is_never_waited_for(workspace, connect):
 def test_unknown_mode_is_refused(tmp_path):
     result = run([PROGRAM, "mount", tmp_path, "--reads=strong"])
     assert result.code == 2
-    assert "--reads=strong is not one of strict, fresh, eventual" in result.err
+    assert "--reads=strong is not one of fresh, eventual, strict" in result.err
