@@ -3,6 +3,9 @@
  * The entry of a node that is cut off can reach the log after its process has lost a lock. So while a process holds an exclusive
  * lock, its entries name the versions of the files that they affect. The log refuses an entry whose file has changed, and the
  * request is repeated. The next attempt fails if the lock is lost.
+ *
+ * With strict reads, a call on such a node waits in its lookups, and its request comes only after the next holder's changes. There
+ * is no earlier attempt to compare with, so it fails if the lock is lost.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -126,6 +129,8 @@ int wrep_flock_guard_names(struct wrep *w, const char *from, const char *to, uns
 	const struct found now[2] = {look(w, from), look(w, replaces ? to : nullptr)};
 	const struct standing locks = standing_of(w, op->tid);
 
+	if (locks.has_lost && !r->is_guarded && w->config.cluster_locks)
+		return -EIO;
 	if (!locks.may_hold && !r->is_guarded)
 		return 0;
 	if (note_changes(r, now) && locks.has_lost)
@@ -144,6 +149,6 @@ void wrep_flock_note_names(struct wrep *w, const char *from, const char *to, uns
 {
 	struct wrep_op unused = {.tid = op->tid, .request = op->request};
 
-	if (!op->request->is_guarded) /* there is nothing to compare with, so it cannot fail */
+	if (!op->request->is_guarded) /* a failure notes nothing, and the attempt repeats it */
 		wrep_flock_guard_names(w, from, to, flags, &unused);
 }

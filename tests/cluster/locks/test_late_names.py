@@ -56,14 +56,17 @@ CONFLICTS = {
     "unlink-linked": (UNLINK, rewrite),
     "waiting": (RENAME, replace),
     "unlink-waiting": (UNLINK, replace),
+    "child-waiting": (BY_CHILD, replace),
 }
 # There is no next holder, or it has changed nothing so far.
 OTHERS = {"alone": RENAME, "unlink-alone": UNLINK, "read": RENAME, "unlink-read": UNLINK}
 
 
-def test_late_change_of_a_name_keeps_the_work_of_the_next_holder(workspace, agents):
+@pytest.mark.parametrize("reads", [[], ["--reads=fresh"]], ids=["default", "fresh"])
+def test_late_change_of_a_name_keeps_the_work_of_the_next_holder(workspace, agents, reads):
+    """With strict reads, a call that needs a lookup waits there. With fresh reads its entry can be under way."""
     network = Network(workspace, 3)
-    options = "--election-timeout", "1250", "--commit-timeout", "60"
+    options = *reads, "--election-timeout", "1250", "--commit-timeout", "60"
     cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes()).start()
     leader, cut_off, _ = cluster.nodes
     cluster.have_lead(leader)
