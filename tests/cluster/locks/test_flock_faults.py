@@ -179,7 +179,7 @@ def test_reader_that_holds_up_a_commit_is_refused_a_lock_on_that_database(worksp
 
 def test_reader_that_holds_up_names_is_refused_a_lock_and_others_wait(workspace, agents):
     """The reader delays a commit to two databases. The removal of the second waits for that, as do later names."""
-    cluster = start_cluster(workspace, "--mode=single")
+    cluster = start_cluster(workspace, "--mode=single", "--reads=fresh")  # a strict node would revoke the reader
     leader, node = cluster.wait_leader(), cluster.followers()[0]
     for name in "a.db", "b.db":
         write(leader, name, "CREATE TABLE t(x)")
