@@ -15,18 +15,31 @@ SIMULATOR = Path(__file__).resolve().parents[1] / "build" / "tests" / "sim" / "d
 LOG_SIMULATOR = SIMULATOR.parents[2] / "dqlitefs-sim"
 FIRST_EVERYDAY_SEED = 2**32  # see sim/seeds.h
 SEEDS = 1000  # at most: a run ends at its first finding
-NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited"]
+NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited", "veil-not-drawn"]
 NAMED += ["tiebreaker-keeps-lead", "settings-not-in-snapshot", "refill-unnoticed", "touch-drops-pages"]
-BRIEF = [f"--set={setting}" for setting in "nodes=3 gentle=0 seconds=5 others=0 databases=1".split()]
-# The plants that need another mode than the default, or a narrower search.
+
+
+def options(settings):
+    return [f"--set={setting}" for setting in settings.split()]
+
+
+BRIEF = options("nodes=3 gentle=0 seconds=5 others=0 databases=1")
+SMALL = "nodes=3 gentle=0 sick=0 seconds=4 others=0"
+OUTAGES = f"{SMALL} faults=0 pollers=1 outages=1"
+ONE_DATABASE = f"{SMALL} single=0 databases=1 database-count=1 replace=0"
+BYSTANDERS = f"{ONE_DATABASE} housekeeping=1 faults=0"
+NO_CRASHES = "crashes=0 disk-crashes=0 blackouts=0 stops=0 freezes=0 full-disks=0 disk-errors=0"
+# What provokes a plant, so that a few seeds find it whatever their histories are.
 SETTINGS = {
-    "ack-before-majority": BRIEF,
-    "lost-journal": BRIEF,
-    "refill-unnoticed": [*BRIEF, "--set=housekeeping=1"],
-    "touch-drops-pages": [*BRIEF, "--set=housekeeping=1", "--set=faults=0", "--set=drop-odds=0"],
-    "writer-not-parked": ["--set", "single=0"],
-    "stale-node-serves": ["--set", "strict=1"],
-    "watch-not-recalled": ["--set", "others=0", "--set", "trees=1", "--set", "faults=0"],
+    "ack-before-majority": options(f"{OUTAGES} single=1 strict=0"),
+    "lost-journal": options(f"{ONE_DATABASE} {NO_CRASHES} modes=12 upset-odds=300"),  # TRUNCATE and PERSIST
+    "refill-unnoticed": options(f"{BYSTANDERS} modes=1 drop-odds=10"),  # WAL
+    "touch-drops-pages": options(f"{BYSTANDERS} modes=14 drop-odds=0 write-pause-ms=20"),  # rollback journals
+    "reader-not-awaited": options(f"{ONE_DATABASE} modes=1 watchers=1 faults=0"),
+    "writer-not-parked": options("nodes=3 gentle=1 sick=0 seconds=4 others=0 single=0 relay=1 faults=0"),
+    "stale-node-serves": options(f"{OUTAGES} single=0"),
+    "veil-not-drawn": options(f"{OUTAGES} single=1"),
+    "watch-not-recalled": options("single=0 strict=0 others=0 trees=1 faults=0"),
     "tiebreaker-keeps-lead": [*BRIEF, "--set=tiebreaker=1", "--set=gentle=1", "--set=transfers=1"],
     "tiebreaker-not-synced": [*BRIEF, "--set=tiebreaker=1"],
     "tiebreaker-drops-page": [*BRIEF, "--set=tiebreaker=1"],
@@ -34,8 +47,6 @@ SETTINGS = {
     "settings-replayed-aloud": [*BRIEF, "--set=settings=1"],
     "settings-not-announced": [*BRIEF, "--set=settings=1"],
 }
-# The seed at which a search begins. This only saves time: if the histories change, the search goes on from there.
-FIRST = {"ack-before-majority": 120, "lost-journal": 163, "touch-drops-pages": 123}
 
 
 def simulate(*words):
@@ -58,8 +69,8 @@ def test_plants_are_listed():
 
 
 def test_planted_fault_is_found_by_a_seed_that_passes_without_it(plant):
-    settings, first = SETTINGS.get(plant, []), FIRST.get(plant, 1)
-    status, output = simulate("--plant", plant, "--first", first, "--seeds", SEEDS + 1 - first, *settings)
+    settings = SETTINGS.get(plant, [])
+    status, output = simulate("--plant", plant, "--seeds", SEEDS, *settings)
     assert status == 1, output
     print(output)
     status, output = simulate("--seed", re.search(r"^seed (\d+):", output, re.M)[1], *settings)
@@ -67,12 +78,12 @@ def test_planted_fault_is_found_by_a_seed_that_passes_without_it(plant):
 
 
 def assert_no_finding(seeds, cluster, work):
-    status, output = simulate("--seeds", seeds, *(f"--set={setting}" for setting in f"{cluster} {work}".split()))
+    status, output = simulate("--seeds", seeds, *options(f"{cluster} {work}"))
     assert status == 0, output
 
 
 def test_veils_of_a_single_writer_with_strict_reads_harm_no_database():
-    assert_no_finding(5, "single=1 nodes=3", "others=0 seconds=8")
+    assert_no_finding(5, "single=1 nodes=3", "others=0 seconds=8 databases=1 pollers=1")
 
 
 def test_handover_lets_the_commit_behind_a_barrier_pass():
@@ -120,7 +131,7 @@ def test_write_succeeds_if_a_removal_overtakes_its_commit():
 def test_no_connection_reads_the_frames_of_a_commit_that_a_rename_has_overtaken():
     cluster = "nodes=3 single=0 tiebreaker=0 settings=0 gentle=0 sick=0 faults=0 seconds=5"
     work = "others=0 databases=1 database-count=3 modes=1 replace=1 reorders=1 lock-styles=1"
-    status, output = simulate("--seed", 4294967337, *(f"--set={setting}" for setting in f"{cluster} {work}".split()))
+    status, output = simulate("--seed", 4294967337, *options(f"{cluster} {work}"))
     assert status == 0, output
 
 

@@ -383,14 +383,16 @@ static void store_spoiled(struct inode *inode, uint64_t end, struct wrep_spoiled
 /* The time between the copy into the cache and the request's arrival. */
 static void travel(struct inode *inode, uint64_t off)
 {
+	const uint64_t pause_ms = sim_setting("write-pause-ms", 0); /* widens that window */
+
 	drop_at_random(inode, off);
 	inode->written_at = off;
 	if (!inode->is_write_awaited)
 		return;
 	inode->is_write_awaited = false;
 	sim_wake(&inode->written_at);
-	if (sim_one_in(2))
-		sim_sleep(sim_below(5 * SIM_MS));
+	if (pause_ms || sim_one_in(2))
+		sim_sleep(sim_below((pause_ms ? pause_ms : 5) * SIM_MS));
 }
 
 /* Sends a write whose bytes are in the cache, as fusefs/ops/file.c and fsd_refusals_probe(). */
