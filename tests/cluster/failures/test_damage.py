@@ -130,10 +130,11 @@ def test_damaged_header_does_not_let_sqlite_use_a_copied_wal_directly(hurt, vict
     pair, folder = make_pair(workspace), workspace.base.name
     victim.path(folder).mkdir()
     put(victim.path(folder), pair)
-    assert all(files(node.path(folder)) == pair for node in hurt.nodes)  # fills the page caches
-    flip(victim.data / folder / "x.db", 3)
-    with pytest.raises(SqlError, match="I/O|open"):
-        sql(victim, f"{folder}/x.db", ROWS)
+    with victim.path(f"{folder}/x.db").open("rb") as held:  # the last close would empty the page cache
+        assert all(files(node.path(folder)) == pair for node in hurt.nodes) and held.read() == pair["x.db"]
+        flip(victim.data / folder / "x.db", 3)
+        with pytest.raises(SqlError, match="I/O|open"):
+            sql(victim, f"{folder}/x.db", ROWS)
     read_until_right(victim, f"{folder}/x.db", ROWS, "1,2")
 
 

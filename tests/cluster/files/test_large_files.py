@@ -15,7 +15,9 @@ from large_files import MIB, begin_copy, digest, is_moving
 slow = large_files.slow  # a fixture
 
 
+@pytest.mark.parametrize("slow", [["--mode=single", "--reads=fresh"]], ids=["single-fresh"], indirect=True)
 def test_other_commits_pass_and_readers_get_all_of_it(slow):
+    """A reader delays a commit, and an open file shows its previous content."""
     cluster, flag = slow
     writer, (reader,) = cluster.leader(), cluster.followers()
     content = os.urandom(MIB) * 20 + b"the end"

@@ -34,8 +34,8 @@ def query(path, statement="SELECT count(*) FROM t"):
     with contextlib.closing(sqlite3.connect(path, timeout=20, isolation_level=None)) as db:
         return db.execute(statement).fetchall()
 
-def is_database(name):
-    query(on(2, name), "INSERT INTO t VALUES(2)")
+def is_database(name, writer=2):
+    query(on(writer, name), "INSERT INTO t VALUES(2)")
     assert query(name) == [(2,)] and query(name, "PRAGMA integrity_check") == [("ok",)], name
 
 def link(fd, name):
@@ -52,15 +52,17 @@ def fails(code, call, *args, **options):
 
 
 @pytest.fixture(scope="module")
-def three():
+def three(request):
     with Workspace() as workspace:
-        cluster = Cluster(workspace, options=["--commit-interval=5"]).start()
+        cluster = Cluster(workspace, options=["--commit-interval=5", *getattr(request, "param", [])]).start()
         yield cluster
 
 
 PAGE_SIZES = {"DELETE": 1024, "WAL": 4096}
 # An image of each journal mode.
 BOTH = pytest.mark.parametrize("mode", PAGE_SIZES)
+# Only with the kernel's locks does the daemon miss the close of a descriptor that has SQLite's flags.
+UNSEEN_CLOSES = pytest.mark.parametrize("three", [["--mode=single"]], ids=["single"], indirect=True)
 
 
 @pytest.fixture
@@ -334,7 +336,8 @@ def test_copiers_own_connection_reads_no_old_rows(play):
     """)
 
 
-@pytest.mark.soak(unless=["WAL"])
+@pytest.mark.soak(unless=["WAL-single"])
+@UNSEEN_CLOSES
 @pytest.mark.parametrize("mode", list(PAGE_SIZES))
 def test_cut_commits_at_once_if_no_close_could_report_it(play):
     play("""
@@ -345,11 +348,12 @@ def test_cut_commits_at_once_if_no_close_could_report_it(play):
             expect("a", image[:size])
         os.write(fd, image)
         os.close(fd)
-        is_database("a")
+        is_database("a", writer=0)
     """)
 
 
-@pytest.mark.soak(unless=["DELETE"])
+@pytest.mark.soak(unless=["DELETE-single"])
+@UNSEEN_CLOSES
 @pytest.mark.parametrize("mode", list(PAGE_SIZES))
 def test_overwrite_commits_at_once_if_no_close_could_commit_it(play):
     play("""
@@ -358,7 +362,7 @@ def test_overwrite_commits_at_once_if_no_close_could_commit_it(play):
         os.pwrite(fd, b"changed", 50000)
         expect("a", image[:50000] + b"changed" + image[50007:])
         os.close(fd)
-        is_database("a")
+        is_database("a", writer=0)
     """)
 
 

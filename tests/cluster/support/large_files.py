@@ -26,12 +26,12 @@ def digest(node):
 
 
 @pytest.fixture
-def slow(workspace, tmp_path_factory):
-    """A cluster whose nodes write the file "large" slowly, until the flag is removed."""
+def slow(request, workspace, tmp_path_factory):
+    """A cluster whose nodes write the file "large" slowly, until the flag is removed. The parameter has options."""
     flag = workspace.base / "slow"
     flag.touch()
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={flag}"]
-    return Cluster(workspace, 2, prefixes=[prefix] * 2).start(), flag
+    return Cluster(workspace, 2, getattr(request, "param", []), prefixes=[prefix] * 2).start(), flag
 
 
 def begin_copy(cluster, node, content):
