@@ -1,6 +1,7 @@
 """A connection to a removed WAL database gets no -wal, whatever has the database's name by now."""
 
 import pytest
+
 import modes
 from harness import PYTHON, run, sql
 

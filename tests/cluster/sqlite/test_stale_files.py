@@ -4,6 +4,7 @@ a -wal that somebody removed, a checkpoint beside a commit, a lock held through 
 import os
 
 import pytest
+
 import modes
 from harness import PROGRAM, Connection, SqlError, Writer, run, sql, until
 

@@ -796,8 +796,8 @@ def test_reader_elsewhere_whose_cache_holds_all_notices_a_replaced_database(
 
 
 def test_reader_elsewhere_does_not_keep_what_sqlite_undid(workspace, db):
-    """Of two databases the first is committed, the second refused, and the first undone by a commit of its own. The next one
-    bears the number in its header that the first had. In the mode `all`, no reader could look in between."""
+    """Of two databases the first is committed, the second refused, and the first undone by a commit of its own. The
+    next one bears the number in its header that the first had. In the mode `all`, no reader could look in between."""
     cluster = Cluster(workspace, 2, options=[SINGLE, "--max-transaction", "1M"]).start()
     leader, follower = cluster.leader(), cluster.followers()[0]
     sql(leader, db, "CREATE TABLE t(i INTEGER PRIMARY KEY, x); INSERT INTO t VALUES(1, 0), (2, 0);")

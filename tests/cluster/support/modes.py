@@ -1,5 +1,5 @@
-"""Runs tests in both modes. In `all` the daemon serves the locks. In `single` the kernel keeps them, so the daemon has to
-infer who writes, and when a transaction ends.
+"""Runs tests in both modes. In `all` the daemon serves the locks. In `single` the kernel keeps them, so the daemon
+has to infer who writes, and when a transaction ends.
 
 With `reused_node = modes.reused_node` in a file, each of its tests that uses `shared_node` runs twice.
 """
