@@ -39,7 +39,7 @@ SETTINGS = {
     "writer-not-parked": options("nodes=3 gentle=1 sick=0 seconds=4 others=0 single=0 relay=1 faults=0"),
     "stale-node-serves": options(f"{OUTAGES} single=0"),
     "veil-not-drawn": options(f"{OUTAGES} single=1"),
-    "watch-not-recalled": options("single=0 strict=0 others=0 trees=1 faults=0"),
+    "watch-not-recalled": options("single=0 others=0 trees=1 faults=0"),
     "tiebreaker-keeps-lead": [*BRIEF, "--set=tiebreaker=1", "--set=gentle=1", "--set=transfers=1"],
     "tiebreaker-not-synced": [*BRIEF, "--set=tiebreaker=1"],
     "tiebreaker-drops-page": [*BRIEF, "--set=tiebreaker=1"],

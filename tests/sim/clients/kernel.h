@@ -136,6 +136,7 @@ struct mount {
 	bool keeps_names;
 	unsigned quiet_ms; /* --name-cache */
 	uint64_t recalls;
+	uint64_t leased_until_ns; /* with strict reads, kept names are used until then */
 	LIST_HEAD(, kept_name) names;
 
 	uint64_t spare_owner; /* of the open file that was freed last; or 0 */

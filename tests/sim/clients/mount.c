@@ -47,7 +47,7 @@ static void configure_mount(struct sim_node *node, struct wrep_config *config)
 	m->top = (struct inode){.mount = m, .number = ++m->last_number, .refs = 1};
 	m->can_trace = sim_setting("lock-tracing", !sim_one_in(4) || sim_has_sickness());
 	m->caches_appends = sim_one_in(3) && !sim_has_strict_reads();
-	m->keeps_names = sim_setting("name-cache", !sim_one_in(5)) && !sim_has_strict_reads();
+	m->keeps_names = sim_setting("name-cache", !sim_one_in(5));
 	m->quiet_ms = ONE_OF(quiet_ms);
 	if (workloads_include(&housekeeping_workload))
 		m->drop_odds = (unsigned)sim_setting("drop-odds", ONE_OF(drop_odds));

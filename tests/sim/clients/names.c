@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "clients/kernel.h"
+#include "strict_reads.h"
 #include "watched.h"
 
 #define EXPIRY_NS (3 * SIM_MS)
@@ -82,11 +83,27 @@ static void expire(struct mount *m, struct kept_name *name)
 	sim_wake(&m->names);
 }
 
+/* With strict reads, a kept name is reachable only under the read lease, as in fusefs/core/leased.h. One time stands for the
+ * attributes of all directories. */
+static bool are_reachable(struct mount *m)
+{
+	const uint64_t now = sim_now();
+
+	if (!sim_has_strict_reads() || now < m->leased_until_ns)
+		return true;
+	if (LIST_EMPTY(&m->names) || m->state != MOUNT_SERVING || !wrep_lease_covers_cache(m->wrep))
+		return false;
+	m->leased_until_ns = now + WREP_CACHE_MS * SIM_MS;
+	return true;
+}
+
 int names_find(const struct place *at, struct inode **out)
 {
 	struct mount *m = at->parent->mount;
 	struct kept_name *name;
 
+	if (!are_reachable(m))
+		return -EAGAIN;
 	LIST_FOREACH(name, &m->names, link) {
 		if (name->state == EXPIRED || name->parent != at->parent->number ||
 		    strcmp(name->text, at->name) != 0)
