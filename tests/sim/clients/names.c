@@ -102,7 +102,7 @@ int names_find(const struct place *at, struct inode **out)
 	struct mount *m = at->parent->mount;
 	struct kept_name *name;
 
-	if (!are_reachable(m))
+	if (at->parent->users >= 0 && !are_reachable(m))
 		return -EAGAIN;
 	LIST_FOREACH(name, &m->names, link) {
 		if (name->state == EXPIRED || name->parent != at->parent->number ||
