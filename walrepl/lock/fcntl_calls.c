@@ -18,6 +18,7 @@
  * A call also fails if the applier waits for a lock of the caller's process, or for a long reader's SHARED lock.
  */
 #include "base/io.h"
+#include "base/report.h"
 #include "db/permission.h"
 #include "db/previous.h"
 #include "db/table.h"
@@ -404,6 +405,13 @@ static int meet_daemon(const struct attempt *a, enum intent intent)
 	return wait_for_change(a, ASK_MS);
 }
 
+/* Do the files lack commits that wait for space? The right to write needs them, so a close must not wait for it. */
+static bool lags_for_space(struct wrep_db *db)
+{
+	LOCK_SCOPE(db->lock);
+	return wrep_db_lags(db) && wrep_has_no_space(db->w);
+}
+
 /* Asks the other nodes whether they use a WAL database; 0: none does. SQLite takes EXCLUSIVE to leave WAL mode, and tries it at
  * every close. Only a connection that is alone in the cluster gets it, so a reader's close takes no needed delegation. */
 static int await_answers(const struct attempt *a)
@@ -412,7 +420,7 @@ static int await_answers(const struct attempt *a)
 	uint64_t nodes[RLOG_MEMBERS_MAX] = {0};
 
 	if (!wait->has_asked) {
-		if (!wrep_writers_may_begin(a->w))
+		if (!wrep_writers_may_begin(a->w) || lags_for_space(a->db))
 			return -EAGAIN;
 		wait->has_asked = true;
 		wait->asked = wrep_delegating(a->w)
