@@ -134,16 +134,17 @@ LOCKF = "fcntl.lockf(fd, EX | NB)"
 
 
 @pytest.mark.parametrize("name", ["mutex", "mutex.db"])
-def test_empty_file_can_be_locked_on_every_node_and_written_on_another(three, agents, name):
-    a, b, c = agents(name, *three.nodes)
-    assert a("os.fsync(fd)") == DONE
-    assert [agent(LOCKF) for agent in (a, b, c)] == [DONE] * 3
-    for writer in a, b, c:
-        assert writer("os.pwrite(fd, b'4711', 0), os.fsync(fd)") == "(4, None)"
-        assert writer("os.ftruncate(fd, 0), os.fsync(fd)") == "(None, None)"
-    for agent in a, b, c:
-        assert agent("os.close(fd)") == DONE
-    assert [agent(LOCKF) for agent in agents(name, *three.nodes)] == [DONE] * 3
+def test_empty_file_can_be_locked_and_written_on_each_node_in_turn(three, agents, name):
+    """The fence of a node that does not write it keeps no lock out."""
+    holders = agents(name, *three.nodes)
+    assert holders[0]("os.fsync(fd)") == DONE
+    for holder in holders:
+        assert holder(LOCKF) == DONE
+        assert holder("os.pwrite(fd, b'4711', 0), os.fsync(fd)") == "(4, None)"
+        assert holder("os.ftruncate(fd, 0), os.fsync(fd)") == "(None, None)"
+        assert holder("os.close(fd)") == DONE
+    for holder in agents(name, *three.nodes):
+        assert holder(LOCKF) == holder("os.close(fd)") == DONE
 
 
 def test_sqlite_still_finds_an_empty_file_locked_while_another_node_writes_it(three, agents):
