@@ -72,6 +72,7 @@ def test_row_appears_on_open_follower_connection(shared_cluster, db):
             until(f"row {i}", lambda: reader.value("SELECT count(*) FROM t") == i, pause=0.002)
 
 
+@pytest.mark.leader_only  # in the mode `all` that lock keeps the reader out
 @pytest.mark.parametrize("mode", ["DELETE", pytest.param("PERSIST", marks=pytest.mark.soak), "MEMORY", "WAL"])
 def test_reader_elsewhere_of_a_writer_that_keeps_its_lock_reads_nothing_outdated(
     shared_cluster, db, mode

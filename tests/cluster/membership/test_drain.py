@@ -61,7 +61,7 @@ def test_drained_node_hands_over_and_asks_for_nothing(workspace, db):
     until("it leads nobody any more", lambda: not node.status()["leader"])
     with Connection(node, db, busy_ms=20000) as writer:
         writer.send("INSERT INTO t VALUES(5)")
-        until("status says why he waits", lambda: "ms to write: there is no leader" in node.text_status())
+        until("status says why he waits", lambda: "for this node to be fresh" in node.text_status())
         writer.kill9()
     result = drain(node)
     assert result.code == 1 and "there is no leader now" in result.err, result

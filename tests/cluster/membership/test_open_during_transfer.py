@@ -1,7 +1,7 @@
 """What applications have open goes on across a snapshot transfer, and shows the new state afterwards.
 
 A node is paused while the others write more than the Raft log holds. A reader with a rollback journal delays the last
-step of the transfer, which is how a test stops it there.
+step of the transfer, which is how a test stops it there. That needs --reads=fresh: strict reads revoke such a reader.
 """
 
 import ast
@@ -21,6 +21,7 @@ from transfers import BUSY_MS, OPTIONS, away, wait_serving, write
 disks = small_disks.disks  # a fixture
 
 MIB = 1 << 20
+FRESH = [*OPTIONS, "--reads=fresh"]
 ROWS = """CREATE TABLE t(i INTEGER PRIMARY KEY, x);
     WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 300)
     INSERT INTO t SELECT i, randomblob(1000) FROM n;"""
@@ -50,6 +51,11 @@ print(found)
 @pytest.fixture
 def trio(workspace):
     return Cluster(workspace, options=OPTIONS).start()
+
+
+@pytest.fixture
+def fresh_trio(workspace):
+    return Cluster(workspace, options=FRESH).start()
 
 
 def connect(stack, node, name):
@@ -194,11 +200,11 @@ def test_database_that_connections_would_misread_is_revoked(trio, tmp_path):
 
 
 @pytest.mark.parametrize("end", ["commit", "crash"])
-def test_databases_of_one_transaction_wait_together_for_a_reader(trio, end):
-    leader, node = trio.wait_leader(), trio.followers()[0]
+def test_databases_of_one_transaction_wait_together_for_a_reader(fresh_trio, end):
+    leader, node = fresh_trio.wait_leader(), fresh_trio.followers()[0]
     (leader.mnt / "dir").mkdir()
     names = ("dir/a.db", "dir/b.db")
-    for name in (*names, "dir/c.db"):
+    for name in (*names, "dir/c.db", "busy.db"):
         write(leader, name, ROWS)
     with contextlib.ExitStack() as stack:
         other, reader = (connect(stack, node, name) for name in names)
@@ -218,7 +224,7 @@ def test_databases_of_one_transaction_wait_together_for_a_reader(trio, end):
             creator = stack.enter_context(subprocess.Popen(["touch", node.path("dir/new")]))
             until("the creation waits", lambda: creator.poll() or b"fuse" in read_proc(creator.pid, "stack"))
             reader.send("SELECT count(*) FROM c.t")
-            writer = connect(stack, leader, "dir/c.db")
+            writer = connect(stack, leader, "busy.db")
 
             def has_given_up():
                 writer.execute("UPDATE t SET x = random() WHERE i = 1")
@@ -254,9 +260,9 @@ print(os.pread(fd, 10, 0).decode())
 """
 
 
-def test_flock_waits_for_the_end_of_the_transfer(trio):
+def test_flock_waits_for_the_end_of_the_transfer(fresh_trio):
     """A reader can stop only the last step. In the steps before, the locked file would show its previous content."""
-    leader, node = trio.wait_leader(), trio.followers()[0]
+    leader, node = fresh_trio.wait_leader(), fresh_trio.followers()[0]
     write(leader, "a.db", ROWS)
     (leader.mnt / "counter").write_text("1")
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
@@ -278,7 +284,7 @@ def test_flock_waits_for_the_end_of_the_transfer(trio):
 
 
 def test_full_disk_delays_the_transfer_and_leaves_the_previous_state(workspace, disks):
-    cluster = Cluster(workspace, options=OPTIONS)
+    cluster = Cluster(workspace, options=FRESH)  # it reads on the stale node
     node = cluster.nodes[2]
     disk = disks(node, 160)
     leader = cluster.start().nodes[0]

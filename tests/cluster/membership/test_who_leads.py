@@ -1,7 +1,7 @@
 """Leadership goes to a node that can serve: whose files are up to date, and not its log alone."""
 
 import pytest
-from harness import PROGRAM, Cluster, Connection, run, sql, until
+from harness import PROGRAM, Cluster, Cluster, Connection, run, sql, until
 
 
 def files_index(leader, node):
@@ -11,7 +11,9 @@ def files_index(leader, node):
 
 
 @pytest.mark.parametrize("how", ["transfer", "umount"])
-def test_leader_that_goes_hands_over_to_a_node_whose_files_are_up_to_date(cluster, db, how):
+def test_leader_that_goes_hands_over_to_a_node_whose_files_are_up_to_date(workspace, db, how):
+    """Only with these options does a follower's reader keep its node behind for as long as it likes."""
+    cluster = Cluster(workspace, options=["--mode=single", "--reads=fresh"]).start()
     leader = cluster.leader()
     sql(leader, db, "CREATE TABLE t(a); INSERT INTO t VALUES(1);")
     sql(leader, "other.db", "CREATE TABLE t(a);")

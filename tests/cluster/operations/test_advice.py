@@ -56,13 +56,20 @@ def test_mounting_again_is_advised_first_and_helps(alone):
     assert sql(alone.start(), "faulty.db", COUNT, busy_ms=10000) == "100"
 
 
-@pytest.mark.parametrize("follow", ["on", "off"])
-def test_refusal_without_a_majority_does_not_point_to_a_leader(workspace, follow):
-    options = ["--commit-timeout=0.5", "--election-timeout=500", f"--follow-writer={follow}"]
+@pytest.mark.parametrize(
+    "mode, refusal",
+    [
+        ([], "refused a read: this node is stale"),
+        (["--mode=single", "--reads=fresh"], "refused to create a file: this node reaches no majority"),
+    ],
+    ids=["default", "single-fresh"],
+)
+def test_refusal_without_a_majority_does_not_point_to_a_leader(workspace, mode, refusal):
+    options = ["--commit-timeout=0.5", "--election-timeout=500", *mode]
     cluster = Cluster(workspace, count=2, options=options).start()
     cluster.wait_follows().kill9()
     (node,) = (node for node in cluster.nodes if node.running)
     until("it knows of no leader", lambda: not node.status()["leader"])
     assert run(["sh", "-c", 'echo text > "$0"', node.path("text")]).code != 0
-    assert "refused to create a file: this node reaches no majority" in node.log_text(), node.log_tail()
+    assert refusal in node.log_text(), node.log_tail()
     assert "on the leader" not in node.log_text()

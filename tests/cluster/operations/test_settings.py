@@ -164,8 +164,8 @@ def test_silent_member_prolongs_the_previous_mode_and_the_others_are_not_ready(w
     try:
         restart(second)
         restart(first, "--commit-timeout=1", f"--http=127.0.0.1:{port}")
-        assert "Input/output error" in run(["touch", first.path("file")]).err
         until("it is fresh", lambda: first.status()["reads"]["fresh"])
+        assert "Input/output error" in run(["touch", first.path("file")]).err
         assert get(port, "/readyz")[0] == 503 and has(first, "mode-changing")
     finally:
         last.process.send_signal(signal.SIGCONT)

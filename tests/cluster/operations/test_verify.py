@@ -57,7 +57,7 @@ def test_verify_fails_for_a_connected_member_that_does_not_answer(workspace):
 
 
 def test_verify_and_df_do_not_wait_for_a_majority(workspace):
-    cluster = Cluster(workspace, 2, ["--commit-timeout=1h", "--election-timeout=30s"]).start()
+    cluster = Cluster(workspace, 2, ["--commit-timeout=1h"]).start()
     node, other = cluster.nodes
     node.path("sub").mkdir()
     sql(node, "sub/a.db", "CREATE TABLE t(a)")
@@ -67,6 +67,7 @@ def test_verify_and_df_do_not_wait_for_a_majority(workspace):
     results = {(one["name"], one["address"]): one["result"] for one in json.loads(verify(other, "--json").out)}
     assert results == {("sub/a.db", other.address): "sound", ("sub/a.db", node.address): "not read"}
     other.kill9()
+    other.options.append("--election-timeout=10m")  # a starting node waits for a few of these
     assert run(["df", other.start().mnt]).code == 0
 
 

@@ -1,5 +1,5 @@
-"""A cluster of the previous release in its mode `any` ends in the mode `all`, and one in `single` gets strict reads. Each is
-upgraded node by node under writers, with a leader of either release."""
+"""A cluster of the previous release in its mode `any` ends in the mode `all`, and one in `single` gets strict reads.
+Each is upgraded node by node under writers, with a leader of either release."""
 
 import pytest
 
