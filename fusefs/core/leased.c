@@ -8,7 +8,7 @@
 #include <stdatomic.h>
 #include <time.h>
 #include <unistd.h>
-#include "core/cache.h"
+#include "mount/numbers.h"
 #include "mount/session.h"
 #include "strict_reads.h"
 
@@ -28,7 +28,7 @@ enum { FREE, VOID, DROPPING, FIRST_TICKET };
 static struct answer {
 	_Atomic uint64_t state; /* its ticket while the kernel may take it */
 	_Atomic fuse_ino_t number;
-	struct fsd *fs;
+	int device;
 	timer_t timer;
 } answers[ANSWERS];
 static _Atomic uint64_t next_ticket = FIRST_TICKET;
@@ -45,7 +45,7 @@ static void on_timer(int, siginfo_t *info, void *)
 	if (info->si_code != SI_TIMER)
 		return;
 	if (atomic_exchange(&answer->state, DROPPING) != VOID)
-		fsd_session_invalidate(answer->fs->session, answer->number, FSD_ATTRIBUTES_ONLY, 0);
+		fsd_forget_attributes(answer->device, answer->number);
 	timer_delete(answer->timer);
 	answer->state = FREE;
 	errno = error;
@@ -97,7 +97,7 @@ double fsd_leased_timeout(struct fsd *fs, fuse_req_t req)
 	sigaddset(&signals, SIGRTMIN);
 	pthread_sigmask(SIG_UNBLOCK, &signals, NULL); /* the daemon's parent may have blocked it */
 	event.sigev_notify_thread_id = gettid();
-	own_answer->fs = fs;
+	own_answer->device = fsd_session_device(fs->session);
 	if (timer_create(CLOCK_BOOTTIME, &event, &own_answer->timer))
 		return 0;
 	if (timer_settime(own_answer->timer, TIMER_ABSTIME, &due, NULL)) {

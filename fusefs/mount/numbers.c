@@ -96,13 +96,13 @@ static bool numbers_get_shm(const struct fsd_numbers *n, uint64_t slot, uint64_t
 #define LOOK_NS 200000
 #define LOOKS_MAX 2500 /* without progress, where /proc does not tell what a helper does */
 
-static int invalidate(int device, uint64_t number)
+static int invalidate(int device, uint64_t number, int64_t off)
 {
 	const struct {
 		struct fuse_out_header header;
 		struct fuse_notify_inval_inode_out inode;
 	} message = {.header = {.len = sizeof(message), .error = FUSE_NOTIFY_INVAL_INODE},
-		     .inode = {.ino = number}};
+		     .inode = {.ino = number, .off = off}};
 
 	return write(device, &message, sizeof(message)) < 0 ? -errno : 0;
 }
@@ -110,12 +110,17 @@ static int invalidate(int device, uint64_t number)
 int fsd_notify_result(int device, int result)
 {
 	/* No inode has the number 0, so a live connection answers ENOENT. */
-	return result == -EINVAL && invalidate(device, 0) == -EINVAL ? -ENOTCONN : result;
+	return result == -EINVAL && invalidate(device, 0, 0) == -EINVAL ? -ENOTCONN : result;
 }
 
 int fsd_forget_inode(int device, uint64_t number)
 {
-	return fsd_notify_result(device, invalidate(device, number));
+	return fsd_notify_result(device, invalidate(device, number, 0));
+}
+
+void fsd_forget_attributes(int device, uint64_t number)
+{
+	invalidate(device, number, -1);
 }
 
 int fsd_raise_size(int device, uint64_t number, uint64_t size)

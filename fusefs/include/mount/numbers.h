@@ -69,6 +69,8 @@ int fsd_notify_result(int device, int result);
 /* Make the kernel drop content and attributes of one inode. It needs no session. 0 or -errno.
  * For a file that may still be written, use core/pages.h. */
 int fsd_forget_inode(int device, uint64_t number);
+/* Make it drop only the attributes. A signal handler may call this, but not libfuse, which reports errors through stdio. */
+void fsd_forget_attributes(int device, uint64_t number);
 
 /* Make the kernel take a regular file for at least `size` bytes long, which is not 0. No cached byte changes. Waits for the lock
  * of the last page, and needs no session. 0 or -errno. */
