@@ -19,6 +19,7 @@
 
 #define ELECTION_TIMEOUTS 3U /* without a leader, after which no election is expected */
 #define RENEW_MS 90U	     /* every other tick, or every tick of a node that rests */
+#define CACHE_LEVEL 11U	     /* the format level from which every member observes WREP_CACHE_MS */
 
 enum step { BEHIND, SYNCING, APPLYING, CAUGHT_UP };
 
@@ -169,6 +170,8 @@ bool wrep_lease_covers_cache(struct wrep *w)
 	const uint64_t until_ms = wrep_now_ms() + WREP_CACHE_MS;
 	bool covers;
 
+	if (rlog_format_needed(w->log) < CACHE_LEVEL)
+		return false;
 	enter(s);
 	covers = !s->staleness && until_ms <= wrep_stale_lease_end_ms(w);
 	if (covers && until_ms > s->cached_until_ms && wrep_fresh_has_leases(w->fresh))
