@@ -296,6 +296,32 @@ enum fsd_intent fsd_process_intent(pid_t tid)
 	}
 }
 
+bool fsd_process_only_reads(pid_t tid)
+{
+	char text[CALL_SIZE];
+
+	switch (read_call(tid, 500, text)) {
+#ifdef SYS_open
+	case SYS_open:
+#endif
+	case SYS_openat:
+		return fsd_process_intent(tid) == FSD_READS_NAME;
+#ifdef SYS_open
+	case SYS_lstat:
+	case SYS_stat:
+#endif
+#ifdef SYS_newfstatat
+	case SYS_newfstatat:
+#endif
+	case SYS_fchdir:
+	case SYS_fstat:
+	case SYS_statx:
+		return true;
+	default:
+		return false;
+	}
+}
+
 bool fsd_process_seeks_end(pid_t tid)
 {
 	char text[CALL_SIZE], whence[20];

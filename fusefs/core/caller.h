@@ -38,6 +38,8 @@ struct fsd_caller {
 	struct fsd_last_lookup lookup;
 	struct fsd_last_walk walk;
 	struct fsd_last_wait wait;
+	_Atomic uint64_t
+		last_bar; /* ops/attr.c's alone: the newest bar when it was last sent back */
 };
 
 /* The record of thread `tid`, which has no names and inodes at first. It is never freed. NULL: out of memory. */

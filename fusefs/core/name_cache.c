@@ -11,7 +11,7 @@
  * Bars. An application holds the directory's lock while its own change waits for a recall, so two nodes can wait for each other.
  * An urgent recall therefore *bars* the directory instead of waiting. The kernel checks permissions before it uses a name, and asks
  * for the dropped attributes to do so. That request waits until the name has expired. It may come from a call that has the lock
- * already. So after a while it goes on, and the node is stale. With strict reads it gets ESTALE instead (leased.h).
+ * already. So after a while it goes on, and the node is stale. With strict reads it is *sent back* instead (ops/attr.c).
  *
  * Answers in flight. The kernel checks a name that it knows without the directory's lock. The timeout in that answer could
  * take effect after an expiry, and undo it. So only two kinds of answers have a timeout. One is the answer to a first lookup, which
@@ -22,7 +22,9 @@
  * a lookup, whose answer has no timeout. It does so only once, so the name is not kept again until that *retry* has ended.
  * The same holds for a kept absence when the name is made. But `open` and a directory's rename need their retry for other races.
  * Nothing tells the retry of an unseen thread from another thread's call, so its change waits for a recheck (recheck.h).
- * A recheck takes more requests than the retry: if every caller waited for one, `rm -r` of a cached tree would take a fifth longer.
+ * A recheck takes more requests than the retry, and `rm -r` of a cached tree a fifth longer. With strict reads every caller waits for
+ * one all the same, because a bar may need the retry. A bar would send back an unseen thread's retry too, so the first lookup of
+ * such a thread ends the keeping of names.
  *
  * Pauses. A refused lookup makes the kernel detach the mounts below a directory, and getcwd fails in there (d_invalidate()). So the
  * rename of a kept directory *pauses* its parent. Paths wait as at a bar, and the expiry gets the lock only when the kernel has moved
@@ -34,6 +36,7 @@
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
+#include "base/process.h"
 #include "core/inode.h"
 #include "core/name_cache_state.h"
 #include "core/own_change.h"
@@ -61,15 +64,21 @@ static void outdate_listing(struct dir *dir) REQUIRES(fsd_names.lock)
 
 /* ---- recalls ------------------------------------------------------------------------------------ */
 
+static void add_bar(struct dir *dir) REQUIRES(fsd_names.lock)
+{
+	if (!dir->bars++)
+		dir->bar_number = ++fsd_names.last_bar_number;
+	fsd_names.bars++;
+	fsd_names_drop_attributes(dir->number);
+}
+
 /* Makes paths through the name's directory wait until the name has expired. */
 static void bar_until_expired(struct fsd_kept_name *name) REQUIRES(fsd_names.lock)
 {
 	if (name->is_barring)
 		return;
 	name->is_barring = true;
-	name->dir->bars++;
-	fsd_names.bars++;
-	fsd_names_drop_attributes(name->dir->number);
+	add_bar(name->dir);
 }
 
 static void bar_until_all_expired(struct dir *dir) REQUIRES(fsd_names.lock)
@@ -77,9 +86,19 @@ static void bar_until_all_expired(struct dir *dir) REQUIRES(fsd_names.lock)
 	if (dir->bars_all || !dir->expiring)
 		return;
 	dir->bars_all = true;
-	dir->bars++;
-	fsd_names.bars++;
-	fsd_names_drop_attributes(dir->number);
+	add_bar(dir);
+}
+
+uint64_t fsd_name_cache_sends_back(fuse_ino_t directory)
+{
+	LOCK_SCOPE(fsd_names.lock);
+	struct dir *dir = fsd_names_find_dir(directory);
+
+	if (dir && dir->bars) {
+		dir->has_given_up = true;
+		bar_until_all_expired(dir);
+	}
+	return fsd_names.last_bar_number;
 }
 
 static void outdate_slot(struct slot *slot) REQUIRES(fsd_names.lock)
@@ -202,7 +221,7 @@ static struct dir *dir_of_side_file(const struct fsd_look *look) REQUIRES(fsd_na
 static struct fsd_kept_name *record_to_keep(struct dir *dir, const char *text)
 	REQUIRES(fsd_names.lock)
 {
-	struct fsd_kept_name *name = dir ? fsd_names_add(dir, text) : NULL;
+	struct fsd_kept_name *name = dir && !fsd_names.keeps_none ? fsd_names_add(dir, text) : NULL;
 
 	return name && name->state < OUTDATED ? name : NULL;
 }
@@ -361,9 +380,23 @@ static bool is_missed_again(uint64_t hash) REQUIRES(fsd_names.lock)
 	return is_again;
 }
 
-bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const char *text)
+/* Is it the second miss, and of a call that makes the name? If the absence were kept, the call would spend its retry. */
+static bool is_missed_by_maker(const struct fsd_look *look, const char *text, pid_t tid)
+{
+	const uint64_t hash = wrep_watch_name(look->dir_id, text);
+	bool is_again;
+
+	pthread_mutex_lock(&fsd_names.lock);
+	is_again = fsd_names.misses[hash % MISSES] == (uint32_t)(hash / MISSES);
+	pthread_mutex_unlock(&fsd_names.lock);
+	return is_again && tid && fsd_process_intent(tid) == FSD_CHANGES_NAME;
+}
+
+bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const char *text, pid_t tid)
 {
 	const enum wrep_absence absence = absence_of(fs, look, text);
+	const bool saves_retry =
+		fs->strict_reads && look->is_cached && is_missed_by_maker(look, text, tid);
 	struct fsd_kept_name *name = NULL;
 	fuse_ino_t before = 0;
 	bool is_full;
@@ -373,7 +406,7 @@ bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const ch
 	if (absence == WREP_ABSENT_BESIDE_DATABASE)
 		name = record_to_keep(dir_of_side_file(look), text);
 	else if (absence == WREP_ABSENT_WHILE_WATCHED && look->is_cached && !is_full &&
-		 !is_being_changed(look->number, text) &&
+		 !saves_retry && !is_being_changed(look->number, text) &&
 		 !has_hint(fsd_names.creations, wrep_watch_name(look->number, text)) &&
 		 is_missed_again(wrep_watch_name(look->dir_id, text)))
 		name = record_to_keep(watched_dir(look), text);
@@ -421,6 +454,10 @@ static void await_retry(fuse_ino_t parent, const char *text, pid_t tid) REQUIRES
 void fsd_name_cache_asked(fuse_ino_t parent, const char *text, pid_t tid)
 {
 	const uint64_t hash = wrep_watch_name((uint64_t)tid, text);
+	const struct fsd *fs = fsd_names.fs;
+
+	if (!tid && fs && fs->strict_reads && !atomic_exchange(&fsd_names.keeps_none, true))
+		wrep_watches_recall(fs->wrep);
 	LOCK_SCOPE(fsd_names.lock);
 	const bool is_retry = has_hint(fsd_names.retriers, hash);
 	struct fsd_kept_name *name = record_of(parent, text);
@@ -503,7 +540,7 @@ int fsd_name_cache_withdraws(fuse_ino_t parent, const char *text, pid_t tid)
 		return 0;
 	fsd_names_expire_soon(name);
 	name->was_asked |= is_being_granted(name);
-	return !tid || name->was_asked ? -EAGAIN : -ESTALE;
+	return !tid || name->was_asked || fsd_names.fs->strict_reads ? -EAGAIN : -ESTALE;
 }
 
 void fsd_name_cache_pause(fuse_ino_t parent, const char *text, uint64_t until_ms)

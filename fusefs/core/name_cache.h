@@ -53,7 +53,8 @@ struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory);
 /* May the kernel keep the answer to a lookup, which is `inode` or nothing? Call one of them just before the answer. */
 bool fsd_name_cache_found(struct fsd *fs, fuse_req_t req, const struct fsd_look *look,
 			  const char *name, struct fsd_inode *inode);
-bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const char *name);
+bool fsd_name_cache_missed(struct fsd *fs, const struct fsd_look *look, const char *name,
+			   pid_t tid);
 
 /* Notes that a program here has renamed the inode. The lookups of a rename are no reason to keep a name. */
 void fsd_name_cache_renamed(struct fsd_inode *inode);
@@ -62,7 +63,7 @@ void fsd_name_cache_renamed(struct fsd_inode *inode);
 bool fsd_name_cache_has_other_name(const struct fsd_inode *inode, fuse_ino_t parent,
 				   const char *name);
 
-/* Notes the arrival of an application's lookup. */
+/* Notes the arrival of an application's lookup. Only once inside. */
 void fsd_name_cache_asked(fuse_ino_t parent, const char *name, pid_t tid);
 /* Notes that a lookup is about to be answered. */
 void fsd_name_cache_lookup_ends(fuse_ino_t parent, const char *name, pid_t tid, bool is_recheck);
@@ -115,8 +116,15 @@ void fsd_name_cache_doubt_ends(struct fsd_inode *inode);
 
 /* May a GETATTR of the directory have to wait? The kernel sends one before it uses a name there, unless it keeps the answer. */
 bool fsd_name_cache_is_barred(fuse_ino_t directory);
-/* Is it barred for a name that has yet to expire, and not merely paused? */
-bool fsd_name_cache_awaits_expiry(fuse_ino_t directory);
+struct fsd_bar {
+	uint64_t
+		number; /* rises with each directory that is barred; 0: it is not, or merely paused */
+	bool has_sent_back; /* a call */
+};
+struct fsd_bar fsd_name_cache_bar(fuse_ino_t directory);
+/* Notes that a call at the bar gets ESTALE. The bar then lasts until all outdated names there have expired, so that the retry meets
+ * no further one. Returns the number of the newest bar of any directory. */
+uint64_t fsd_name_cache_sends_back(fuse_ino_t directory);
 /* The longest wait at a barred directory: half an election timeout. */
 unsigned fsd_name_cache_hold_ms(const struct fsd *fs);
 /* Parks the GETATTR `pend` of a directory while a recalled name in it has yet to expire. True: it waits, and is resumed

@@ -148,12 +148,13 @@ bool fsd_name_cache_is_barred(fuse_ino_t directory)
 	return dir && (dir->bars > 0 || dir->paused_for);
 }
 
-bool fsd_name_cache_awaits_expiry(fuse_ino_t directory)
+struct fsd_bar fsd_name_cache_bar(fuse_ino_t directory)
 {
 	LOCK_SCOPE(fsd_names.lock);
 	const struct dir *dir = fsd_names_find_dir(directory);
 
-	return dir && dir->bars > 0;
+	return dir && dir->bars ? (struct fsd_bar){dir->bar_number, dir->has_given_up}
+				: (struct fsd_bar){0};
 }
 
 unsigned fsd_name_cache_hold_ms(const struct fsd *fs)

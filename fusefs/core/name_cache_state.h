@@ -50,8 +50,9 @@ struct dir {
 	bool is_forgotten;	    /* by the kernel */
 	struct names kept, wanted, due;
 	unsigned names, bars;
-	unsigned expiring; /* names that are OUTDATED or DUE */
-	bool bars_all;	   /* one of its bars lasts until none is left */
+	uint64_t bar_number; /* of the first of its present bars */
+	unsigned expiring;   /* names that are OUTDATED or DUE */
+	bool bars_all;	     /* one of its bars lasts until none is left */
 
 	pid_t worker;		       /* 0: it has none */
 	struct fsd_kept_name *current; /* the worker's, until it has the lock again */
@@ -96,6 +97,7 @@ extern struct fsd_names {
 	struct fsd_task task;
 	_Atomic uint32_t side_changes;
 	_Atomic unsigned bars;
+	_Atomic bool keeps_none; /* reads are strict, and an unseen thread has looked up a name */
 
 	/* It also guards the slots, directories and names. Only the locks of the tasks and of own_change.c come after it. */
 	pthread_mutex_t lock;
@@ -104,6 +106,7 @@ extern struct fsd_names {
 	TAILQ_HEAD(, dir) ready GUARDED_BY(lock), outdated GUARDED_BY(lock);
 	TAILQ_HEAD(, dir) holding GUARDED_BY(lock);
 	bool is_stopped GUARDED_BY(lock); /* no request is held any more */
+	uint64_t last_bar_number GUARDED_BY(lock);
 	unsigned absent GUARDED_BY(lock);
 	struct retry retries[RETRIES] GUARDED_BY(lock); /* by the hash of the name */
 	/* By the thread and the name's text: the retry may end in another directory. */

@@ -27,6 +27,7 @@
 #include "closes.h"
 #include "core/admission.h"
 #include "core/after_write.h"
+#include "core/caller.h"
 #include "core/catch_up.h"
 #include "core/handle.h"
 #include "core/inode.h"
@@ -51,6 +52,7 @@
 /* For a watched directory. Programs in it may use its names for this long after the daemon has ended. */
 #define DIRECTORY_TIMEOUT_S 1.0
 #define JOURNAL_TIMEOUT_S 1.0 /* the daemon may remove it */
+#define BAR_PATIENCE_MS 50
 
 /* `inside`: walrepl may be asked. */
 static int root_attr(struct fsd *fs, bool inside, struct stat *st)
@@ -245,19 +247,29 @@ static void answer(struct fsd *fs, fuse_req_t req, fuse_ino_t ino, bool by_handl
 		fsd_request_begin(req, &awaits_repair, &(struct fsd_pend){.ino = ino});
 }
 
-/* With strict reads, no path passes a bar. But the call may hold the directory's lock, which the expiry needs. After ESTALE the
- * kernel releases that, and repeats the call. */
+/* With strict reads, no path passes a bar. But the call may hold the directory's lock, which the expiry needs. So after a moment it
+ * is sent back with ESTALE: the kernel releases the lock, and repeats the call once. Further calls may have queued for the lock, so
+ * they are sent back at once. A retry begins behind all earlier bars, and waits there. `flags`: the call is known to hold no lock. */
 static int start_at_bar(struct fsd_pend *pend)
 {
 	const uint64_t waited_ms = rlog_clock_ms() - pend->request.arrived_ms;
+	const struct fsd_bar bar = fsd_name_cache_bar(pend->ino);
+	struct fsd_caller *caller = pend->tid ? fsd_caller_of(pend->tid) : NULL;
+	const bool is_due = caller ? bar.has_sent_back || waited_ms >= BAR_PATIENCE_MS
+				   : waited_ms >= fsd_name_cache_hold_ms(pend->fs);
 
-	if (!fsd_name_cache_awaits_expiry(pend->ino))
+	if (!bar.number)
 		return 0;
-	if (waited_ms >= fsd_name_cache_hold_ms(pend->fs) &&
-	    (waited_ms >= pend->fs->commit_timeout_ms || !pend->tid ||
-	     fsd_process_intent(pend->tid) != FSD_READS_NAME))
-		return -ESTALE;
-	return wrep_wait_change(&pend->op, NULL, 0, 1);
+	if (caller && !pend->flags)
+		pend->flags = bar.number <= caller->last_bar ||
+			      (is_due && fsd_process_only_reads(pend->tid));
+	if (pend->flags ? waited_ms < pend->fs->commit_timeout_ms : !is_due)
+		return wrep_wait_change(&pend->op, NULL, 0, 1);
+	const uint64_t last_bar = fsd_name_cache_sends_back(pend->ino);
+
+	if (caller)
+		caller->last_bar = last_bar;
+	return -ESTALE;
 }
 
 static void reply_at_bar(struct fsd_pend *pend, int result)

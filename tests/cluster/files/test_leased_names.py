@@ -12,9 +12,10 @@ from contextlib import closing, contextmanager
 import pytest
 
 from freshness import fresh_nodes
-from harness import Cluster, Workspace, until
-from name_cache import wait_cached
+from harness import Cluster, Node, Workspace, until
+from name_cache import requests, wait_cached
 from preloads import preloaded
+from sight import UNSEEN
 
 OPTIONS = ["--name-cache=0", "--election-timeout=1000"]
 
@@ -171,3 +172,43 @@ def test_killed_daemon_leaves_nothing_old_in_the_kernel(workspace, role):
         with pytest.raises(OSError, match="not connected|connection abort"):
             exists("new", directory)
     killed.wait_ended()
+
+
+def changes_names(directory, ends):
+    """Makes, finds and removes names until `ends` is set."""
+    while not ends.is_set():
+        name = directory / f"{threading.get_native_id()}-{time.monotonic_ns()}"
+        assert not exists(name)
+        name.mkdir()
+        name.rmdir()
+        os.close(os.open(name, os.O_CREAT | os.O_WRONLY))
+        for _ in range(4):
+            name.stat()
+        name.unlink()
+
+
+def test_calls_that_queue_for_a_cached_directory_get_no_error_in_a_handover(workspace):
+    cluster = Cluster(workspace, options=OPTIONS).start()
+    node, other, _ = fresh_nodes(cluster)
+    directory, ends = node.path("directory"), threading.Event()
+    directory.mkdir()
+    with ThreadPoolExecutor(8) as pool:
+        changers = [pool.submit(changes_names, directory, ends) for _ in range(8)]
+        try:
+            for _ in range(2):
+                cluster.have_lead(node)
+                until("the kernel keeps it", lambda: requests((directory / "missing").exists) <= 1)
+                cluster.have_lead(other)
+        finally:
+            ends.set()
+        for changer in changers:
+            changer.result()
+
+
+def test_no_name_is_kept_for_programs_that_the_daemon_cannot_see(workspace):
+    """A bar could not tell their retries from first attempts."""
+    node = Node(workspace, "n1", options=OPTIONS, prefix=UNSEEN).start()
+    until("the node leads", lambda: node.status()["role"] == "leader")
+    node.path("file").touch()
+    wait_cached(node.mnt.stat)
+    assert all(requests(node.path("file").stat) > 0 for _ in range(20))

@@ -41,6 +41,7 @@ def held(request, tmp_path_factory):
     prefix += UNSEEN if kind == "unseen" else []
     caches = kind != "uncached"
     options = [*transport, "--name-cache=0" if caches else "--name-cache=off"]
+    options += ["--reads=fresh"] if kind == "unseen" else []  # strict reads keep no name for such programs
     with Workspace() as workspace:
         cluster = Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start()
         yield cluster, holds / "applier", caches

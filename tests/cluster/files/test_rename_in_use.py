@@ -19,6 +19,7 @@ def start_cluster(request, workspace, tmp_path, tmp_path_factory):
 
     def started(*options):
         options = ["--fuse-uring=off", "--name-cache=0", *options]
+        options += ["--reads=fresh"] if request.param else []  # strict reads keep no name for unseen programs
         return Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start()
 
     return started

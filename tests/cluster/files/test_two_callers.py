@@ -35,7 +35,7 @@ def holding(file):
 @pytest.mark.parametrize("unshare", [[], UNSEEN], ids=["seen", "unseen"])
 def test_removal_ignores_the_unfinished_lookup_of_another_thread(workspace, tmp_path_factory, tmp_path, unshare):
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={tmp_path}", *unshare]
-    options = ["--fuse-uring=off", "--name-cache=0"]
+    options = ["--fuse-uring=off", "--name-cache=0", "--reads=fresh"]  # strict reads save the retry of mkdir
     cluster = Cluster(workspace, 3, options, prefixes=[prefix, (), ()]).start()
     here, there = make_files(cluster, "asked")
     (here / "e").symlink_to("s")
