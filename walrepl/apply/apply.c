@@ -819,7 +819,8 @@ static enum counter counter_of(struct wrep_db *db, const struct wrep_gathered *g
 static bool is_unread(struct wrep_db *db)
 {
 	LOCK_SCOPE(db->lock);
-	return db->extra->locked_version && db->extra->locked_version < db->extra->raised_version;
+	return db->w->config.cluster_locks &&
+	       db->extra->locked_version <= db->extra->raised_version;
 }
 
 /* Keeps readers out for a transaction that relies on is_unread(). -EBUSY: one has come, which the next attempt finds. */

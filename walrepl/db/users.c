@@ -43,6 +43,8 @@ void wrep_users_add(struct wrep_db *db, int flags)
 {
 	assert(db->pins);
 	wrep_delegation_opened(db->w, db->id, wrep_db_use(db, flags), !db->opens);
+	if (!db->opens && db->extra->locked_version) /* no cache outlasts the handles */
+		wrep_db_extra(db)->locked_version = 0;
 	db->opens++;
 }
 

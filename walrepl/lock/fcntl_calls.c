@@ -720,7 +720,7 @@ static void note_reader(const struct attempt *a)
 		return;
 	LOCK_SCOPE(a->db->lock);
 	if (!wrep_db_is_plain(a->db))
-		wrep_db_extra(a->db)->locked_version = a->db->state.version;
+		wrep_db_extra(a->db)->locked_version = a->db->state.version + 1;
 }
 
 static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
