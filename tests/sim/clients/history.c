@@ -319,6 +319,18 @@ static void check_version_is_fresh(const struct version *v, uint64_t began_at, c
 		sim_count("fresh reads of another node's commit");
 }
 
+/* A connection that shares the read lock of its process makes no lock call (docs/reference/consistency.md). Only on a healthy node
+ * in the mode `all` does that lock keep all writers out. `--set shared-locks=1` makes the other cases findings too. */
+static void check_under_shared_lock(const struct version *v, uint64_t began_at)
+{
+	if (sim_setting("shared-locks",
+			sim_node_is_undisturbed(process_node()) && !sim_has_sickness()))
+		check_version_is_fresh(v, began_at,
+				       "; the read may share an older lock of its process");
+	else if (v->next && change_is_due(&v->next->change, began_at))
+		sim_count("known limit: a stale read under an older lock of its process");
+}
+
 void version_seen(struct version *v, uint64_t began_at)
 {
 	version_seen_under_lock(v, began_at, began_at);
@@ -343,8 +355,7 @@ void version_seen_under_lock(struct version *v, uint64_t began_at, uint64_t lock
 			    path_of(v), node->index, seen->id, v->next->id);
 	check_version_is_fresh(v, locked_at, "");
 	if (sim_has_strict_reads() && locked_at < began_at)
-		check_version_is_fresh(v, began_at,
-				       "; the read may share an older lock of its process");
+		check_under_shared_lock(v, began_at);
 	/* If the outcome stays unknown, its node shows the previous state again until it learns more (docs/reference/sqlite.md). */
 	while (v && is_early_on(v, node) && !sim_is_gentle())
 		v = v->parent;
