@@ -125,16 +125,16 @@ def test_damaged_copy_of_a_side_file_is_repaired_before_it_is_applied(hurt, vict
     hurt.check_sound(f"{folder}/x.db", 60)
 
 
-def test_damaged_header_does_not_let_sqlite_use_a_copied_wal_directly(hurt, victim, workspace):
-    """That connection would miss all later commits."""
-    pair, folder = make_pair(workspace), workspace.base.name
+def test_damaged_header_does_not_let_sqlite_use_a_copied_wal_directly(workspace):
+    """That connection would miss all later commits. Only with fresh reads can a cached header hide the damage."""
+    cluster = Cluster(workspace, 2, [*OPTIONS, "--reads=fresh"]).start()
+    victim, pair, folder = cluster.followers()[0], make_pair(workspace), workspace.base.name
     victim.path(folder).mkdir()
     put(victim.path(folder), pair)
-    with victim.path(f"{folder}/x.db").open("rb") as held:  # the last close would empty the page cache
-        assert all(files(node.path(folder)) == pair for node in hurt.nodes) and held.read() == pair["x.db"]
-        flip(victim.data / folder / "x.db", 3)
-        with pytest.raises(SqlError, match="I/O|open"):
-            sql(victim, f"{folder}/x.db", ROWS)
+    assert all(files(node.path(folder)) == pair for node in cluster.nodes)  # fills the page caches
+    flip(victim.data / folder / "x.db", 3)
+    with pytest.raises(SqlError, match="I/O|open"):
+        sql(victim, f"{folder}/x.db", ROWS)
     read_until_right(victim, f"{folder}/x.db", ROWS, "1,2")
 
 

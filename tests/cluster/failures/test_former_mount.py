@@ -130,6 +130,9 @@ def test_reader_of_a_former_mount_gets_errors(node, how):
             assert current.execute("SELECT min(v), max(v), count(*) FROM t") == [(8, 8, ROWS)]
         assert sql(node, db, "SELECT v, count(*) FROM t GROUP BY v") == f"8|{ROWS}", db
         assert sql(node, db, "PRAGMA integrity_check") == "ok"
+    if "--mode=all" in node.options:  # its lock call fails before it touches the mapping
+        assert errors_of(mapped, ["SELECT sum(v) FROM t"]) == ["SQLITE_IOERR_LOCK"]
+        return
     with pytest.raises(EOFError):
         mapped.execute("SELECT sum(v) FROM t")
     assert mapped.process.wait(10) == -signal.SIGBUS

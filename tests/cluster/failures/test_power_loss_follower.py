@@ -69,10 +69,12 @@ class Trio(Cluster):
 
     def __init__(self, workspace, options):
         super().__init__(workspace, count=2, options=options)
+        # A power cut can take the mode that a joiner has adopted.
+        self.mode = [option for option in options if option.startswith("--mode")]
         self.recorded = Node(
             workspace,
             "n3",
-            options=(*SHORT_LOG, "--scrub-rate", "1G"),
+            options=(*SHORT_LOG, "--scrub-rate", "1G", *self.mode),
             disk=LossyDisk(workspace, "disk"),
         )
         self.known = {}
@@ -223,7 +225,7 @@ class Trio(Cluster):
         """The disk does not know which node this was: it joins as a new one. Not this cluster, which
         has it under its former number already, as none would have that it lost power so early."""
         assert operation < self.known["applied"][0][0], "it had joined"
-        other = Node(self.recorded.workspace, f"other{operation}", options=TIMEOUT)
+        other = Node(self.recorded.workspace, f"other{operation}", options=(*TIMEOUT, *self.mode))
         start(other)
         sql(other, "other.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x);")
         self.recorded.start(join=other.address, timeout=60)

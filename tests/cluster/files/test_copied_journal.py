@@ -25,6 +25,6 @@ def test_copy_of_the_journal_fails(places, workspace, first_bytes, error):
             journal.write(pair["x.db-journal"][:first_bytes])
             journal.write(pair["x.db-journal"][first_bytes:])
     for name in pair:
-        (places[0] / name).unlink()
+        (places[0] / name).unlink(missing_ok=error != "busy")
     put(places[0], pair)
     assert rows(places[1]) == "1,2"

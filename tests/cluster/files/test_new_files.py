@@ -5,7 +5,7 @@ import time
 import pytest
 
 from children import finish, python, start
-from harness import LEADER_ONLY, Cluster, Connection, SqlError, Workspace, run, sql, until
+from harness import LEADER_ONLY, Cluster, Connection, Hang, Workspace, run, sql, until
 from lock_agents import Agent
 from pauses import await_request, begin_pause, standstill
 
@@ -32,24 +32,27 @@ def leader_only():
         yield Cluster(workspace, options=[LEADER_ONLY]).start()
 
 
-def is_locked(node, db):
+def waits_to_write(connection):
+    connection.send("BEGIN IMMEDIATE")
     try:
-        sql(node, db, "BEGIN IMMEDIATE; COMMIT")
-    except SqlError as error:
-        return "locked" in str(error)
+        connection.receive(0.5)
+    except Hang:
+        return True
+    connection.execute("COMMIT")
     return False
 
 
 def test_creation_within_a_transaction_that_a_pause_waits_for_reaches_all_nodes(workspace):
-    """In the mode all, the writer that detects the pause would wait for its end."""
-    node, other, _ = Cluster(workspace, options=["--mode=single"]).start().nodes
+    node, other, _ = Cluster(workspace).start().nodes
     for db in "long.db", "probe.db":
         sql(node, db, "CREATE TABLE t(a)")
+    probe = Connection(node, "probe.db")
+    probe.execute("SELECT * FROM t")
     creator = Agent(node, "unused")  # the pause gives up after five seconds
     with Connection(node, "long.db") as writer:
         writer.execute("BEGIN IMMEDIATE")
         pause = begin_pause(node)
-        until("the writers pause", lambda: is_locked(node, "probe.db"))
+        until("the writers pause", lambda: waits_to_write(probe))
         found = [
             creator(f"os.open('{name}', eval('O_CREAT | {flags}', vars(os))) and os.path.exists('{other.path(name)}')")
             for name, flags in KINDS
@@ -58,6 +61,7 @@ def test_creation_within_a_transaction_that_a_pause_waits_for_reaches_all_nodes(
     with standstill(node, pause):
         assert found == ["True"] * len(KINDS)
     creator.end()
+    probe.kill9()
 
 
 def test_creation_outlasts_a_pause_that_is_longer_than_the_commit_timeout(workspace):
