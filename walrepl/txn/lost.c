@@ -81,11 +81,19 @@ void wrep_lost_forget(struct wrep *w, const struct wrep_handle *handle)
 	pthread_mutex_unlock(&w->txns->lost_lock);
 }
 
+static bool is_journal(const char *name)
+{
+	char base[WREP_PATH_MAX + 1];
+	enum wrep_kind kind;
+
+	return wrep_names_split(name, &kind, base) && (kind == WREP_JOURNAL || kind == WREP_SUPER);
+}
+
 static bool bars(struct wrep *w, const char *name, pid_t tid, bool removes)
 {
 	bool barred = false, logs = false;
 
-	if (!tid && w->config.host.bars_journal &&
+	if (!tid && w->config.host.bars_journal && is_journal(name) &&
 	    w->config.host.bars_journal(w->config.host_ctx, name))
 		return true;
 	pthread_mutex_lock(&w->txns->lost_lock);
