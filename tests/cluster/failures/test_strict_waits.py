@@ -160,3 +160,18 @@ def test_stopping_ends_the_waits(cluster):
         assert f"cat (pid {waiter.pid}), which waits" in run([PROGRAM, "umount", node.mnt]).err
         node.process.terminate()
         assert "not connected" in output(waiter)
+
+
+def test_status_of_a_bound_directory_does_not_wait(workspace, tmp_path):
+    """`setup` binds the directories of an application that has several."""
+    cluster = Cluster(workspace, options=["--commit-timeout=3600"]).start()
+    directory = cluster.nodes[-1].path("dir/below")
+    directory.mkdir(parents=True)
+    script = 'mount --bind "$1" "$2" && echo && read -r _ && exec "$0" status "$2" --json'
+    words = ["unshare", "--mount", "sh", "-c", script, PROGRAM, directory, tmp_path]
+    process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    workspace.children.append(process)
+    assert process.stdout.readline() == "\n"
+    with alone(cluster):
+        printed = process.communicate("\n", timeout=30)[0]
+    assert json.loads(printed)["reads"]["fresh"] is False
