@@ -117,10 +117,9 @@ class Batch:
         return iter(self.cases)
 
     def away(self):
-        """The node of a remote rival. In the mode `single` it has to be the leader, even if that is `home`."""
-        if self.setup.writers == "single":
-            return self.cluster.wait_follows()
-        return next(node for node in self.cluster.nodes if node is not self.home)
+        """The node of a remote rival. In the mode `single` that is the leader if one answers, even `home`."""
+        leader = self.cluster.leader() if self.setup.writers == "single" else None
+        return leader or next(node for node in self.cluster.nodes if node is not self.home)
 
     def threads(self):
         return [thread for case in self for thread in (*case.application.threads, *case.others.threads)]

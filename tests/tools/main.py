@@ -54,7 +54,7 @@ def shuffled_forever(values, rng):
 
 
 def plan(options):
-    """Yields (mode, role, [(tool, name, content)]) for each cluster. A sample uses every value before it repeats one."""
+    """Yields (mode, role, [(tool, name, content)]) for each cluster. A sample uses all values before it repeats."""
     axes = (options.tool, options.name, options.content)
     rng = random.Random(options.seed)
     drawn = zip(*(shuffled_forever(axis, rng) for axis in axes))
