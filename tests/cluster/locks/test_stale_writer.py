@@ -48,9 +48,12 @@ def test_transaction_with_fresh_reads_waits_as_long_as_an_election_can_take(work
         assert ended - began > 1.99 or ended - paused > 3.7  # no call waits after three timeouts without a leader
 
 
-def test_read_mark_that_is_not_repeated_does_not_exempt_the_next_transaction(three, pool, db):
-    """SQLite keeps the mark that has waited if its snapshot already had the commit."""
-    writer, _, _ = pool("WAL")
+def test_read_mark_that_is_not_repeated_does_not_exempt_the_next_transaction(workspace, db):
+    """SQLite keeps the mark that has waited if its snapshot already had the commit. A strict node refuses the mark."""
+    three = Cluster(workspace, options=["--reads=fresh", "--commit-timeout=600"]).start()
+    sql(three.nodes[0], db, "PRAGMA journal_mode=WAL; CREATE TABLE t AS SELECT 0 AS x")
+    writer, *others = (Connection(node, db) for node in three.nodes)
+    assert [connection.value("SELECT x FROM t") for connection in (writer, *others)] == [0] * 3
     writer.execute("UPDATE t SET x = 1")
     reader = Agent(three.nodes[2], db)
     lock = "sys.modules['fcntl'].lockf(shm, {}, 1, {})".format
