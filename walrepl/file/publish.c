@@ -12,12 +12,10 @@
 #include "file/file.h"
 #include "kind/kind.h"
 #include "record/entry.h"
-#include "scope.h"
 #include "sqlite/names.h"
 #include "txn/content.h"
 #include "txn/proposal.h"
 #include "unnamed.h"
-#include "watched.h"
 
 static bool is_ordinary(struct wrep *w, const struct wrep_whole_file *file)
 {
@@ -62,27 +60,4 @@ int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep
 	wrep_unsynced_expect_bulk(w);
 	return S_ISDIR(st->st_mode) ? wrep_mkdir(w, file->path, &as, op)
 				    : wrep_content_propose(w, file, O_EXCL, op);
-}
-
-static bool pin_if_small(struct wrep_file *f, size_t room)
-{
-	struct wrep_db *db = f->db;
-	LOCK_SCOPE(db->lock);
-
-	return db->life == WREP_LIVE && db->files[WREP_DB] == f && !db->names.renames_pending &&
-	       wrep_version_bytes(&db->state) < room && !wrep_db_pin(db, false);
-}
-
-bool wrep_read_closed(struct wrep_file *f, void *content, size_t room, struct stat *st)
-{
-	bool is_read;
-	ssize_t len;
-
-	f = wrep_file_now(f);
-	if (!wrep_file_is_at_rest(f) || !wrep_is_ready(f->db->w) || !pin_if_small(f, room))
-		return false;
-	len = wrep_file_read(f, content, room, 0);
-	is_read = !wrep_file_stat(f, st) && S_ISREG(st->st_mode) && st->st_size == len;
-	wrep_db_file_release(f, NULL, true, NULL);
-	return is_read;
 }

@@ -1,4 +1,4 @@
-/* Creates and reads small replicated regular files whole, without a handle. */
+/* Creates small replicated regular files whole, without a handle. */
 #ifndef WALREPL_PUBLISH_H
 #define WALREPL_PUBLISH_H
 
@@ -25,9 +25,5 @@ int wrep_publish(struct wrep *w, const struct wrep_whole_file *file, struct wrep
 
 /* How many closed files keep a descriptor until the snapshotter has synced them. [any thread] */
 unsigned wrep_unsynced_count(struct wrep *w);
-
-/* Reads and checks a regular file of fewer than `room` bytes that has one name and that nobody has open. `st` then gets its
- * attributes. False for any other file, and after an error. Call it under wrep_paths_hold(). [any thread] */
-bool wrep_read_closed(struct wrep_file *f, void *content, size_t room, struct stat *st);
 
 #endif
