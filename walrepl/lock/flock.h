@@ -149,6 +149,14 @@ void wrep_flock_decide(struct wrep_flocks *all, struct wrep_flock *l, struct wre
 /* Frees a lock that is in no list any more. No lock held. */
 void wrep_flock_free(struct wrep_flock *l);
 
+/* ---- flock_holders.c ----------------------------------------------------------------------------- */
+
+/* Is the lock lost, but may be regained soon? */
+bool wrep_flock_is_awaited(const struct wrep_flocks *all, const struct wrep_flock *l)
+	REQUIRES(*all->lock);
+/* Delays an attempt that awaits such a lock. WREP_AGAIN, or 0 if the request has waited long enough. */
+int wrep_flock_look_again(struct wrep *w, struct wrep_op *op);
+
 /* ---- flock_written.c ----------------------------------------------------------------------------- */
 
 /* Adds the file to l->written, which keeps the earliest time. The lock of struct wrep_flocks is held. */

@@ -1,4 +1,5 @@
 /* Questions about the holders of flocks and range leases: who they are, and whether they may still read and write. */
+#include <sys/param.h>
 #include "array.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -9,6 +10,8 @@
 #include "txn/waits.h"
 
 #define AWAIT_MS 10 /* between two looks at a suspended lock */
+#define GRANT_MS \
+	2000 /* for a new leader's grant and the audit, after the lease for which it grants nothing */
 
 static bool is_lost(const struct wrep_flocks *all, const struct wrep_flock *l) REQUIRES(*all->lock)
 {
@@ -77,12 +80,26 @@ bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path)
 	       is_barred(w, wrep_flock_process_of(w, tid));
 }
 
-/* Is the lock lost, but may be regained soon? */
-static bool is_awaited(const struct wrep_flocks *all, const struct wrep_flock *l)
+/* Until when a lock that was lost at `lost_ms` is expected back. A leader that comes later gives it a new chance. */
+static uint64_t expected_until_ms(const struct wrep_flocks *all, uint64_t lost_ms)
 	REQUIRES(*all->lock)
 {
+	return MAX(lost_ms, all->claims.reported_ms + GRANT_MS) + all->claims.lease_ms;
+}
+
+bool wrep_flock_is_awaited(const struct wrep_flocks *all, const struct wrep_flock *l)
+{
 	return is_lost(all, l) && l->loss != WREP_LOSS_FINAL &&
-	       (!l->loss || rlog_clock_ms() < l->suspended_ms + all->claims.lease_ms);
+	       (!l->loss || rlog_clock_ms() < expected_until_ms(all, l->suspended_ms));
+}
+
+int wrep_flock_look_again(struct wrep *w, struct wrep_op *op)
+{
+	/* The second limit holds even if the Raft loop hangs, and never suspends the lock. */
+	if (wrep_closing(w) ||
+	    rlog_clock_ms() >= op->request->arrived_ms + w->flocks->lease_ms + GRANT_MS)
+		return 0;
+	return wrep_wait_change(op, NULL, 0, AWAIT_MS);
 }
 
 /* Is it an exclusive flock that its program still has? Its file may be written through any descriptor: flock(1) only passes its
@@ -99,7 +116,7 @@ static bool awaits(struct wrep *w, const struct wrep_file *file, const struct wr
 {
 	LOCK_SCOPE(*w->flocks->lock);
 	WREP_EACH_FLOCK(l, w->flocks) {
-		if (!is_awaited(w->flocks, l))
+		if (!wrep_flock_is_awaited(w->flocks, l))
 			continue;
 		if (is_through(l, handle) || (l->file == file && covers_file(l)) ||
 		    (w->config.cluster_locks &&
@@ -115,8 +132,10 @@ static bool may_have_awaited(struct wrep_flocks *all)
 	const uint64_t now_ms = rlog_clock_ms();
 
 	LOCK_SCOPE(*all->lock);
-	return now_ms >= all->claims.until_ms ? all->claims.until_ms > 0
-					      : now_ms < all->claims.lost_ms + all->claims.lease_ms;
+	return now_ms >= all->claims.until_ms
+		       ? all->claims.until_ms > 0
+		       : all->claims.lost_ms &&
+				 now_ms < expected_until_ms(all, all->claims.lost_ms);
 }
 
 int wrep_flock_await(struct wrep *w, const struct wrep_file *file, struct wrep_op *op)
@@ -125,13 +144,9 @@ int wrep_flock_await(struct wrep *w, const struct wrep_file *file, struct wrep_o
 
 	if (!w->flocks->count || !may_have_awaited(w->flocks) || !awaits(w, file, op->handle, 0))
 		return 0;
-	/* The second limit holds even if the Raft loop hangs, and never suspends the lock. */
-	if (wrep_closing(w) || rlog_clock_ms() >= op->request->arrived_ms + w->flocks->lease_ms)
-		return 0;
 	process = wrep_flock_process_of(w, op->tid);
-	return awaits(w, file, op->handle, process ? process : -1)
-		       ? wrep_wait_change(op, NULL, 0, AWAIT_MS)
-		       : 0;
+	return awaits(w, file, op->handle, process ? process : -1) ? wrep_flock_look_again(w, op)
+								   : 0;
 }
 
 static bool has_written(struct wrep_file *file, const struct wrep_handle *handle)

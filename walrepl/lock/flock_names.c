@@ -5,7 +5,7 @@
  * request is repeated. The next attempt fails if the lock is lost.
  *
  * With strict reads, a call on such a node waits in its lookups, and its request comes only after the next holder's changes. There
- * is no earlier attempt to compare with, so it fails if the lock is lost.
+ * is no earlier attempt to compare with, so it waits for a lost lock, and fails if that does not come back.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -22,6 +22,7 @@
 struct standing {
 	bool may_hold; /* one is held, or may be regained */
 	bool has_lost;
+	bool is_awaited; /* a lost one may be regained soon */
 };
 
 /* Returns whether another process has such a lock. */
@@ -38,6 +39,7 @@ static bool add_standing(struct wrep *w, pid_t process, struct standing *s)
 			continue;
 		}
 		s->may_hold |= l->loss != WREP_LOSS_FINAL;
+		s->is_awaited |= wrep_flock_is_awaited(w->flocks, l);
 		s->has_lost |= l->loss || wrep_flock_claim_is_lost(&w->flocks->claims, &l->claim,
 								   rlog_clock_ms());
 	}
@@ -130,7 +132,9 @@ int wrep_flock_guard_names(struct wrep *w, const char *from, const char *to, uns
 	const struct standing locks = standing_of(w, op->tid);
 
 	if (locks.has_lost && !r->is_guarded && w->config.cluster_locks)
-		return -EIO;
+		return locks.is_awaited && !op->never_waits && wrep_flock_look_again(w, op)
+			       ? WREP_AGAIN
+			       : -EIO;
 	if (!locks.may_hold && !r->is_guarded)
 		return 0;
 	if (note_changes(r, now) && locks.has_lost)
@@ -147,7 +151,7 @@ int wrep_flock_guard_names(struct wrep *w, const char *from, const char *to, uns
 void wrep_flock_note_names(struct wrep *w, const char *from, const char *to, unsigned flags,
 			   const struct wrep_op *op)
 {
-	struct wrep_op unused = {.tid = op->tid, .request = op->request};
+	struct wrep_op unused = {.tid = op->tid, .request = op->request, .never_waits = true};
 
 	if (!op->request->is_guarded) /* a failure notes nothing, and the attempt repeats it */
 		wrep_flock_guard_names(w, from, to, flags, &unused);

@@ -1286,7 +1286,7 @@ static bool has_missed_successor(const struct wrep_flock_claims *all,
 
 void wrep_flock_claims_report(struct wrep_flock_claims *all, uint64_t now_ms)
 {
-	all->now_ms = now_ms;
+	all->now_ms = all->reported_ms = now_ms;
 	expire(all);
 	EACH_CLAIM(c, all)
 		if (has_missed_successor(all, c))

@@ -277,6 +277,7 @@ struct wrep_flock_claims {
 	uint64_t until_ms, length_ms;		   /* of the last lease */
 	uint64_t now_ms;			   /* of the call that is under way */
 	uint64_t lost_ms;			   /* when a lock or its commit last failed, or 0 */
+	uint64_t reported_ms;			   /* when this session began */
 	uint64_t claimed_seq;			   /* of the last CLAIM in this session */
 	struct wrep_flock_shared_only shared_only; /* of the last CALL */
 	bool has_probes;
