@@ -57,10 +57,10 @@ def test_refused_write_keeps_no_read_and_no_removal_waiting(small):
 
 
 @pytest.fixture
-def behind(workspace, disks):
+def behind(request, workspace, disks):
     """The last node has written "log", has "big" open, and finds no room for a commit to that."""
     network = Network(workspace, 3)
-    cluster = Cluster(workspace, hosts=network.hosts, prefixes=network.prefixes())
+    cluster = Cluster(workspace, 3, getattr(request, "param", []), hosts=network.hosts, prefixes=network.prefixes())
     leader, _, full = cluster.nodes
     disk = disks(full)
     cluster.start().have_lead(leader)
@@ -104,6 +104,7 @@ def test_removing_an_import_that_does_not_fit_makes_room(workspace, disks, tmp_p
 
 
 @pytest.mark.soak
+@pytest.mark.parametrize("behind", [["--reads=fresh"]], ids=["fresh"], indirect=True)
 def test_node_with_a_full_disk_truncates_no_renamed_file(behind):
     leader, _, disk, program, network = behind
     network.cut(2)

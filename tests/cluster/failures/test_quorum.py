@@ -60,7 +60,7 @@ def test_writer_waits_until_an_unknown_commit_is_decided(workspace, db):
 
 @pytest.mark.soak
 def test_status_blames_the_missing_leader_for_a_wait_behind_an_unknown_commit(workspace, db):
-    cluster = Cluster(workspace, options=["--commit-timeout", "1"]).start()
+    cluster = Cluster(workspace, options=["--commit-timeout", "1", FRESH]).start()
     leader = cluster.leader()
     sql(leader, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(a);", busy_ms=20000)
     with Connection(leader, db, busy_ms=60000) as writer:

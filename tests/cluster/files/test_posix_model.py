@@ -63,7 +63,8 @@ def test_cluster_whose_kernels_keep_busy_directories_is_explained(workspace, rou
 )
 def test_cache_that_the_kernel_keeps_too_long_is_found(workspace, deaf_kernel, kept, without, finding):
     prefix = ["env", f"LD_PRELOAD={deaf_kernel}", f"DEAF_TO={kept}"]
-    cluster = Cluster(workspace, options=["--name-cache=0"], prefixes=[prefix] * 3).start()
+    reads = "fresh" if kept == "pages" else "strict"  # strict reads bypass the page cache
+    cluster = Cluster(workspace, options=["--name-cache=0", f"--reads={reads}"], prefixes=[prefix] * 3).start()
     command = [CHECK, "--dqlitefs", "--rounds", "10", "--without", f"copy,store,{without}"]
     command += [node.mnt for node in cluster.nodes]
     until("a round is not explained", lambda: re.search(rf"^!.* p\d+ +{finding}", run(command, 200).out, re.M), 380)

@@ -14,7 +14,7 @@ CREATE = "CREATE TABLE t(x)"
 
 @pytest.mark.soak
 def test_connection_is_revoked_or_reads_fresh(workspace):
-    cluster = Cluster(workspace, 3, ["--log-size=16M"]).start()
+    cluster = Cluster(workspace, 3, ["--log-size=16M", "--reads=fresh"]).start()
     leader, away, _ = fresh_nodes(cluster)
     sql(leader, "blocks.db", CREATE, busy_ms=20000)
     blocker, early = Connection(away, "blocks.db", 20000), {}
