@@ -49,7 +49,7 @@ void wrep_flocks_each_dead(struct wrep *w, wrep_dead_lock_fn *each, void *arg);
 /* With `cluster_locks`: has the process of thread `tid` lost an exclusive lock, so that it must not create, rename or remove
  * `path`? Another program may have taken over the files that the lock guards. SQLite's side files are exempt. */
 bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path);
-/* If the process of `op` holds an exclusive lock, pins the files that this attempt removes (`to` is NULL) or renames, so that a
+/* If the process of `op` or an ancestor holds an exclusive lock, pins the files that this attempt removes (`to` is NULL) or renames, so that a
  * late entry cannot undo the work of the lock's next holder. `flags`: of the rename. Call it after wrep_name_pin(). 0;
  * WREP_OUTDATED; or -EIO if the lock is lost, and another node has changed such a file since the last attempt. [no lock held] */
 int wrep_flock_guard_names(struct wrep *w, const char *from, const char *to, unsigned flags,
