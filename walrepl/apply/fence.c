@@ -38,6 +38,7 @@
 #include "db/table.h"
 #include "db/users.h"
 #include "db/wal_delay.h"
+#include "delegation/delegation.h"
 #include "local/local.h"
 #include "local/orphan.h"
 #include "local/undecided.h"
@@ -496,10 +497,28 @@ static int close_with_descriptors(struct wrep_db *db)
 	return rc;
 }
 
+/* Does a recall meet EXCLUSIVE without RESERVED? The VFS unix-excl keeps that lock, which the fence's own would pass. */
+static bool meets_bare_exclusive(struct wrep_db *db)
+{
+	const struct wrep_config *config = &db->w->config;
+	struct wrep_file *f;
+
+	if (!wrep_delegating(db->w) || wrep_delegation_state(db->w, db->id) != WREP_CLAIM_RELEASING)
+		return false;
+	LOCK_SCOPE(db->lock);
+	f = db->files[WREP_DB];
+	return f && db->opens && !db->local.wal_mode && !wrep_db_is_fenced(db) &&
+	       !wrep_db_is_plain(db) && !wrep_db_lags(db) &&
+	       config->host.lock_holder(config->host_ctx, f, WREP_EXCLUSIVE_BYTE) &&
+	       !config->host.lock_holder(config->host_ctx, f, WREP_WRITER_BYTE);
+}
+
 int wrep_fence_close(struct wrep_db *db)
 {
 	bool is_needless;
 
+	if (meets_bare_exclusive(db))
+		return -EBUSY;
 	pthread_mutex_lock(&db->lock);
 	is_needless = wrep_users_lack_sqlite(db) && !wrep_db_lags(db);
 	pthread_mutex_unlock(&db->lock);

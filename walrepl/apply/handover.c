@@ -49,8 +49,8 @@ static struct activity activity_of(struct wrep_db *db)
 	return a;
 }
 
-/* Has an application a write lock on this byte of the database, or in WAL mode the write lock? */
-static bool is_locked(struct wrep_db *db, uint64_t byte)
+/* Has a transaction begun that has written nothing yet? */
+static bool has_locked_writer(struct wrep_db *db)
 {
 	const struct wrep_config *config = &db->w->config;
 	struct wrep_file *f;
@@ -59,7 +59,8 @@ static bool is_locked(struct wrep_db *db, uint64_t byte)
 	f = db->files[db->local.wal_mode ? WREP_SHM : WREP_DB];
 	return f && db->opens && !wrep_db_is_fenced(db) && !wrep_db_is_plain(db) &&
 	       config->host.lock_holder(config->host_ctx, f,
-					f->kind == WREP_SHM ? WREP_WAL_WRITER_BYTE : byte);
+					f->kind == WREP_SHM ? WREP_WAL_WRITER_BYTE
+							    : WREP_WRITER_BYTE);
 }
 
 /* Takes the claim one step further. Returns the milliseconds until the next step, or 0. */
@@ -68,15 +69,12 @@ static unsigned step(struct wrep *w, struct wrep_db *db, uint64_t id, unsigned a
 	const struct activity before = db ? activity_of(db) : (struct activity){0};
 	const uint64_t grants = wrep_grants(w);
 	const bool is_writing =
-		before.is_writing || (db && wrep_delegating(w) && is_locked(db, WREP_WRITER_BYTE));
+		before.is_writing || (db && wrep_delegating(w) && has_locked_writer(db));
 	const struct wrep_claim_step s = wrep_delegation_step(w, id, is_writing);
 	const bool is_hot = s.is_hot || before.commits;
 	bool is_busy = false;
 
-	if (db && wrep_delegating(w) && s.state == WREP_CLAIM_RELEASING && !is_writing &&
-	    is_locked(db, WREP_EXCLUSIVE_BYTE)) {
-		is_busy = true; /* the VFS unix-excl takes no lock that the fence would meet */
-	} else if (db && wrep_delegating(w) && s.state == WREP_CLAIM_RELEASING) {
+	if (db && wrep_delegating(w) && s.state == WREP_CLAIM_RELEASING) {
 		is_busy = is_hot && !before.is_plain ? wrep_fence_settle_promptly(db, AWAIT_NS)
 						     : wrep_fence_settle(db);
 		/* Without descriptors the fence has to follow later. Raft refuses an outdated commit anyway. */

@@ -68,3 +68,26 @@ def test_idle_connection_outlasts_the_commits_of_an_exclusive_one(nodes, db):
             owner.execute("UPDATE t SET n = ?", n)
         owner.close()
         assert idle.value(VALUE) == 3
+
+
+def test_unix_excl_keeps_its_lock_if_another_node_asks_during_its_transaction(nodes, db):
+    with Connection(nodes[1], db, 1000) as other, Connection(WithUnixExcl(nodes[2]), db) as owner:
+        owner.execute("BEGIN")
+        owner.execute("UPDATE t SET n = 1")
+        is_locked(other, "UPDATE t SET n = 3")
+        owner.execute("COMMIT")
+        is_locked(other, VALUE)
+        owner.execute("UPDATE t SET n = 2")
+        owner.close()
+        assert other.value(VALUE) == 2
+
+
+def test_unix_excl_keeps_out_a_node_that_opens_the_database_again(nodes, db):
+    with Connection(WithUnixExcl(nodes[0]), db) as owner:
+        for n in range(3):
+            owner.execute("UPDATE t SET n = ?", n)
+            with Connection(nodes[0], db) as other:
+                is_locked(other, "UPDATE t SET n = 9")
+            with Connection(nodes[1], db) as other:
+                is_locked(other, "BEGIN IMMEDIATE")
+                is_locked(other, "UPDATE t SET n = 9")
