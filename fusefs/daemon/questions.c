@@ -452,7 +452,7 @@ static void answer(struct fsd_questions *q, const struct waiting *w)
 		reply.b = own.bits;
 		/* A tiebreaker has no mode and no mount point. So it agrees with every member. */
 		if (q->fs->daemon->identity.is_tiebreaker)
-			reply.b = (own.bits & ~FSD_TELLS_SETUP) |
+			reply.b = (own.bits & ~(FSD_TELLS_SETUP | FSD_HAS_CLUSTER_LOCKS)) |
 				  (w->question.c ? FSD_HAS_CLUSTER_LOCKS : 0);
 		reply.c = own.durable_low;
 		strcpy(reply.text, q->fs->daemon->zone);

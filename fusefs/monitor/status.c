@@ -433,7 +433,10 @@ static json_t *whole_json(const struct fsd_monitor *m, const struct fsd_readings
 	json_object_set_new(status, "waiting_reads", json_array());
 	fsd_callers_waiting(add_waiting_read, json_object_get(status, "waiting_reads"));
 	json_object_set_new(status, "locks", json_incref(r->locks));
-	json_object_set_new(status, "mode", json_string(m->fs->follow_writer ? "all" : "single"));
+	json_object_set_new(status, "mode",
+			    m->identity->is_tiebreaker
+				    ? json_null()
+				    : json_string(m->fs->follow_writer ? "all" : "single"));
 	if (r->lists_databases)
 		json_object_set_new(status, "flocks", flocks_json(m->fs));
 	json_object_update_new(status, expected_json(&r->expected));
