@@ -45,9 +45,7 @@ class Process:
 
 
 def history(rng, length):
-    """Yields (process, statement). A statement that makes no sense where it comes gets an error in both places.
-
-    A connection with locking_mode=EXCLUSIVE writes once, because its second commit revokes other handles."""
+    """Yields (process, statement). A statement that makes no sense where it comes gets an error in both places."""
     weights = {
         "SELECT n FROM t": 8,
         "UPDATE t SET n = n + 1": 5,
@@ -63,20 +61,13 @@ def history(rng, length):
         "close": 2,
         "kill": 0.5,
     }
-    active, writes_left = 0, {}
+    active = 0
     for _ in range(length):
         process = active if rng.random() < 0.3 else rng.randrange(PROCESSES)
         statements = rng.choices(list(weights), list(weights.values()))[0]
         if statements.startswith(("BEGIN", "close; PRAGMA")):
             active = process
         for statement in statements.split("; "):
-            if statement.startswith("PRAGMA"):
-                writes_left[process] = 1
-            elif statement.startswith("UPDATE") and process in writes_left:
-                writes_left[process] -= 1
-                if writes_left[process] < 0:
-                    del writes_left[process]
-                    yield process, "close"
             yield process, statement
         if rng.random() < 0.15:  # or the first long lock would decide all the rest
             yield active, "close"
