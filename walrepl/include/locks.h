@@ -40,7 +40,7 @@ bool wrep_flock_is_lost(struct wrep *w, const struct wrep_handle *handle);
 bool wrep_flock_forfeit_if_lost(struct wrep *w, const struct wrep_handle *handle);
 /* Delays an attempt (requests.h) that a lost lock would fail; call it first. WREP_AGAIN while the node tries to regain a lock
  * of op->handle, an exclusive flock on `file` (may be NULL) or, with `cluster_locks`, a lock of the caller's process, but for at most
- * the length of a lease. Otherwise 0. */
+ * a lease and two seconds. Otherwise 0. */
 int wrep_flock_await(struct wrep *w, const struct wrep_file *file, struct wrep_op *op);
 /* Calls `each` for the handles that fail until their lock ends. `process` has taken the lock; 0: not known. The handle lasts
  * during the call, which must not block or call walrepl. */
@@ -51,7 +51,8 @@ void wrep_flocks_each_dead(struct wrep *w, wrep_dead_lock_fn *each, void *arg);
 bool wrep_flock_bars_name(struct wrep *w, pid_t tid, const char *path);
 /* If the process of `op` or an ancestor holds an exclusive lock, pins the files that this attempt removes (`to` is NULL) or renames, so that a
  * late entry cannot undo the work of the lock's next holder. `flags`: of the rename. Call it after wrep_name_pin(). 0;
- * WREP_OUTDATED; or -EIO if the lock is lost, and another node has changed such a file since the last attempt. [no lock held] */
+ * WREP_OUTDATED; WREP_AGAIN while the node tries to regain the lock; or -EIO if the lock is lost, and another node may have
+ * changed such a file meanwhile. [no lock held] */
 int wrep_flock_guard_names(struct wrep *w, const char *from, const char *to, unsigned flags,
 			   struct wrep_op *op);
 /* Notes the files with which wrep_flock_guard_names() compares, unless an attempt has. Call it before the request can wait. */
