@@ -138,6 +138,22 @@ def test_damaged_header_does_not_let_sqlite_use_a_copied_wal_directly(workspace)
     read_until_right(victim, f"{folder}/x.db", ROWS, "1,2")
 
 
+def test_connection_that_meets_the_damaged_header_of_a_copy_misses_no_commit(hurt, victim, workspace):
+    pair, db = make_pair(workspace), f"{workspace.base.name}/x.db"
+    victim.path(db).parent.mkdir()
+    put(victim.path(db).parent, pair)
+    flip(victim.data / db, 3)
+    with Connection(victim, db, busy_ms=20000) as reader:
+        try:
+            assert reader.value(ROWS) == "1,2"
+        except SqlError:  # the repair has not ended
+            read_until_right(victim, db, ROWS, "1,2")
+        else:
+            sql(hurt.wait_leader(), db, "INSERT INTO t VALUES(3, 3)", busy_ms=20000)
+            assert reader.value(ROWS) == "1,2,3"
+    hurt.check_sound(db, 60)
+
+
 @pytest.mark.parametrize("change", ["side file", "write"])
 def test_copier_does_not_spread_the_damage_of_a_database_in_wal_mode(hurt, victim, workspace, change):
     """Both changes commit bytes that the daemon reads from the backing file."""

@@ -336,7 +336,7 @@ def test_unseen_writer_of_an_unrecorded_mount_finds_no_later_journal(workspace, 
 
 def test_dead_mount_of_another_node_is_not_suspected_after_an_upgrade(workspace):
     """Other tests may have dead mounts that bar journals, so this reads the records."""
-    node, other = (Cluster(workspace, 1, options=["--mode=single"], prefix=name).start().wait_follows() for name in "ab")
+    node, other = (Cluster(workspace, 1, ["--mode=single"], prefix=name).start().wait_follows() for name in "ab")
     pins = [os.open(one.mnt, os.O_PATH) for one in (node, other)]
     try:
         own, foreign = (os.minor(os.fstat(pin).st_dev) for pin in pins)

@@ -14,7 +14,9 @@ from harness import PROGRAM, Connection, Node, SqlError, flip, run, sql, until
 from preloads import preloaded
 
 # The daemon looks for SQLite's locks in the kernel, or among its own.
-WITH_BOTH_LOCKS = pytest.mark.parametrize("node", ["single", pytest.param("all", marks=pytest.mark.soak)], indirect=True)
+WITH_BOTH_LOCKS = pytest.mark.parametrize(
+    "node", ["single", pytest.param("all", marks=pytest.mark.soak)], indirect=True
+)
 
 
 @pytest.fixture(scope="module")

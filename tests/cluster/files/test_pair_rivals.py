@@ -95,7 +95,8 @@ def test_frozen_follower_does_not_keep_the_database_closed(workspace):
 
 def test_unseen_reader_on_a_read_only_mount_does_not_keep_the_copied_wal(workspace):
     """It would never see a later commit. Only with the kernel's locks can the daemon not tell that it is SQLite."""
-    node = Node(workspace, "n1", options=["--mode=single"], prefix=["unshare", "--pid", "--fork", "--kill-child"]).start()
+    prefix = ["unshare", "--pid", "--fork", "--kill-child"]
+    node = Node(workspace, "n1", options=["--mode=single"], prefix=prefix).start()
     pair, view = make_pair(workspace), workspace.base / "view"
     view.mkdir()
     put(node.mnt, pair)

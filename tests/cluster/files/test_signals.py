@@ -35,7 +35,8 @@ result = outcome(eval(sys.argv[2]))
 signal.setitimer(signal.ITIMER_REAL, 0)
 print(result)
 """
-SETTINGS = ["dev_fuse seen", "io_uring seen", "dev_fuse unseen", pytest.param("io_uring unseen", marks=pytest.mark.soak)]
+SETTINGS = ["dev_fuse seen", "io_uring seen", "dev_fuse unseen"]
+SETTINGS += [pytest.param("io_uring unseen", marks=pytest.mark.soak)]
 
 
 @pytest.fixture(scope="module", params=SETTINGS)
