@@ -235,7 +235,7 @@ def test_transaction_admits_no_other_path_of_its_process(cluster):
 
 def test_election_timeout_that_is_too_short_for_a_read_lease_is_raised(workspace):
     node = Node(workspace, "n1", options=["--election-timeout=300"]).start()
-    assert "an election timeout of 400 ms instead of 300" in node.log_text()
+    assert "counts as 400 ms" in node.log_text()
 
 
 @pytest.mark.soak
