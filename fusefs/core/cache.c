@@ -18,8 +18,8 @@
  *
  * Only descriptors that were open before can see them for a moment longer, as they can while a commit is on its way.
  *
- * Where only the leader writes, a write rarely waits, and is counted only then. Without such a write the applier drops the
- * pages itself, and no write may begin to wait meanwhile.
+ * Any other write rarely waits, and is counted only then: one to a database, or where only the leader writes. Its file needs
+ * just the drop. That has a thread too, because the kernel may have locked a page for a write that has yet to arrive.
  */
 #include "core/cache.h"
 
@@ -47,7 +47,7 @@
 #define PATIENCE_S 1
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;  /* every struct fsd_cache */
-static pthread_cond_t changed = PTHREAD_COND_INITIALIZER; /* `attempted`, `dropped` or `writes` */
+static pthread_cond_t changed = PTHREAD_COND_INITIALIZER; /* what the applier waits for */
 static atomic_bool maps_direct;
 
 void fsd_cache_init(struct fuse_conn_info *conn)
@@ -104,20 +104,10 @@ bool fsd_cache_has_pages(struct fsd_inode *inode)
 
 void fsd_cache_write_begin(struct fsd_inode *inode)
 {
-	struct fsd_cache *c = &inode->cache;
-
-	pthread_mutex_lock(&lock);
-	c->writes++;
-	if (c->is_dropping)
-		pthread_cond_broadcast(&changed);
-	pthread_mutex_unlock(&lock);
-}
-
-bool fsd_cache_holds_applier(struct fsd_inode *inode)
-{
 	LOCK_SCOPE(lock);
 
-	return inode->cache.has_applier;
+	inode->cache.writes++;
+	pthread_cond_broadcast(&changed);
 }
 
 bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping)
@@ -168,7 +158,16 @@ struct dropper {
 	struct fsd *fs;
 	struct fsd_inode *inode; /* a reference */
 	int device_fd;
+	bool *is_done; /* of drop_unless_write_waits(), or NULL once that has returned; `lock` guards it */
 };
+
+static void dropper_free(struct dropper *d)
+{
+	if (d->device_fd >= 0)
+		close(d->device_fd);
+	fsd_inode_unref(d->fs, d->inode);
+	free(d);
+}
 
 static void report(const struct fsd_inode *inode, int rv)
 {
@@ -313,31 +312,42 @@ static void *dropper_main(void *arg)
 	assert(c->is_dropping); /* a file has one such thread at a time */
 	c->is_dropping = false;
 	pthread_mutex_unlock(&lock);
-	close(d->device_fd);
-	fsd_inode_unref(d->fs, d->inode);
-	free(d);
+	dropper_free(d);
 	return NULL;
 }
 
-/* Starts the thread that drops the pages. False: there is no memory, descriptor or thread for it. */
-static bool dropper_start(struct fsd *fs, const struct fsd_inode *inode)
+static void *drop_once_main(void *arg)
+{
+	struct dropper *d = arg;
+
+	prctl(PR_SET_NAME, "fsd-drop");
+	report(d->inode, fsd_pages_drop_all(d->inode, d->device_fd));
+	pthread_mutex_lock(&lock);
+	if (d->is_done)
+		*d->is_done = true;
+	pthread_cond_broadcast(&changed);
+	pthread_mutex_unlock(&lock);
+	dropper_free(d);
+	return NULL;
+}
+
+/* Starts a thread in `run`, which frees the result. NULL: there is no memory, descriptor or thread for it. */
+static struct dropper *dropper_start(struct fsd *fs, const struct fsd_inode *inode,
+				     void *(*run)(void *), bool *is_done)
 {
 	struct dropper *d = malloc(sizeof(*d));
 	pthread_t thread;
 
 	if (!d)
-		return false;
+		return NULL;
 	*d = (struct dropper){fs, fsd_inode_find(fs, inode->id),
-			      fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0)};
-	if (d->device_fd >= 0 && !pthread_create(&thread, NULL, dropper_main, d)) {
+			      fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0), is_done};
+	if (d->device_fd >= 0 && !pthread_create(&thread, NULL, run, d)) {
 		pthread_detach(thread);
-		return true;
+		return d;
 	}
-	if (d->device_fd >= 0)
-		close(d->device_fd);
-	fsd_inode_unref(fs, d->inode);
-	free(d);
-	return false;
+	dropper_free(d);
+	return NULL;
 }
 
 static void wake_dropper(struct fsd *fs, struct fsd_inode *inode, bool is_outdated)
@@ -350,7 +360,7 @@ static void wake_dropper(struct fsd *fs, struct fsd_inode *inode, bool is_outdat
 	starts = !c->is_dropping;
 	c->is_dropping = true;
 	pthread_mutex_unlock(&lock);
-	if (!starts || dropper_start(fs, inode))
+	if (!starts || dropper_start(fs, inode, dropper_main, NULL))
 		return;
 	fsd_size_refresh_failed(inode);
 	/* Each open drops the pages then, until the next thread has. */
@@ -435,40 +445,57 @@ static void raise_unless_open(struct fsd *fs, struct fsd_inode *inode)
 	c->has_pages |= rv == -EAGAIN;		      /* leaves it to the thread */
 }
 
+/* Drops the pages and the attributes, and waits for that. False: a write is counted, which may keep the drop from ending. */
+static bool drop_unless_write_waits(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file)
+{
+	struct fsd_cache *c = &inode->cache;
+	bool is_done = false;
+	struct dropper *d;
+
+	if (has_writes(c))
+		return false;
+	/* Later, an lseek that waits for the size could keep the thread from settling. */
+	if (!fsd_is_settled(inode) && wrep_file_is_regular(file))
+		fsd_cache_outdate(fs, inode);
+	d = dropper_start(fs, inode, drop_once_main, &is_done);
+	if (!d) {
+		report(inode, fsd_pages_drop(fs, inode->id, 0, 0));
+		is_done = true;
+	}
+	LOCK_SCOPE(lock);
+	c->known_end = 0;
+	while (!is_done && !c->writes)
+		pthread_cond_wait(&changed, &lock);
+	if (!is_done)
+		d->is_done = NULL;
+	return is_done;
+}
+
 static void drop(struct fsd *fs, struct fsd_inode *inode, struct wrep_file *file)
 {
 	const bool may_wait = wrep_delegating(fs->wrep) &&
 			      (wrep_file_is_ordinary(file) || wrep_file_is_uploading(file));
 	struct fsd_cache *c = &inode->cache;
-	bool takes, has_pages, starts = false;
+	bool has_pages, starts = false;
 
 	fsd_size_doubt(inode);
 	if (may_wait)
 		raise_unless_open(fs, inode);
+	else if (drop_unless_write_waits(fs, inode, file))
+		return;
 	pthread_mutex_lock(&lock);
-	takes = may_wait || c->writes;
-	c->has_applier = !takes;
 	has_pages = c->has_pages;
 	c->known_end = 0;
-	if (takes && has_pages) {
+	if (has_pages) {
 		c->outdated++;
 		starts = !c->is_dropping;
 		c->is_dropping = true;
 	}
 	pthread_mutex_unlock(&lock);
-	/* Later, an lseek that waits for the size could keep the thread from settling. */
-	if (!takes && !fsd_is_settled(inode) && wrep_file_is_regular(file))
-		fsd_cache_outdate(fs, inode);
-	if (!takes) {
-		report(inode, fsd_pages_drop(fs, inode->id, 0, 0));
-		LOCK_SCOPE(lock);
-		c->has_applier = false;
-		return;
-	}
 	if (!has_pages)
 		report(inode,
 		       fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0));
-	else if (starts && !dropper_start(fs, inode))
+	else if (starts && !dropper_start(fs, inode, dropper_main, NULL))
 		drop_here(fs, inode);
 	else
 		await_drop(c, wrep_file_is_regular(file));

@@ -19,7 +19,6 @@ struct fsd_cache {
 	unsigned cleaned;     /* `dropped` at the end of the last cached write */
 	unsigned writes : 28; /* between fsd_cache_write_begin() and fsd_cache_write_end() */
 	bool is_dropping : 1; /* a thread is at work */
-	bool has_applier : 1; /* the applier drops the pages itself */
 	bool has_pages : 1;   /* a handle that can read has been opened */
 	bool lacks_write : 1; /* see fsd_cache_set_lacks_write() */
 	_Atomic unsigned
@@ -46,8 +45,6 @@ bool fsd_cache_has_pages(struct fsd_inode *inode);
 
 /* Counts a write that holds pages of the cache, and may wait for the applier. [any thread] */
 void fsd_cache_write_begin(struct fsd_inode *inode);
-/* Is the applier waiting for the file's pages? If not, it will not begin to while a write is counted. [any thread] */
-bool fsd_cache_holds_applier(struct fsd_inode *inode);
 /* Ends that count before the write's answer. True: the cache may be outdated, and has to be dropped first. [any thread] */
 bool fsd_cache_write_end(struct fsd_inode *inode, bool from_mapping);
 
@@ -70,7 +67,7 @@ bool fsd_cache_holds_open(fuse_req_t req, struct fsd_inode *inode,
 bool fsd_cache_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 			   const struct fuse_entry_param *reply, enum fsd_size_reply kind);
 
-/* Drops all pages and the attributes of a file. [applier] */
+/* Drops all pages and the attributes of a file. It does not wait for the page of a counted write. [applier] */
 void fsd_cache_drop(struct fsd *fs, struct wrep_file *file);
 
 #endif

@@ -105,15 +105,19 @@ bool fsd_pend_keep_bytes(struct fsd_pend *pend)
 	return pend->kept;
 }
 
+void fsd_pend_hold_pages(struct fsd_pend *pend, struct fsd_inode *inode)
+{
+	if (!pend->write.cached || pend->write.holds_pages)
+		return;
+	fsd_cache_write_begin(inode);
+	pend->write.holds_pages = true;
+}
+
 bool fsd_pend_prepare_wait(struct fsd_pend *pend, struct fsd_inode *inode)
 {
-	if (!pend->write.cached)
-		return true;
-	if (!pend->write.holds_pages && wrep_file_is_ordinary(inode->file)) {
-		fsd_cache_write_begin(inode);
-		pend->write.holds_pages = true;
-	}
-	return pend->write.holds_pages && !fsd_cache_holds_applier(inode);
+	if (pend->write.cached && wrep_file_is_ordinary(inode->file))
+		fsd_pend_hold_pages(pend, inode);
+	return !pend->write.cached || pend->write.holds_pages;
 }
 
 bool fsd_pend_is_too_many(const struct fsd_pend *pend)

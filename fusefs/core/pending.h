@@ -134,6 +134,8 @@ void fsd_pend_count(struct fsd_pend *pend, bool counts);
 
 /* Copies `bytes` out of libfuse's buffer, which lasts only while the handler runs, unless that is done. False: no memory. */
 bool fsd_pend_keep_bytes(struct fsd_pend *pend);
+/* Has cache.h count a cached write until its reply, unless it does. The applier then does not wait for the write's page. */
+void fsd_pend_hold_pages(struct fsd_pend *pend, struct fsd_inode *inode);
 /* Prepares a request on `inode` to wait for the applier. False: it must not wait, because it is a cached write whose locked
  * page the applier may need (cache.c). */
 bool fsd_pend_prepare_wait(struct fsd_pend *pend, struct fsd_inode *inode);

@@ -357,8 +357,7 @@ static void prepare_write(struct fsd_pend *pend, struct fsd_inode *inode)
 		return;
 	is_ordinary = writes_bytes(pend, inode->file);
 	if (pend->write.cached && is_ordinary && !pend->write.holds_pages) {
-		fsd_cache_write_begin(inode);
-		pend->write.holds_pages = true;
+		fsd_pend_hold_pages(pend, inode);
 		pend->write.is_write_back = pend->write.from_mapping;
 		if (pend->write.is_write_back)
 			fsd_cache_write_back_begin(inode);
@@ -448,6 +447,10 @@ static int write_bytes(struct fsd_pend *pend)
 		rv = write_with_call_flags(pend, inode->file, len);
 	if (rv == WREP_PENDING)
 		return rv;
+	/* It may wait for a commit, which the applier installs. A withdrawn write first waits for readers, and for a limited time:
+	 * they rely on the applier's drops. */
+	if (rv == WREP_AGAIN && (!pend->write.is_withdrawn || pend->op.notes.has_written))
+		fsd_pend_hold_pages(pend, inode);
 	if (pend->write.is_withdrawn && rv && !pend->op.notes.has_written)
 		fsd_cache_set_lacks_write(inode, false);
 	/* Without delegations a cached write rarely waits, so it pays for that only after a refusal. */

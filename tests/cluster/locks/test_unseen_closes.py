@@ -8,6 +8,8 @@ import pytest
 
 from database_pairs import AS_SQLITE
 from harness import sql, sql_file
+from preloads import preloaded
+from races import Actor, call
 from sight import CONTAINED, start
 
 TABLE = "CREATE TABLE t AS SELECT randomblob({}) AS x"
@@ -60,6 +62,22 @@ def test_crash_leaves_what_a_local_disk_has(workspace, tmp_path, image, mode, si
     assert [name for name in changes if node.path(name).read_bytes() != (tmp_path / name).read_bytes()] == []
     assert sql(node, "copied", "INSERT INTO t VALUES(1); PRAGMA integrity_check", busy_ms=20000) == "ok"
     assert node.path("mapped").read_bytes() == b"new"
+
+
+@pytest.mark.parametrize("mode", ["DELETE", "WAL"])
+def test_write_that_commits_outlasts_a_drop_of_its_page(workspace, tmp_path_factory, image, mode):
+    """The applier drops the pages after the truncation has its reply. By then the write keeps its last page locked, and
+    waits for the applier to install its commit."""
+    late = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'fuse_gate')}", "FUSE_PLANTS=late-drops"]
+    node = start(workspace, "--fuse-uring=off", prefix=late)
+    sql(node, "a.db", f"PRAGMA journal_mode={mode}; {TABLE.format(7)}", busy_ms=10000)
+    part, fd = image[:-100], call("fd", node.path("a.db"), AS_SQLITE)
+    writer = Actor(workspace)
+    assert writer(f"os.ftruncate({fd}, 0) or os.pwrite({fd}, {part!r}, 0)") == len(part)
+    assert writer(f"os.pread({fd}, {len(image)}, 0)") == part
+    assert writer(f"os.pwrite({fd}, {image[-100:]!r}, {len(part)})") == 100
+    writer("close()")
+    assert sql(node, "a.db", "SELECT length(x) FROM t", busy_ms=10000) == "60000"
 
 
 def test_part_that_the_mount_cannot_keep_is_refused(workspace, image):

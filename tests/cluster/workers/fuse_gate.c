@@ -32,6 +32,7 @@
 
 #define FUSE_DEVICE makedev(10, 229)
 #define TRANSFERS 256
+#define LATE_US 100000 /* a program's next call begins sooner */
 
 enum stage {
 	NONE,
@@ -237,13 +238,18 @@ static ssize_t reply(int fd, const struct iovec *parts, int count, uint64_t uniq
 
 static ssize_t invalidate(int fd, struct message *m)
 {
+	bool is_late;
+
 	pthread_mutex_lock(&lock);
+	is_late = m->inode.off >= 0 && strstr(plant, "late-drops");
 	drops += m->inode.off >= 0;
 	if (strstr(plant, "pages-stay"))
 		m->inode.off = -1; /* only the attributes */
 	else if (m->inode.off < 0 && strstr(plant, "attributes-drop-pages"))
 		m->inode.off = m->inode.len = 0;
 	pthread_mutex_unlock(&lock);
+	if (is_late)
+		usleep(LATE_US);
 	return syscall(SYS_write, fd, m, sizeof(*m));
 }
 
