@@ -442,7 +442,8 @@ static void answer(fuse_req_t req, fuse_ino_t parent, const char *name,
 		fsd_inode_unref(fs, inode);
 		return;
 	}
-	if (rv == -ENOENT && look && fsd_name_cache_missed(fs, look, name, fuse_req_ctx(req)->pid)) {
+	if (rv == -ENOENT && look &&
+	    fsd_name_cache_missed(fs, look, name, fuse_req_ctx(req)->pid)) {
 		fuse_reply_entry(req, &(struct fuse_entry_param){.entry_timeout = FSD_KEPT_S});
 		return;
 	}
