@@ -379,7 +379,7 @@ def test_watcher_that_missed_a_recall_is_fresh_only_without_its_cache(workspace)
 
 
 def test_directory_that_two_nodes_change_needs_no_leader_and_no_cache(workspace):
-    """As .git, in which each node rewrites the index. With strict reads, the open of an uncached file asks the leader."""
+    """As .git, in which each node rewrites the index. With strict reads, an uncached open asks the leader."""
     cluster = Cluster(workspace, options=["--name-cache=0.5", "--election-timeout=5000", "--reads=fresh"]).start()
     leader, follower, _ = fresh_nodes(cluster)
     there, here = leader.path("git"), follower.path("git")

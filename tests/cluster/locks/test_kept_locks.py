@@ -1,4 +1,4 @@
-"""Connections that keep SQLite's EXCLUSIVE lock until they close affect other nodes as they would other programs on one disk."""
+"""A connection that keeps SQLite's EXCLUSIVE lock affects other nodes as it would other programs on one disk."""
 
 import pytest
 

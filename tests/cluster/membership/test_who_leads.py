@@ -1,7 +1,7 @@
 """Leadership goes to a node that can serve: whose files are up to date, and not its log alone."""
 
 import pytest
-from harness import PROGRAM, Cluster, Cluster, Connection, run, sql, until
+from harness import PROGRAM, Cluster, Connection, run, sql, until
 
 
 def files_index(leader, node):

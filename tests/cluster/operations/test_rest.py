@@ -7,7 +7,6 @@ import subprocess
 import time
 from contextlib import ExitStack
 
-import pytest
 from harness import PATIENCE, PROGRAM, Cluster, run, sql, until
 
 AS_AFTER_SETUP = ["--mode=single", "--election-timeout=2500"]

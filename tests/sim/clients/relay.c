@@ -1,7 +1,7 @@
-/* With --locks=cluster, programs on all nodes use one database in turn, with no busy timeout.
+/* With cluster locks, programs on all nodes use one database in turn, with no busy timeout.
  *
  * No two transactions overlap, so none would fail on one disk. In a gentle run none may fail here, whether it begins plainly or
- * not (docs/reference/sqlite.md, "With --locks=cluster").
+ * not (docs/reference/sqlite.md, "With cluster locks").
  */
 #include <errno.h>
 #include <sqlite3.h>
