@@ -185,7 +185,7 @@ static void print_reads(json_t *reads)
 		       fsd_number_at(reads, "stale_periods"),
 		       (double)fsd_number_at(reads, "stale_ms") / 1000);
 	json_array_foreach(json_object_get(reads, "late_nodes"), i, node)
-		printf("reads    may be stale on %.16s: it does not confirm this node's commits\n",
+		printf("reads    node %.16s is stale: it does not confirm this node's commits\n",
 		       json_is_string(node) ? json_string_value(node) : "?");
 }
 

@@ -307,8 +307,8 @@ static void log_change(void *ctx, uint64_t node, bool is_late)
 	const struct wrep_fresh *f = ctx;
 
 	wrep_logf(f->w, 'I', "%s node=%08llx",
-		  is_late ? "commits no longer wait for a node that does not confirm them; its "
-			    "reads may be stale"
+		  is_late ? "commits no longer wait for a node that does not confirm them; it "
+			    "is stale"
 			  : "commits wait for a node again",
 		  (unsigned long long)node);
 }

@@ -247,7 +247,7 @@ def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
         # The reader's lease runs from before the pause, so its end may release the writer before the reader is late.
         until("the reader is late", lambda: reads(leader)["late_nodes"] == [follower_id])
         assert reads(leader)["timeouts"] == 1
-        assert f"reads    may be stale on {follower_id}" in leader.text_status()
+        assert f"reads    node {follower_id} is stale" in leader.text_status()
         assert "commit-unconfirmed" in [each["name"] for each in leader.status()["notices"]]
     finally:
         follower.resume()
