@@ -135,6 +135,8 @@ struct wrep_extra {
 	/* Until then, a lock call on the database [0] or its -shm [1] repeats one that gave up waiting for the cluster. The lock
 	 * table cannot remember that: the file may have no lock between the two. */
 	uint64_t retries_until_ms[2];
+
+	/* ---- changed by db/ lock/ ---- */
 	/* 1 + the delivered version when an application last got a lock on the readers' bytes; 0: none has since the first open. */
 	uint64_t locked_version;
 
