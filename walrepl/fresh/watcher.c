@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include "base/io.h"
+#include "base/report.h"
 #include "base/work.h"
 #include "db/db.h"
 #include "db/directory.h"
@@ -588,9 +589,11 @@ bool wrep_watches_end_if_stale(struct wrep *w)
 	struct wrep_reads_status reads;
 
 	wrep_stale_describe(w, &reads);
-	if (reads.staleness)
-		give_up(w);
-	return reads.staleness;
+	/* On a full disk, this node's own change can fail and take effect later, unknown to the kernel. */
+	if (!reads.staleness && !wrep_has_no_space(w))
+		return false;
+	give_up(w);
+	return true;
 }
 
 void wrep_watcher_tick(struct wrep *w)

@@ -18,7 +18,7 @@ int wrep_wait_fresh_to_lock(struct wrep *w, struct wrep_op *op);
 
 /* Is this node fresh, with a read lease that lasts for WREP_CACHE_MS? If so, the node does not give it back any sooner. */
 bool wrep_lease_covers_cache(struct wrep *w);
-/* Is this node stale? If so, it has given up its watches, by urgent recalls of all their names (watched.h). */
+/* Is this node stale, or its disk full? If so, it has given up its watches, by urgent recalls of all their names (watched.h). */
 bool wrep_watches_end_if_stale(struct wrep *w);
 
 /* Is a read lock that begins at this byte of the file the first lock of one of SQLite's read transactions? */
