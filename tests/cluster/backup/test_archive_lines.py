@@ -232,5 +232,6 @@ def test_archive_of_a_release_restores_and_continues(workspace, fixture):
     assert rows(store) == "lost,1,2,rebuilt,1,2" and rows(store, "--to", str(index)) == "lost,1,2,rebuilt,1"
     spans = sorted(line.split()[1:3] for line in restore(store, "--spans").out.splitlines()[1:3])
     assert [rows(store, "--to", moment) for moment in spans[0]] == ["lost", "lost,1,2"]
-    archive_row(node.start().wait_settled(), store, 3)
+    # The fixture ages, and no base is to be due for that.
+    archive_row(node.start().wait_settled(), store, 3, "--base-every", "100000")
     assert rows(store) == "lost,1,2,rebuilt,1,2,3" and len(files(store, "base")) == 2

@@ -109,7 +109,7 @@ def refusal(store, *options):
     return result.err
 
 
-def archive_row(node, store, value):
+def archive_row(node, store, value, *options):
     insert(node, value)
-    with Archiving(node, store):
+    with Archiving(node, store, *options):
         pass
