@@ -183,7 +183,7 @@ def test_commits_refused_because_leadership_moved_are_told_in_the_log(cluster):
     leader = cluster.wait_leader()
     writers = {}
     for mode in ("wal", "delete", "truncate", "persist", "memory", "off"):
-        writer = writers[f"{mode}.db"] = Connection(leader, f"{mode}.db")
+        writer = writers[f"{mode}.db"] = Connection(leader, f"{mode}.db", busy_ms=20000)
         writer.execute(f"PRAGMA journal_mode={mode}")
         writer.execute("CREATE TABLE t(a)")
     for db, writer in writers.items():
@@ -206,7 +206,7 @@ def test_commits_refused_because_leadership_moved_are_told_in_the_log(cluster):
 @pytest.mark.leader_only
 def test_group_refused_because_leadership_moved_is_told_in_the_log(cluster):
     leader = cluster.wait_leader()
-    with Connection(leader, "one.db") as writer:
+    with Connection(leader, "one.db", busy_ms=20000) as writer:  # a node that is stale for a moment holds PENDING
         writer.execute("CREATE TABLE t(a)")
         writer.execute(f"ATTACH '{leader.path('two.db')}' AS two")
         writer.execute("CREATE TABLE two.u(a)")

@@ -16,6 +16,7 @@ from freshness import fresh_nodes, reads
 from harness import PROGRAM, Cluster, Connection, run, until
 from interpreters import Program
 from local_connections import counter, value
+from releases import OLDEST
 
 connect = local_connections.connect  # a fixture
 
@@ -264,8 +265,9 @@ def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
 
 @provokes("reads-stale")
 def test_node_that_stays_late_changes_the_size_of_a_regular_file(workspace, connect):
-    """A long reader keeps the node from applying the commit, so it gets no new read lease."""
-    cluster = Cluster(workspace, options=["--reads=fresh"]).start()
+    """A long reader keeps the node from applying the commit, so it gets no new read lease. The level is held, because
+    a writer that first bars the paused node may no longer ask it for a confirmation."""
+    cluster = Cluster(workspace, options=["--reads=fresh"]).start(hold=OLDEST)
     leader, follower, _ = fresh_nodes(cluster)
     writer, program = counter(connect(leader.path("a.db")), "DELETE"), Program(follower)
     program.do("fd = open('file', O_RDWR | O_CREAT); write(fd, b'text'); fsync(fd)")
