@@ -127,8 +127,10 @@ def test_replacing_a_file_again_and_again_repeats_no_rename(places):
     until("each rename takes two lookups and itself", lambda: all(replace() <= 3 for _ in range(6)))
 
 
-def test_first_open_and_last_close_leave_the_main_loop_asleep(places, eager):
-    status = Path(f"/proc/{eager.leader().process.pid}/status")
+def test_first_open_and_last_close_leave_the_main_loop_asleep(unleased, db):
+    """With strict reads, the signal that ends a leased answer would wake it through its signalfd."""
+    places = places_in(unleased, db)
+    status = Path(f"/proc/{unleased.leader().process.pid}/status")
 
     def wakes():
         return int(re.search(r"^voluntary_ctxt_switches:\s*(\d+)", status.read_text(), re.M)[1])
@@ -140,8 +142,7 @@ def test_first_open_and_last_close_leave_the_main_loop_asleep(places, eager):
         return wakes() - before
 
     (places[0] / "file").write_text("content")
-    # Any mount on the machine wakes it too, and so does the signal that ends a leased answer, through its signalfd.
-    until("the reads do not wake it", lambda: wakes_of_reads() < 50)
+    until("no read wakes it", lambda: wakes_of_reads() == 0)  # any mount on the machine wakes it too
 
 
 NAMES = ["file", "link", "empty", "sub", "sub/inner", "new", "new/inner"]
