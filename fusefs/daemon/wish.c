@@ -8,7 +8,7 @@
 #include "guarded.h"
 #include "scope.h"
 
-#define LASTS_MS 2000u /* after the last request; who tries again later begins anew */
+#define LASTS_MS 2000u /* a wish lasts this long after a writer's last request */
 #define RESEND_MS 10u
 
 #define ANSWER_LEADER_ONLY 6 /* on the wire: `a` of FSD_NOTE_ANSWER */
