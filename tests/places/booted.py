@@ -6,6 +6,7 @@ container has its own network, and its own control group below the one of this p
 
 import errno
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -183,6 +184,10 @@ class Systemd:
         result = self.run(f"set -e\n{script}", stdin)
         assert result.code == 0, f"{script}: {result}\n{self.run('journalctl -n 30').out}"
         return result.out.strip()
+
+    def unmount(self, path):
+        """Unmounts a path that a node or its supervisor keeps looking at. Each look makes it busy for a moment."""
+        until(f"{path} is unmounted", lambda: self.run(f"umount {shlex.quote(path)}").code == 0, PATIENCE, 0.1)
 
     def write(self, path, text):
         (self.root / path[1:]).write_text(text)

@@ -256,7 +256,7 @@ def test_covered_directory_is_reported_and_gets_no_application(cluster):
     refused = cluster.first.run(f"dqlitefs transfer {cluster.directory} --to {address}")
     assert refused.code == 1 and f"mounted over {cluster.directory}" in refused.err, refused
     assert "standby-unfit" in [c["name"] for c in cluster.leader.status()["conditions"]]
-    cluster.second.sh(f"umount {cluster.directory}")
+    cluster.second.unmount(cluster.directory)
     cluster.expect()
 
 
@@ -271,4 +271,4 @@ def test_elected_standby_with_a_newly_covered_directory_hands_over(cluster):
     ask(cluster.first, cluster.directory, command="transfer", to=address, proved=True)  # no proof precedes an election
     wait("it runs elsewhere", lambda: len(other.starts()) > starts and (other.pid() or cluster.leader.pid()))
     assert not covered.pid()
-    cluster.second.sh(f"umount {cluster.directory}")
+    cluster.second.unmount(cluster.directory)

@@ -109,7 +109,7 @@ def test_restart_command_fits_each_way(machine):
     try:
         commands = wait("all ask for a restart", pending)
     finally:
-        machine.sh("umount /usr/sbin/dqlitefs")
+        machine.unmount("/usr/sbin/dqlitefs")
     for way in WAYS:
         before = status(machine, way)
         machine.sh(commands[before["address"]])
