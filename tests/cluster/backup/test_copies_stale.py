@@ -10,6 +10,7 @@ import pytest
 from archives import Archiver, files
 from copies import dqlitefs, fails, succeeds
 from harness import Cluster, sql, sql_file, until
+from preloads import preloaded
 
 
 def listed(backup):
@@ -19,14 +20,15 @@ def listed(backup):
 
 @pytest.mark.soak(unless=["strict"])
 @pytest.mark.parametrize("options", [[], ["--reads=fresh"], ["--reads=eventual"]], ids=["strict", "fresh", "eventual"])
-def test_stale_node_dates_its_copies_and_spares_newer_ones(workspace, options):
+def test_stale_node_dates_its_copies_and_spares_newer_ones(workspace, tmp_path_factory, options):
     began = time.time()
     cluster = Cluster(workspace, 3, options).start()
     leader, (stale, other) = cluster.wait_follows(), cluster.followers()
     older, newer, export, archive = (workspace.base / name for name in ("old.tar", "new.tar", "export", "archive"))
     sql(leader, "a.db", "CREATE TABLE t(x)")
-    succeeds("backup", leader.mnt, older)
-    time.sleep(4)  # a stale node dates its data up to two election timeouts and two seconds too early
+    # A stale node dates its data up to two election timeouts and two seconds too early, so this backup is a day old.
+    day_back = {"LD_PRELOAD": str(preloaded(tmp_path_factory, "day_back")), "DAY_BACK": str(workspace.base)}
+    succeeds("backup", leader.mnt, older, env=day_back)
     sql(leader, "a.db", "INSERT INTO t VALUES(1)")
     cluster.wait_equal()
     succeeds("backup", leader.mnt, newer)
