@@ -23,7 +23,9 @@ def test_transaction_waits_for_the_commits_that_its_node_lacks(three, pool, jour
     with standstill(three.nodes[2]):
         first.execute("UPDATE t SET x = 2")
         last.send("UPDATE t SET x = x + 1")
-        until("it waits for the daemon", lambda: "request_wait_answer" in str(read_proc(last.process.pid, "wchan")))
+        # A stale node refuses a read mark at once, and SQLite sleeps before it asks again.
+        place = b"nanosleep" if journal == "wal" else b"request_wait_answer"
+        until("it waits", lambda: place in read_proc(last.process.pid, "wchan"))
     last.receive()
     assert last.value("SELECT x FROM t") == 3
 
