@@ -214,6 +214,13 @@ def end_daemon(node, number=signal.SIGKILL):
     node.wait_ended()
 
 
+def detach_everywhere(point):
+    """Each new mount namespace on the machine copies a mount, and keeps it until its mount point is removed."""
+    run(["umount", "-l", point])
+    point.rmdir()
+    point.mkdir()
+
+
 def launch_gated(node, kill_at, gate, call, suffix):
     """The daemon's first such call waits at the FIFO `gate`."""
     os.mkfifo(gate)
@@ -279,6 +286,7 @@ def test_unseen_writer_of_a_previous_mount_finds_no_later_journal(contained, kil
     writer = stop_at_commit(node, kill_at, "delete", synchronous)
     for number in ends:
         end_daemon(node, number)
+        detach_everywhere(node.mnt)
         node.start()
     sql(node, "b.db", "INSERT INTO t VALUES('other database')", busy_ms=20000)
     later = "PRAGMA journal_mode=PERSIST; INSERT INTO t VALUES('later')"
