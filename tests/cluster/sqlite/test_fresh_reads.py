@@ -16,6 +16,7 @@ from freshness import fresh_nodes, reads
 from harness import PROGRAM, Cluster, Connection, run, until
 from interpreters import Program
 from local_connections import counter, value
+from pauses import standstill
 from releases import OLDEST
 
 connect = local_connections.connect  # a fixture
@@ -241,18 +242,19 @@ def test_paused_reader_delays_once_and_a_dead_one_never(cluster, connect):
         return [reader.value("SELECT n FROM t") for reader in readers]
 
     assert values() == [0, 0]
-    follower.pause()
-    try:
-        for i in range(1, 6):
-            commit(i)
-        # The reader's lease runs from before the pause, so its end may release the writer before the reader is late.
-        until("the reader is late", lambda: reads(leader)["late_nodes"] == [follower_id])
-        assert reads(leader)["timeouts"] == 1
-        assert f"reads    node {follower_id} is stale" in leader.text_status()
-        assert "commit-unconfirmed" in [each["name"] for each in leader.status()["notices"]]
-    finally:
-        follower.resume()
-    until("the reader knows", lambda: reads(follower)["stale_because"] == "it has not confirmed a commit in time")
+    with standstill(follower):  # or it would be fresh again half a second after its pause
+        follower.pause()
+        try:
+            for i in range(1, 6):
+                commit(i)
+            # The reader's lease runs from before the pause, so its end may release the writer before it is late.
+            until("the reader is late", lambda: reads(leader)["late_nodes"] == [follower_id])
+            assert reads(leader)["timeouts"] == 1
+            assert f"reads    node {follower_id} is stale" in leader.text_status()
+            assert "commit-unconfirmed" in [each["name"] for each in leader.status()["notices"]]
+        finally:
+            follower.resume()
+        until("the reader knows", lambda: reads(follower)["stale_because"] == "it has not confirmed a commit in time")
     fresh_nodes(cluster)
     for i in range(6, ROUNDS):
         commit(i)
