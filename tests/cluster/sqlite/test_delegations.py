@@ -172,8 +172,8 @@ def test_open_transaction_delays_its_database_alone_and_status_says_so(cluster, 
         writer.execute("BEGIN IMMEDIATE")
         writer.execute(INCREMENT)
         patient.send("BEGIN IMMEDIATE")
-        until("the leader knows who waits", lambda: leader.database(db)["delegation"]["waiting"])
-        assert leader.database(db)["delegation"]["waiting"] == [second.status()["node"]]
+        waiting = until("the leader knows who waits", lambda: leader.database(db)["delegation"]["waiting"])
+        assert waiting == [second.status()["node"]]
         assert f"delegated to {first.status()['node']}" in leader.text_status()
         until("the holder says so", lambda: f"another node waits for {db}" in first.text_status())
         why = rf"waited \d+ ms to write {db}: the holder is writing"
