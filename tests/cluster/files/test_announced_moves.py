@@ -5,6 +5,7 @@ from contextlib import contextmanager
 import pytest
 
 from children import finish, start
+from copies import succeeds
 from harness import Cluster, Network, Workspace, until
 from late_moves import FILES, INSERT, check, late_log, needs_leader
 from name_changes import on_both_transports
@@ -56,6 +57,8 @@ def three(request, tmp_path_factory):
         prefixes[2] += [] if caches else UNSEEN
         cluster = Cluster(workspace, 3, options, hosts=network.hosts, prefixes=prefixes).start()
         cluster.network, cluster.hold, cluster.caches = network, holds / "applier", caches
+        first = cluster.nodes[0]
+        succeeds("transfer", first.mnt, "--to", first.address, "--keep", "3600")  # although the last node commits most
         yield cluster
 
 
