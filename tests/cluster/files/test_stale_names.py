@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 
 import lock_agents
+from copies import succeeds
 from harness import Cluster, Network, Workspace, read_proc, sql, until
 from interpreters import Program
 
@@ -24,7 +25,8 @@ def three(request):
         cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=prefixes)
         cluster.nodes[2].options = [*cluster.nodes[2].options, "--reads=eventual"]
         cluster.network = network
-        cluster.start().have_lead(cluster.nodes[0])
+        first = cluster.start().have_lead(cluster.nodes[0])
+        succeeds("transfer", first.mnt, "--to", first.address, "--keep", "3600")  # although the last node commits most
         yield cluster
 
 
