@@ -10,6 +10,7 @@ import pytest
 from copies import succeeds
 from freshness import fresh_nodes, reads
 from harness import PATIENCE, Cluster, Connection, Network, SqlError, Workspace, sql, until
+from majority import wait_locked
 
 VALUE = "SELECT n FROM t"
 COMMITS = 20
@@ -174,7 +175,8 @@ def test_waiting_checkpoint_on_a_former_leader_lets_no_reader_in(cluster, db):
         checkpointer.execute("UPDATE t SET n = 0")
         assert reader.value(VALUE) == 0
         checkpointer.send("PRAGMA wal_checkpoint(FULL)")
-        until("the checkpoint has begun", lambda: reader.value("PRAGMA wal_checkpoint") == 1)
+        with Connection(there, db) as rival:  # a second checkpoint could make the first one fail at once
+            wait_locked(rival)
         with cut_off(cluster, there) as writer:
             count_up(writer, db)
             with pytest.raises(SqlError, match="locking protocol"):
