@@ -102,6 +102,8 @@ def test_page_is_checked_while_a_commit_waits_for_a_majority(cluster, db, mmap_s
         last_index = leader.status()["log"]["last_index"]
         writer.execute("BEGIN")
         writer.execute("INSERT INTO other VALUES(1)")
+        reader.execute("BEGIN")  # no read begins once the leader's read lease has ended
+        reader.execute("SELECT * FROM other")
         try:
             for node in followers:
                 node.pause()
