@@ -4,7 +4,7 @@ import errno
 import json
 import os
 import shutil
-import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from archives import Archiver, restore
@@ -269,11 +269,13 @@ def restart_with_dropped_entries(cluster, names):
     last = node.status()["log"]["last_index"]
     for other in others:
         other.kill9()
-    calls = [subprocess.Popen(["chmod", "600", node.path(name)], stderr=subprocess.DEVNULL) for name in names]
-    until("the entries are in its log", lambda: node.status()["log"]["last_index"] >= last + len(names))
-    node.kill9()
-    for call in calls:
-        assert call.wait(30)
+    with ThreadPoolExecutor(len(names)) as pool:  # processes could take longer to start than the read lease lasts
+        calls = [pool.submit(node.path(name).chmod, 0o600) for name in names]
+        try:
+            until("the entries are in its log", lambda: node.status()["log"]["last_index"] >= last + len(names))
+        finally:
+            node.kill9()
+    assert all(isinstance(call.exception(), OSError) for call in calls)
     for other in others:
         other.launch()
     cluster.wait_leader()
