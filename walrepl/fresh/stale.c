@@ -450,6 +450,7 @@ bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, bool was_delayed
 
 static void renew(struct wrep_stale *s)
 {
+	const bool owes_veils = wrep_stale_now(s->w) && wrep_veils_are_owed(s->w);
 	struct wrep_fresh_note note = {.kind = WREP_FRESH_RENEW};
 
 	enter(s);
@@ -460,8 +461,7 @@ static void renew(struct wrep_stale *s)
 	note.version = s->renewed_ms = wrep_now_ms();
 	/* A request for a new lease gives the previous one back. */
 	if (s->view.leader_id &&
-	    !((note.flags & WREP_RENEW_NEW) &&
-	      (wrep_veils_are_owed(s->w) || s->renewed_ms < s->cached_until_ms)))
+	    !((note.flags & WREP_RENEW_NEW) && (owes_veils || s->renewed_ms < s->cached_until_ms)))
 		wrep_fresh_post(s->w, s->view.leader_id, &note);
 	pthread_mutex_unlock(&s->lock);
 }
