@@ -372,6 +372,7 @@ static const struct wrep_up up = {
 	.flock_admits_commit = wrep_flocks_admit_commit,
 	.held_up = wrep_flocks_break_deadlock,
 	.expect_adoption = wrep_flocks_expect_adoption,
+	.has_readers = wrep_locks_have_readers,
 };
 
 /* With everything that cannot fail; NULL: no memory. */

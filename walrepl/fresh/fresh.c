@@ -15,6 +15,7 @@
 #include "fresh/moves.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
+#include "fresh/veil.h"
 #include "fresh/watcher.h"
 #include "reads.h"
 
@@ -129,6 +130,7 @@ void wrep_fresh_tick(struct wrep *w)
 		return;
 	wrep_fresh_opened(w);
 	wrep_stale_tick(w);
+	wrep_veils_tick(w);
 	wrep_in_use_tick(w);
 	count = rlog_contacts(w->log, members);
 	greet(f, members, count);

@@ -61,6 +61,7 @@ struct wrep_fresh {
 	_Atomic bool is_unveiled; /* applications may begin to read without asking the daemon */
 	bool has_veils;
 	uint64_t veils_due_ms;
+	_Atomic uint64_t veiled_gaps; /* `gaps` when the veils were last seen to without a lease */
 
 	_Atomic unsigned request_arrivals; /* those that applications wait for */
 	_Atomic unsigned name_questions;   /* that this node has yet to answer */
@@ -78,10 +79,15 @@ static inline bool wrep_fresh_has_leases(const struct wrep_fresh *f)
 	return atomic_load(&f->has_peers);
 }
 
-/* Must the leader not yet hear that this node has no lease? See veil.h. */
-static inline bool wrep_veils_are_owed(const struct wrep *w)
+/* Must the leader not yet hear that this node has no lease? See veil.h. Each new lease counts as a gap. No lock held. */
+static inline bool wrep_veils_are_owed(struct wrep *w)
 {
-	return w->fresh->is_unveiled && wrep_fresh_has_leases(w->fresh);
+	const struct wrep_fresh *f = w->fresh;
+
+	if (!w->config.strict_reads || !wrep_fresh_has_leases(f))
+		return false;
+	return w->config.cluster_locks ? f->veiled_gaps != f->gaps && w->up->has_readers(w, 0)
+				       : f->is_unveiled;
 }
 
 /* Has the kernel yet to learn that a name has changed? */

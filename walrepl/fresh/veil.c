@@ -5,6 +5,7 @@
 #include <sys/param.h>
 #include "base/io.h"
 #include "base/phase.h"
+#include "base/work.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/users.h"
@@ -41,6 +42,10 @@ static int veil(struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 	if (!is_read)
 		return 0;
+	if (db->w->config.cluster_locks && !wal_mode)
+		return 0;
+	if (db->w->config.cluster_locks)
+		return 0;
 	db->w->fresh->has_veils = true;
 	rc = wrep_db_attach(db);
 	return rc ? rc : wrep_conn_veil(db->conn, wal_mode);
@@ -60,6 +65,8 @@ static int unveil(struct wrep_db *db)
 /* Returns the milliseconds until the next attempt. */
 static unsigned settle_all(struct wrep *w, bool veils, bool *has_lifted)
 {
+	const uint64_t gaps = w->fresh->gaps;
+	const bool is_final = veils && wrep_stale_now(w) && !wrep_stale_has_lease(w);
 	bool is_busy = false;
 	struct wrep_db *db;
 
@@ -72,6 +79,8 @@ static unsigned settle_all(struct wrep *w, bool veils, bool *has_lifted)
 		*has_lifted |= was_veiled && !wrep_conn_is_veiled(db->conn);
 		w->fresh->has_veils |= wrep_conn_is_veiled(db->conn);
 	}
+	if (is_final)
+		w->fresh->veiled_gaps = gaps;
 	return is_busy ? RETRY_MS : LOOK_MS;
 }
 
@@ -82,7 +91,7 @@ int wrep_veils_settle(struct wrep *w, bool *has_lifted)
 	unsigned left_ms;
 	uint64_t now_ms;
 
-	if (!wrep_needs_veils(w) || wrep_stopping(w))
+	if (!w->config.strict_reads || wrep_stopping(w))
 		return -1;
 	if (!wrep_opened(w))
 		return LOOK_MS;
@@ -98,6 +107,27 @@ int wrep_veils_settle(struct wrep *w, bool *has_lifted)
 		f->veils_due_ms = now_ms + settle_all(w, !left_ms, has_lifted);
 	f->is_unveiled = left_ms > 0;
 	return (int)(f->veils_due_ms - now_ms);
+}
+
+/* The applier sees to the veils before each job. */
+static void run_nothing(struct wrep *, struct wrep_work *)
+{
+}
+
+void wrep_veils_tick(struct wrep *w)
+{
+	static const struct wrep_work_ops ops = {.name = "veils",
+						 .run = run_nothing,
+						 .is_no_progress = true};
+
+	if (w->config.cluster_locks && w->fresh->is_unveiled && wrep_stale_now(w) &&
+	    wrep_veils_are_owed(w) && !wrep_queue_holds(w->queue, ops.name))
+		wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
+}
+
+bool wrep_veils_are_due(struct wrep *w)
+{
+	return !w->fresh->is_unveiled || !readable_ms(w);
 }
 
 void wrep_veil_if_due(struct wrep_db *db)

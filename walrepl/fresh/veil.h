@@ -6,7 +6,10 @@
  * A writer stops waiting for this node when its read lease has ended (stale.h). So the veils come first: shortly before the lease
  * runs out, and before the node tells the leader that it has given one up. The applier sees to them between its jobs.
  *
- * The functions do nothing unless wrep_needs_veils().
+ * With cluster locks only one kind of read begins without a request: that of a connection whose process has the read lock already.
+ * So the node owes veils only while an application reads.
+ *
+ * The functions do nothing without strict reads.
  */
 #ifndef WALREPL_FRESH_VEIL_H
 #define WALREPL_FRESH_VEIL_H
@@ -16,7 +19,11 @@
 /* Veils or unveils all open databases, as the node's state requires. Sets `*has_lifted` if a veil has gone. Returns the
  * milliseconds until the next call is due, or -1. [applier, no lock held] */
 int wrep_veils_settle(struct wrep *w, bool *has_lifted);
-/* Veils a database at once if the node's state requires it, before an application can read it. [applier, no lock held] */
+/* Wakes the applier if the node has lost its lease before the time, and owes veils. [raftlog's thread, no lock held] */
+void wrep_veils_tick(struct wrep *w);
+/* Is the node stale, or its lease about to end? It stays true until the applier has seen the opposite. [any thread, no lock held] */
+bool wrep_veils_are_due(struct wrep *w);
+/* With kernel locks, veils a database at once if the node's state requires it, before an application can read it. [applier, no lock held] */
 void wrep_veil_if_due(struct wrep_db *db);
 /* As wrep_locks_of(), where the kernel keeps the locks. It finds only SQLite's, on databases with a rollback journal. Slow.
  * [any thread, no lock but wrep->paths] */

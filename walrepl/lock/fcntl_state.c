@@ -5,6 +5,7 @@
 #include "kind/role.h"
 #include "lock/bars.h"
 #include "scope.h"
+#include "sqlite/wal_index.h"
 #include "txn/waits.h"
 
 #define ALL_BYTES ((struct wrep_bytes){0, INT64_MAX})
@@ -177,6 +178,33 @@ int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock
 		if (type != F_WRLCK && (owner ? h == own : !h->owner.is_daemon))
 			type = wrep_lock_table_meets(h, F_RDLCK, ALL_BYTES) ? F_WRLCK : F_RDLCK;
 	return type;
+}
+
+static unsigned count_holders(const struct wrep_locked_file *file, struct wrep_bytes bytes)
+{
+	unsigned count = 0;
+
+	WREP_EACH_HOLDER(h, file)
+		count += !h->owner.is_daemon && wrep_lock_table_meets(h, F_WRLCK, bytes);
+	return count;
+}
+
+bool wrep_locks_have_readers(struct wrep *w, uint64_t shm)
+{
+	const uint64_t dead_man = WREP_SHM_READERS + WREP_SHM_READERS_COUNT;
+	const struct wrep_bytes marks = {WREP_SHM_READERS, dead_man - 1};
+	unsigned shared = 0, in_wal_mode = 0;
+
+	LOCK_SCOPE(w->locks->lock);
+	if (shm)
+		return count_holders(wrep_lock_table_file(&w->locks->table, shm), marks);
+	for (const struct wrep_locked_file *f = w->locks->table.files; f; f = f->hh.next) {
+		if (count_holders(f, marks))
+			return true;
+		shared += count_holders(f, WREP_SHARED_RANGE);
+		in_wal_mode += count_holders(f, WREP_BYTE(dead_man));
+	}
+	return shared > in_wal_mode; /* in WAL mode an idle connection keeps both locks */
 }
 
 size_t wrep_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, size_t room)

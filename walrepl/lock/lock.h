@@ -35,6 +35,8 @@ void wrep_locks_tick(struct wrep *w);
 bool wrep_locks_told(struct wrep *w, uint64_t from, const struct rlog_note *note);
 /* Takes every lock that is due as far as it gets without waiting. Call it after each note. No lock held. */
 void wrep_locks_advance(struct wrep *w);
+/* Has an application a read mark in the -shm with that number? With 0: may one be reading any database? [any thread, no lock held] */
+bool wrep_locks_have_readers(struct wrep *w, uint64_t shm);
 
 /* Expects adopted locks on the file `id`, which may just have replaced a locked local file on some node. No db->lock held. */
 void wrep_flocks_expect_adoption(struct wrep *w, uint64_t id);
