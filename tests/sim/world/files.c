@@ -257,15 +257,11 @@ void *__wrap_mmap64(void *address, size_t len, int protection, int flags, int fd
 	f = get(fd, false);
 	content = f ? sim_volume_map(f->volume, f->ino, (uint64_t)off + len) + off : MAP_FAILED;
 	sim_file_put(f, f ? 0 : -EBADF);
-	return content;
-}
-
-SIM_WRAPS(munmap);
-int __wrap_munmap(void *address, size_t len)
-{
-	if (sim_self() && sim_volume_is_mapped(&sim_machine()->shm, address))
-		return 0;
-	return __real_munmap(address, len);
+	if (content == MAP_FAILED)
+		return content;
+	/* A second view of the same pages, which its owner can replace or unmap. */
+	return mremap(content, 0, len, MREMAP_MAYMOVE | (flags & MAP_FIXED ? MREMAP_FIXED : 0),
+		      address);
 }
 
 /* ---- durability ---- */

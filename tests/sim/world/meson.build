@@ -43,7 +43,7 @@ world_wraps += [
   'fstatat64', 'fstatfs64', 'fstatvfs64', 'fsync', 'ftruncate64', 'futimens', 'getaddrinfo', 'geteuid',
   'getpeername', 'getrandom', 'getrlimit64', 'getsockname', 'getsockopt', 'gettid', 'gettimeofday', 'ioctl',
   'linkat', 'lseek64', 'lstat64', 'malloc', 'malloc_trim', 'memfd_create', 'mkdir', 'mkdirat', 'mknodat', 'mmap64',
-  'munmap', 'nanosleep', 'open64', 'openat64', 'opendir', 'poll', 'posix_fadvise64', 'posix_fallocate64',
+  'nanosleep', 'open64', 'openat64', 'opendir', 'poll', 'posix_fadvise64', 'posix_fallocate64',
   'prctl', 'pread64', 'pthread_cond_broadcast', 'pthread_cond_clockwait', 'pthread_cond_signal',
   'pthread_cond_wait', 'pthread_create', 'pthread_detach', 'pthread_join', 'pthread_mutex_destroy',
   'pthread_mutex_lock', 'pthread_mutex_trylock', 'pthread_mutex_unlock', 'pthread_rwlock_rdlock',

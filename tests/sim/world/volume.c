@@ -42,18 +42,10 @@ uint8_t *sim_volume_map(struct sim_volume *v, uint64_t ino, uint64_t end)
 	}
 	if (!v->flat[ino])
 		v->flat[ino] = __real_mmap64(NULL, FLAT_BYTES, PROT_READ | PROT_WRITE,
-					     MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+					     MAP_SHARED | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
 	if (v->flat[ino] == MAP_FAILED)
 		sim_finding("the simulator has no memory for another -shm");
 	return v->flat[ino];
-}
-
-bool sim_volume_is_mapped(const struct sim_volume *v, const void *address)
-{
-	for (size_t i = v->flat_count; i-- > 0;)
-		if (v->flat[i] && (uintptr_t)address - (uintptr_t)v->flat[i] < FLAT_BYTES)
-			return true;
-	return false;
 }
 
 size_t sim_volume_read(struct sim_volume *v, uint64_t ino, void *buf, size_t len, uint64_t off)

@@ -21,7 +21,6 @@ void sim_volume_force(struct sim_volume *v, const struct disk_op *op);
 size_t sim_volume_read(struct sim_volume *v, uint64_t ino, void *buf, size_t len, uint64_t off);
 /* The content of a file of a mappable volume. It stays at this address for good. */
 uint8_t *sim_volume_map(struct sim_volume *v, uint64_t ino, uint64_t end);
-bool sim_volume_is_mapped(const struct sim_volume *v, const void *address);
 
 /* The daemon has ended. Decides what became of its writes in flight, and with a power cut of all that was not synced. */
 void sim_volumes_crash(struct sim_machine *m, enum sim_crash how);
