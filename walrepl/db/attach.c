@@ -228,6 +228,8 @@ void wrep_db_detach(struct wrep_db *db)
 	pthread_mutex_lock(&db->lock);
 	assert(!wrep_db_is_fenced(db));
 	db->conn = NULL;
+	if (db->extra->veil)
+		wrep_db_extra(db)->veil = WREP_UNVEILED;
 	wrep_db_check(db);
 	pthread_mutex_unlock(&db->lock);
 	if (++closed_conns % TRIM_CONNS == 0)

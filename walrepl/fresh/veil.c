@@ -30,11 +30,37 @@ static unsigned readable_ms(struct wrep *w)
 	return end_ms > needed_ms ? (unsigned)MIN(end_ms - needed_ms, session_ms / 2) : 0;
 }
 
-/* Veils the database if an SQLite may have it open. 0, -EBUSY or -errno. */
+static int draw(struct wrep_db *db, bool wal_mode)
+{
+	const int rc = wrep_db_attach(db);
+
+	db->w->fresh->has_veils = true;
+	if (rc)
+		return rc;
+	pthread_mutex_lock(&db->lock);
+	if (db->w->config.cluster_locks)
+		wrep_db_extra(db)->veil = WREP_VEILED;
+	pthread_mutex_unlock(&db->lock);
+	return wrep_conn_veil(db->conn, wal_mode);
+}
+
+/* With cluster locks: has an application a read mark, which another connection of its process could share? */
+static bool has_read_mark(struct wrep_db *db)
+{
+	const struct wrep_config *config = &db->w->config;
+	uint64_t shm = 0;
+
+	pthread_mutex_lock(&db->lock);
+	if (db->opens && db->files[WREP_SHM])
+		shm = config->host.number_of(config->host_ctx, db->files[WREP_SHM]);
+	pthread_mutex_unlock(&db->lock);
+	return shm && db->w->up->has_readers(db->w, shm);
+}
+
+/* Veils the database if an SQLite may begin to read it without a request. 0, -EBUSY or -errno. */
 static int veil(struct wrep_db *db)
 {
 	bool is_read, wal_mode;
-	int rc;
 
 	pthread_mutex_lock(&db->lock);
 	is_read = db->opens && !wrep_users_lack_sqlite(db) && (db->conn || db->life == WREP_LIVE);
@@ -44,22 +70,27 @@ static int veil(struct wrep_db *db)
 		return 0;
 	if (db->w->config.cluster_locks && !wal_mode)
 		return 0;
-	if (db->w->config.cluster_locks)
-		return 0;
-	db->w->fresh->has_veils = true;
-	rc = wrep_db_attach(db);
-	return rc ? rc : wrep_conn_veil(db->conn, wal_mode);
+	return db->w->config.cluster_locks && !has_read_mark(db) ? 0 : draw(db, wal_mode);
 }
 
-/* Unveils the database unless a new reader would miss a commit. 0, -EBUSY or -errno. */
+/* Unveils the database unless a new reader would miss a commit. With cluster locks that is so only while it is shut. 0, -EBUSY or
+ * -errno. */
 static int unveil(struct wrep_db *db)
 {
-	bool lags;
+	bool lags, is_shut;
+	int rc;
 
 	pthread_mutex_lock(&db->lock);
 	lags = wrep_db_lags(db) && !wrep_db_is_barred(db) && db->life == WREP_LIVE;
+	is_shut = lags && db->local.version < db->extra->shut_until;
 	pthread_mutex_unlock(&db->lock);
-	return lags ? -EBUSY : wrep_conn_unveil(db->conn);
+	if (db->w->config.cluster_locks ? is_shut : lags)
+		return is_shut ? veil(db) : -EBUSY;
+	rc = wrep_conn_unveil(db->conn);
+	LOCK_SCOPE(db->lock);
+	if (!rc && db->extra->veil)
+		wrep_db_extra(db)->veil = WREP_UNVEILED;
+	return rc;
 }
 
 /* Returns the milliseconds until the next attempt. */
@@ -128,6 +159,17 @@ void wrep_veils_tick(struct wrep *w)
 bool wrep_veils_are_due(struct wrep *w)
 {
 	return !w->fresh->is_unveiled || !readable_ms(w);
+}
+
+void wrep_veil_to_shut(struct wrep_db *db)
+{
+	bool wal_mode;
+
+	pthread_mutex_lock(&db->lock);
+	wal_mode = db->local.wal_mode;
+	pthread_mutex_unlock(&db->lock);
+	if (wal_mode && has_read_mark(db))
+		draw(db, true);
 }
 
 void wrep_veil_if_due(struct wrep_db *db)

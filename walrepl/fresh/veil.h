@@ -7,7 +7,8 @@
  * runs out, and before the node tells the leader that it has given one up. The applier sees to them between its jobs.
  *
  * With cluster locks only one kind of read begins without a request: that of a connection whose process has the read lock already.
- * So the node owes veils only while an application reads.
+ * So the node owes veils only while an application reads. In WAL mode it veils the header of a wal-index in which an application
+ * has a read mark. The other connections then ask for the locks of a recovery, which the daemon refuses, and SQLite tries again.
  *
  * The functions do nothing without strict reads.
  */
@@ -25,6 +26,8 @@ void wrep_veils_tick(struct wrep *w);
 bool wrep_veils_are_due(struct wrep *w);
 /* With kernel locks, veils a database at once if the node's state requires it, before an application can read it. [applier, no lock held] */
 void wrep_veil_if_due(struct wrep_db *db);
+/* Veils a database that is about to be shut (reader.h), for as long as it is. [applier, no lock held] */
+void wrep_veil_to_shut(struct wrep_db *db);
 /* As wrep_locks_of(), where the kernel keeps the locks. It finds only SQLite's, on databases with a rollback journal. Slow.
  * [any thread, no lock but wrep->paths] */
 size_t wrep_kernel_locks_of(struct wrep *w, pid_t process, uint64_t *numbers, size_t room);

@@ -27,7 +27,8 @@
 #define SKIP_BYTES 512 /* compared at once, on the way to the first and last change */
 
 struct region {
-	uint8_t *mine, *stored; /* one allocation */
+	uint8_t *mine;	 /* the caller's */
+	uint8_t *stored; /* owned */
 };
 
 struct wrep_shm_mirror {
@@ -53,7 +54,7 @@ void wrep_shm_mirror_free(struct wrep_shm_mirror *m)
 	if (!m)
 		return;
 	for (size_t i = 0; i < m->region_count; i++)
-		free(m->regions[i].mine);
+		free(m->regions[i].stored);
 	free(m->regions);
 	free(m);
 }
@@ -75,27 +76,26 @@ static int load_region(struct wrep_shm_mirror *m, size_t region, size_t from)
 	return rc;
 }
 
-int wrep_shm_mirror_add(struct wrep_shm_mirror *m, size_t bytes, void **out)
+int wrep_shm_mirror_add(struct wrep_shm_mirror *m, size_t bytes, void *memory)
 {
 	struct region *grown = realloc(m->regions, (m->region_count + 1) * sizeof(*grown));
-	uint8_t *memory = grown ? malloc(2 * bytes) : NULL;
+	uint8_t *stored = grown ? malloc(bytes) : NULL;
 	int rc;
 
 	if (grown)
 		m->regions = grown;
-	if (!memory)
+	if (!stored)
 		return -ENOMEM;
 	m->region_bytes = bytes;
-	m->regions[m->region_count] = (struct region){.mine = memory, .stored = memory + bytes};
+	m->regions[m->region_count] = (struct region){.mine = memory, .stored = stored};
 	rc = load_region(m, m->region_count, 0);
 	if (rc) {
-		free(memory);
+		free(stored);
 		return rc;
 	}
 	/* One read does not promise that its tables are as new as its header. */
 	m->tables_stale |= m->region_count == 0;
 	m->region_count++;
-	*out = memory;
 	return 0;
 }
 

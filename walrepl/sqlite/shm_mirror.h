@@ -25,8 +25,8 @@ struct wrep_shm_mirror *wrep_shm_mirror_new(int fd);
 /* Frees the mirror. NULL is allowed. */
 void wrep_shm_mirror_free(struct wrep_shm_mirror *m);
 
-/* Read the next region of the file, of `bytes` like all others. `*out` is valid until the mirror is freed. */
-int wrep_shm_mirror_add(struct wrep_shm_mirror *m, size_t bytes, void **out);
+/* Read the next `bytes` of the file into `memory`, as many as in each call. It must last until the mirror is freed. */
+int wrep_shm_mirror_add(struct wrep_shm_mirror *m, size_t bytes, void *memory);
 
 /* Write SQLite's changes to the file: before it releases a lock, and at a barrier. `writer`: SQLite holds the WAL write
  * lock, so the hash tables may have changed. */

@@ -62,7 +62,7 @@ struct wrep_vfs {
 	uint64_t wal_end;    /* of what this transaction has written to the -wal, or 0 */
 	int transient_error; /* the last open failed for it: wrep_is_shortage(), -EBUSY, or 0 */
 	struct wrep_vfs_failure failure; /* the last one that nobody took */
-	struct wrep_shm_mirror *mirror;	 /* or NULL; it owns the regions */
+	struct wrep_shm_mirror *mirror;	 /* or NULL */
 	void **regions;
 	int region_count, region_size;
 };
@@ -575,6 +575,60 @@ static int regions_per_map(int region_size)
 	return page_size > region_size ? (int)(page_size / region_size) : 1;
 }
 
+/* Maps the regions of one page from `first` on, or gives them private memory if there is a mirror. `at`: their address so far,
+ * or NULL. 0 or -errno. */
+static int map_regions(struct wrep_vfs *v, int first, void *at)
+{
+	const size_t size = (size_t)v->region_size;
+	const int count = regions_per_map(v->region_size);
+	const int flags =
+		(v->mirror ? MAP_PRIVATE | MAP_ANONYMOUS : MAP_SHARED) | (at ? MAP_FIXED : 0);
+	char *map = mmap(at, size * count, PROT_READ | PROT_WRITE, flags,
+			 v->mirror ? -1 : v->shm_fd, v->mirror ? 0 : (off_t)(first * size));
+	int r = 0;
+
+	if (map == MAP_FAILED)
+		return -errno;
+	for (int i = 0; i < count; i++)
+		v->regions[first + i] = map + i * size;
+	if (v->mirror)
+		r = wrep_shm_mirror_add(v->mirror, size * count, map);
+	if (r && !at)
+		munmap(map, size * count);
+	return r;
+}
+
+/* Puts a mirror in the place of the shared mapping, or the reverse. SQLite keeps its addresses and all locks. 0 or -errno. */
+static int use_mirror(struct wrep_vfs *v, bool mirrors)
+{
+	int r = 0;
+
+	if (mirrors == (v->mirror != NULL))
+		return 0;
+	wrep_shm_mirror_free(v->mirror);
+	v->mirror = mirrors ? wrep_shm_mirror_new(v->shm_fd) : NULL;
+	if (mirrors && !v->mirror)
+		return -ENOMEM;
+	for (int i = 0; !r && i < v->region_count; i += regions_per_map(v->region_size))
+		r = map_regions(v, i, v->regions[i]);
+	if (r && !mirrors)
+		abort(); /* SQLite would write a wal-index that nobody sees */
+	if (r)
+		use_mirror(v, false);
+	return r;
+}
+
+/* With cluster locks the daemon refuses a recovery itself (lock/fcntl_calls.c), so it takes no lock, and leaves the read marks
+ * alone. The mirror lasts no longer than the veil, because it slows each commit down. */
+static int veil_header(struct wrep_vfs *v, bool veils)
+{
+	int r = veils ? use_mirror(v, true) : 0;
+
+	if (!r && v->mirror)
+		r = wrep_shm_mirror_veil(v->mirror, veils ? WREP_VEIL_HEADER : WREP_VEIL_NONE);
+	return r || veils || v->host.cached_shm ? r : use_mirror(v, false);
+}
+
 /* The locks are shared ones. A reader that cannot recover the wal-index then repeats its attempt for ten seconds, whatever its busy
  * timeout is. An exclusive lock would give it SQLITE_BUSY at once. */
 int wrep_vfs_veil(struct wrep_vfs *v, bool veils)
@@ -582,6 +636,8 @@ int wrep_vfs_veil(struct wrep_vfs *v, bool veils)
 	const off_t first = SHM_LOCK_BASE + SHM_CKPT;
 	int r, failed;
 
+	if (v->host.cluster_locks)
+		return veil_header(v, veils);
 	if (veils) {
 		/* A checkpoint keeps its lock while it waits for a reader. No recovery can mend the header meanwhile. */
 		r = v->veils ? 0 : byte_lock(v->shm_lock_fd, F_RDLCK, first, SHM_DMS - first);
@@ -601,7 +657,7 @@ static void vfs_detach(struct wrep_vfs *v)
 {
 	wrep_vfs_veil(v, false);
 	v->veils = false;
-	for (int i = 0; !v->mirror && i < v->region_count; i += regions_per_map(v->region_size))
+	for (int i = 0; i < v->region_count; i += regions_per_map(v->region_size))
 		munmap(v->regions[i], (size_t)v->region_size * regions_per_map(v->region_size));
 	wrep_shm_mirror_free(v->mirror);
 	v->mirror = NULL;
@@ -666,30 +722,6 @@ static int shm_extend(struct wrep_vfs *v, off_t was, off_t size)
 	return r ? wrep_vfs_fails(v, "allocate the -shm", r, SQLITE_IOERR_SHMSIZE) : SQLITE_OK;
 }
 
-/* Maps the next region, or all those of the next page. */
-static int add_regions(struct wrep_vfs *v)
-{
-	const size_t size = (size_t)v->region_size;
-	const int count = regions_per_map(v->region_size);
-	char *map;
-
-	if (v->mirror) {
-		int r = wrep_shm_mirror_add(v->mirror, size, &v->regions[v->region_count]);
-
-		if (r)
-			return wrep_vfs_fails(v, "read the -shm", -r, SQLITE_IOERR_SHMMAP);
-		v->region_count++;
-		return SQLITE_OK;
-	}
-	map = mmap(NULL, size * count, PROT_READ | PROT_WRITE, MAP_SHARED, v->shm_fd,
-		   (off_t)(v->region_count * size));
-	if (map == MAP_FAILED)
-		return wrep_vfs_fails(v, "map the -shm", errno, SQLITE_IOERR_SHMMAP);
-	for (int i = 0; i < count; i++)
-		v->regions[v->region_count++] = map + i * size;
-	return SQLITE_OK;
-}
-
 static int vfs_shm_map(sqlite3_file *file, int region, int size, int extend, void volatile **out)
 {
 	struct wrep_vfs *v = ((struct wrep_vfs_file *)file)->v;
@@ -723,9 +755,12 @@ static int vfs_shm_map(sqlite3_file *file, int region, int size, int extend, voi
 			return SQLITE_IOERR_NOMEM;
 		v->regions = grown;
 		while (v->region_count < count) {
-			rc = add_regions(v);
+			rc = map_regions(v, v->region_count, NULL);
 			if (rc)
-				return rc;
+				return wrep_vfs_fails(v,
+						      v->mirror ? "read the -shm" : "map the -shm",
+						      -rc, SQLITE_IOERR_SHMMAP);
+			v->region_count += per_map;
 		}
 	}
 	*out = v->regions[region];

@@ -79,6 +79,7 @@ unsigned wrep_vfs_held(const struct wrep_vfs *v);
 int wrep_vfs_has_writer(const struct wrep_vfs *v);
 
 /* Veils the wal-index, to which SQLite is attached, and keeps applications from recovering or checkpointing it; or ends that.
+ * With cluster locks that is the caller's task, and only the header is veiled.
  * 0; -EBUSY: an application has one of the locks, so only the header is veiled; -errno. */
 int wrep_vfs_veil(struct wrep_vfs *v, bool veils);
 
