@@ -109,13 +109,18 @@ static bool may_shut(const struct wrep *w)
 
 void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
 {
-	bool may;
+	bool may, shuts;
 
 	pthread_mutex_lock(&db->lock);
 	may = !db->local.left_behind && db->life == WREP_LIVE && wrep_db_lags(db) &&
 	      !wrep_db_is_kept(db);
-	if (may && may_shut(db->w) && busy_ms >= WREP_CONFIRM_AGAIN_MS && !wrep_db_is_plain(db) &&
-	    (db->local.wal_mode || !wrep_db_is_fenced(db))) {
+	shuts = may && may_shut(db->w) && busy_ms >= WREP_CONFIRM_AGAIN_MS &&
+		!wrep_db_is_plain(db) && (db->local.wal_mode || !wrep_db_is_fenced(db));
+	pthread_mutex_unlock(&db->lock);
+	if (shuts)
+		wrep_veil_to_shut(db);
+	pthread_mutex_lock(&db->lock);
+	if (shuts) {
 		wrep_db_extra(db)->shut_until = UINT64_MAX;
 		wrep_reader_review(db);
 	}

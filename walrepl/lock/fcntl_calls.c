@@ -21,6 +21,7 @@
 #include "base/report.h"
 #include "db/permission.h"
 #include "db/previous.h"
+#include "db/shm.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "fresh/reader.h"
@@ -551,21 +552,25 @@ static bool strict_read_skips_pending(struct wrep *w, const struct wrep_lock_req
 
 /* With strict reads: releases the read lock just taken, with -EAGAIN, if the database may be out of date; else 0. The node
  * may have been fresh only because it kept new readers out, and the applier shuts the database, or declares it stale, before it ends that.
- * The process that the applier waits for is refused too: its call may begin a new transaction on another connection. */
+ * The process that the applier waits for is refused too: its call may begin a new transaction on another connection.
+ * A read mark must not come after the end of the lease, because the veils would have missed it. */
 static int confirm_strict_read(const struct attempt *a)
 {
 	const struct wrep_lock_request *r = a->r;
 	const struct wrep_lock unlock = {F_UNLCK, r->lock.bytes, 0};
 	const bool is_pending =
 		r->lock.bytes.first == WREP_PENDING_BYTE && r->lock.bytes.last == WREP_PENDING_BYTE;
+	const bool is_late_mark = a->is_shm &&
+				  wrep_lock_begins_read(r->file, r->lock.bytes.first) &&
+				  !wrep_stale_has_lease(a->w);
 	bool is_current, may_pass_bar;
 
 	if (!a->w->config.strict_reads || !a->db || r->owner.is_daemon || r->is_dry ||
 	    r->command != WREP_LOCK_TRY || r->lock.type != F_RDLCK ||
-	    !(is_pending || a->skips_pending))
+	    !(is_pending || a->skips_pending || is_late_mark))
 		return 0;
 	pthread_mutex_lock(&a->db->lock);
-	is_current = wrep_db_is_current(a->db);
+	is_current = wrep_db_is_current(a->db) && !is_late_mark;
 	may_pass_bar = a->skips_pending && a->db->life == WREP_LIVE &&
 		       (!a->db->local.wal_mode || wrep_db_is_barred(a->db));
 	may_pass_bar |= wrep_reader_is_shut(a->db) && !a->db->local.wal_mode;
@@ -601,6 +606,29 @@ static bool finds_shut(const struct attempt *a)
 				     &r->owner);
 	return !wrep_lock_table_meets(own, F_RDLCK, WREP_BYTE(WREP_SHM_WRITE)) ||
 	       wrep_lock_table_meets(own, F_WRLCK, marks);
+}
+
+/* Would the call end a veil (fresh/veil.h), by a recovery or a restart of the -wal? A reader that may not write only tests the write
+ * lock, and fails if that is free. One that has seen the veil just before it went must not recover either: others would get
+ * SQLITE_BUSY meanwhile. */
+static bool meets_veil(const struct attempt *a)
+{
+	const struct wrep_lock *lock = &a->r->lock;
+	const bool recovers =
+		lock->type == F_WRLCK && wrep_lock_covers(lock, WREP_WAL_RECOVER_BYTE);
+	const bool restarts = lock->type == F_WRLCK && lock->bytes.first < SHM_LAST_READER &&
+			      lock->bytes.last == SHM_LAST_READER;
+	const bool tests = lock->type == F_RDLCK && lock->bytes.first == WREP_SHM_WRITE;
+	struct wrep_wal_index_head head;
+
+	if (!a->is_shm || !a->db || a->r->owner.is_daemon || a->r->command != WREP_LOCK_TRY ||
+	    !(recovers || restarts || tests))
+		return false;
+	LOCK_SCOPE(a->db->lock);
+	if (a->db->extra->veil != WREP_UNVEILED)
+		return a->db->extra->veil == WREP_VEILED;
+	return recovers && a->db->files[WREP_SHM] &&
+	       wrep_shm_read_head(a->db->files[WREP_SHM], &head) && wrep_wal_index_is_valid(&head);
 }
 
 /* Does the call begin a transaction that has to wait for this stale node? In WAL mode SQLite begins again if a commit was applied
@@ -738,6 +766,8 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 
 	if (rc)
 		return rc;
+	if (meets_veil(&a))
+		return -EAGAIN;
 	if (finds_shut(&a))
 		return r->command == WREP_LOCK_WAIT ? wait_for_change(&a, SIGNALS_MS) : -EAGAIN;
 	rc = awaits_commits(&a) ? wait_for_change(&a, 1)
