@@ -199,7 +199,7 @@ bool wrep_locks_have_readers(struct wrep *w, uint64_t shm)
 	if (shm)
 		return count_holders(wrep_lock_table_file(&w->locks->table, shm), marks);
 	for (const struct wrep_locked_file *f = w->locks->table.files; f; f = f->hh.next) {
-		if (count_holders(f, marks))
+		if (count_holders(f, marks) || count_holders(f, WREP_BYTE(WREP_PENDING_BYTE)))
 			return true;
 		shared += count_holders(f, WREP_SHARED_RANGE);
 		in_wal_mode += count_holders(f, WREP_BYTE(dead_man));
