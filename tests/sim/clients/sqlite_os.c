@@ -90,8 +90,9 @@ uint64_t sqlite_os_locked_at(const char *path, uint64_t began_at)
 	for (const struct event *e = may_share_locks() ? read_locks : NULL; e; e = e->earlier) {
 		if (e->process != process_id() || strcmp(e->path, path))
 			continue;
-		/* In WAL mode only strict reads with cluster locks rely on the lock. */
-		if (e->is_shm && !(sim_has_strict_reads() && sim_has_cluster_locks()))
+		/* In WAL mode only strict reads with cluster locks rely on the lock, and only if the veil is late. */
+		if (e->is_shm && !(sim_has_strict_reads() && sim_has_cluster_locks() &&
+				   sim_node_disk_has_hung(process_node())))
 			break;
 		/* A -shm has several read locks. Another thread's newer one may have come after this read. */
 		if (!e->is_shm || e->thread == thread_word() || e->granted_at < began_at)

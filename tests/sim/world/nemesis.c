@@ -115,6 +115,11 @@ bool sim_node_is_undisturbed(const struct sim_node *node)
 	return whole_lives && !d->must_stop && d->outrun_life != node->life;
 }
 
+bool sim_node_disk_has_hung(const struct sim_node *node)
+{
+	return sim_daemons[node->index].disk_has_hung;
+}
+
 static bool is_whole(struct sim_node *node)
 {
 	struct rlog_status status;

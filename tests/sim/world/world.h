@@ -177,6 +177,7 @@ bool sim_node_may_end(void);
 /* Is the run gentle, has the cluster formed, and has this node neither fallen sick, nor begun to stop, nor lagged so far
  * that it needed a snapshot transfer? */
 bool sim_node_is_undisturbed(const struct sim_node *node);
+bool sim_node_disk_has_hung(const struct sim_node *node); /* in this life of its daemon */
 
 /* These three do not switch. Can the node get delegations now, and does it promise fresh reads? */
 bool sim_node_delegates(const struct sim_node *node);
