@@ -144,6 +144,7 @@ walrepl_sources = files(
   'fresh/in_doubt.c',
   'fresh/in_use.c',
   'fresh/moves.c',
+  'fresh/pool.c',
   'fresh/probes.c',
   'fresh/reader.c',
   'fresh/removal.c',

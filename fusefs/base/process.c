@@ -322,6 +322,28 @@ bool fsd_process_only_reads(pid_t tid)
 	}
 }
 
+bool fsd_process_may_be_in_fstat(pid_t tid)
+{
+	char text[CALL_SIZE], third[20] = "", fourth[20] = "";
+	const long number = read_call(tid, 500, text);
+
+	if (number < 0)
+		return true;
+	sscanf(text, "%*s %*s %*s %19s %19s", third, fourth);
+	switch (number) {
+#ifdef SYS_newfstatat
+	case SYS_newfstatat:
+		return strtoul(fourth, NULL, 16) & AT_EMPTY_PATH;
+#endif
+	case SYS_statx:
+	case 383: /* statx of i386, and of arm */
+	case 397:
+		return strtoul(third, NULL, 16) & AT_EMPTY_PATH;
+	default:
+		return number == SYS_fstat || number == 197; /* fstat64 of both */
+	}
+}
+
 bool fsd_process_seeks_end(pid_t tid)
 {
 	char text[CALL_SIZE], whence[20];

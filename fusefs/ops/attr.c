@@ -22,6 +22,7 @@
 #include <unistd.h>
 #include "base/bound_folder.h"
 #include "base/file_time.h"
+#include "base/log.h"
 #include "base/owners.h"
 #include "base/process.h"
 #include "closes.h"
@@ -37,6 +38,7 @@
 #include "core/recheck.h"
 #include "core/request.h"
 #include "core/settle.h"
+#include "core/signals.h"
 #include "core/top.h"
 #include "locals.h"
 #include "mount/clone.h"
@@ -53,6 +55,7 @@
 #define DIRECTORY_TIMEOUT_S 1.0
 #define JOURNAL_TIMEOUT_S 1.0 /* the daemon may remove it */
 #define BAR_PATIENCE_MS 50
+#define POOL_LOOK_MS 20
 
 /* `inside`: walrepl may be asked. */
 static int root_attr(struct fsd *fs, bool inside, struct stat *st)
@@ -112,7 +115,7 @@ static double attr_timeout(struct fsd *fs, fuse_req_t req, const struct fsd_inod
 	if (wrep_stat_may_wait(inode->file) || !wrep_stat_time_may_be_kept(inode->file, st))
 		return 0;
 	if (wrep_file_is_database(inode->file))
-		return FSD_KEPT_S;
+		return wrep_pool_is_in_doubt(inode->file) ? 0 : FSD_KEPT_S;
 	is_covered &= !(st->st_mode & (S_ISUID | S_ISGID));
 	return is_covered ? shared_timeout(fs, req, FSD_KEPT_S) : 0;
 }
@@ -331,6 +334,9 @@ static int start_beside_writer(struct fsd_pend *pend)
 	return WREP_PENDING;
 }
 
+static const struct fsd_request_kind follows = {.enters = FSD_ENTERS_ITSELF,
+						.start = start_beside_writer,
+						.reply = reply_doubted};
 static const struct fsd_request_kind passes = {.enters = FSD_ENTERS_ITSELF,
 					       .start = fsd_fresh_start,
 					       .reply = reply_passage};
@@ -364,6 +370,38 @@ static bool is_barred(struct fsd *fs, fuse_req_t req, fuse_ino_t directory)
 	       !(is_stale && directory == FUSE_ROOT_ID && never_waits(fuse_req_ctx(req)->pid));
 }
 
+/* May the request be the fstat with which SQLite begins to read old rows under another connection's lock? */
+static bool may_begin_old_read(fuse_req_t req, struct wrep_file *file)
+{
+	const pid_t tid = fuse_req_ctx(req)->pid;
+
+	return wrep_pool_is_in_doubt(file) && wrep_pool_shares_lock(file, tid) &&
+	       fsd_process_may_be_in_fstat(tid);
+}
+
+static int start_in_pool(struct fsd_pend *pend)
+{
+	static struct fsd_log_limit limit;
+	const int rv = wrep_pool_admit(pend->inode->file, pend->fs->commit_timeout_ms);
+
+	if (rv == -EAGAIN)
+		return fsd_signals_has(pend) ? -EINTR : wrep_wait_change(&pend->op, NULL, 0, POOL_LOOK_MS);
+	if (rv)
+		fsd_log_limited(&limit, 'W',
+				"refused a read under the lock of another connection, because it may "
+				"miss a commit: end the process's open transactions name=%s tid=%d",
+				wrep_file_name(pend->inode->file), (int)pend->tid);
+	return rv;
+}
+
+static void reply_in_pool(struct fsd_pend *pend, int result)
+{
+	if (result)
+		fuse_reply_err(pend->req, -result);
+	else
+		fsd_request_begin(pend->req, &follows, &(struct fsd_pend){.ino = pend->ino});
+}
+
 /* False: the request need not wait for anything, and is still to be answered. Only once inside. */
 static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 {
@@ -373,17 +411,22 @@ static bool answer_later(struct fsd *fs, fuse_req_t req, fuse_ino_t ino)
 	static const struct fsd_request_kind doubts = {.enters = FSD_ENTERS_ITSELF,
 						       .start = fsd_fresh_start,
 						       .reply = reply_doubted};
-	static const struct fsd_request_kind follows = {.enters = FSD_ENTERS_ITSELF,
-							.start = start_beside_writer,
-							.reply = reply_doubted};
+	static const struct fsd_request_kind pools = {.enters = FSD_ENTERS_TO_READ,
+						      .needs_inode = true,
+						      .start = start_in_pool,
+						      .reply = reply_in_pool};
 	struct fsd_inode *inode = fsd_inode_find(fs, ino);
+	const bool is_in_pool = inode && inode->file && may_begin_old_read(req, inode->file);
 	const bool is_in_doubt = inode && inode->file && fsd_name_cache_cover(inode) == FSD_IN_DOUBT;
 	const bool has_writer = inode && inode->file && wrep_stat_may_wait(inode->file);
 	const bool is_directory = !inode || inode->dir;
-	const bool waits = (is_in_doubt || has_writer || (is_directory && is_barred(fs, req, ino))) &&
+	const bool waits = (is_in_pool || is_in_doubt || has_writer ||
+			    (is_directory && is_barred(fs, req, ino))) &&
 			   is_of_application(fs, req);
 
-	if (waits && has_writer)
+	if (waits && is_in_pool)
+		fsd_request_begin(req, &pools, &(struct fsd_pend){.ino = ino});
+	else if (waits && has_writer)
 		fsd_request_begin(req, &follows, &(struct fsd_pend){.ino = ino});
 	else if (waits && is_in_doubt)
 		fsd_fresh_open(req, &doubts,

@@ -59,6 +59,17 @@ void wrep_users_note_opener(struct wrep_db *db, struct wrep_handle *handle)
 		o->processes[o->count++] = handle->opener_process;
 }
 
+unsigned wrep_users_count_opens(struct wrep_db *db, pid_t tid)
+{
+	const struct wrep_openers *o = &db->extra->openers;
+	const pid_t process = wrep_users_process_of(db, tid);
+	unsigned count = 0;
+
+	for (size_t i = 0; i < o->count; i++)
+		count += o->processes[i] == process;
+	return count;
+}
+
 /* One of the process's places among the openers, or NULL. */
 static pid_t *find_opener(const struct wrep_db *db, pid_t process) REQUIRES(db->lock)
 {

@@ -15,6 +15,8 @@ void wrep_users_add(struct wrep_db *db, int flags) REQUIRES(db->lock);
 bool wrep_users_remove(struct wrep_db *db, const struct wrep_handle *handle) REQUIRES(db->lock);
 /* Notes that the process of `handle->opener` has the database open, until that handle is released or revoked. */
 void wrep_users_note_opener(struct wrep_db *db, struct wrep_handle *handle) REQUIRES(db->lock);
+/* How many of those handles the process of thread `tid` has. */
+unsigned wrep_users_count_opens(struct wrep_db *db, pid_t tid) REQUIRES(db->lock);
 /* Forgets all opens, after their handles were revoked. */
 void wrep_users_lose(struct wrep_db *db) REQUIRES(db->lock);
 /* Notes an application's write of page 1. SQLite remembers its change counter even if the write or its commit fails. */

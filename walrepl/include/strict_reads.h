@@ -27,6 +27,15 @@ bool wrep_lock_begins_read(const struct wrep_file *f, uint64_t start);
 /* Is it a database with a rollback journal, or an empty file? A lock on such a file keeps the applier out. */
 bool wrep_file_has_rollback_journal(struct wrep_file *f);
 
+/* May a transaction that shares the read lock of its process miss a commit to this file (fresh/pool.h)? Then the kernel must not
+ * keep the attributes, and the next two functions apply to each fstat. */
+bool wrep_pool_is_in_doubt(struct wrep_file *f);
+/* Could the thread begin a transaction without a lock call? */
+bool wrep_pool_shares_lock(struct wrep_file *f, pid_t tid);
+/* May it do so now? 0; -EAGAIN: the node is stale, so ask again soon; -ETIMEDOUT: callers have waited for `timeout_ms` in this
+ * stale period; -EBUSY: the lock keeps a commit out. */
+int wrep_pool_admit(struct wrep_file *f, unsigned timeout_ms);
+
 /* Is it a regular file, or an empty one that neither its name nor the flags of this open mark as a database? */
 bool wrep_file_may_be_regular(struct wrep_file *f, int flags);
 
