@@ -17,6 +17,7 @@
 #include "fresh/arrival.h"
 #include "fresh/confirmations.h"
 #include "fresh/inside.h"
+#include "fresh/pool.h"
 #include "fresh/stale.h"
 #include "fresh/veil.h"
 #include "sqlite/conn.h"
@@ -111,6 +112,7 @@ void wrep_reader_bar(struct wrep_db *db, uint64_t busy_ms)
 {
 	bool may, shuts;
 
+	wrep_pool_alert(db);
 	pthread_mutex_lock(&db->lock);
 	may = !db->local.left_behind && db->life == WREP_LIVE && wrep_db_lags(db) &&
 	      !wrep_db_is_kept(db);

@@ -11,6 +11,7 @@
 #include "db/users.h"
 #include "delegation/delegation.h"
 #include "fresh/inside.h"
+#include "fresh/pool.h"
 #include "fresh/stale.h"
 #include "scope.h"
 #include "sqlite/conn.h"
@@ -105,6 +106,8 @@ static unsigned settle_all(struct wrep *w, bool veils, bool *has_lifted)
 	WREP_EACH_USED_DB(db, w) {
 		const bool was_veiled = wrep_conn_is_veiled(db->conn);
 
+		if (veils)
+			wrep_pool_alert(db);
 		if (veils || was_veiled)
 			is_busy |= (veils ? veil(db) : unveil(db)) == -EBUSY;
 		*has_lifted |= was_veiled && !wrep_conn_is_veiled(db->conn);
