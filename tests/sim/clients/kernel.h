@@ -237,6 +237,7 @@ void request_catch_up(struct mount *m, const char *path);
 void request_catch_up_file(struct inode *inode);
 void request_catch_up_open_file(struct inode *inode);
 
+int request_admit_fstat(struct inode *inode);
 /* `*is_cacheable`: the kernel may keep the answer. */
 void request_await_writer(struct inode *inode);
 int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable);

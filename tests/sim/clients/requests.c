@@ -614,6 +614,25 @@ void request_await_writer(struct inode *inode)
 	while (end(&r, wrep_stat_wait(inode->file, &r.op)) == WREP_AGAIN);
 }
 
+/* As start_in_pool() in fusefs/ops/attr.c. */
+int request_admit_fstat(struct inode *inode)
+{
+	struct request r = {0};
+	int rv;
+
+	if (!inode->file || !process_self() || !wrep_pool_is_in_doubt(inode->file) ||
+	    !wrep_pool_shares_lock(inode->file, process_visible_tid()))
+		return 0;
+	do {
+		begin(&r, inode->mount, false);
+		rv = wrep_pool_admit(inode->file, RLOG_COMMIT_TIMEOUT_MS);
+		rv = end(&r, rv == -EAGAIN ? wrep_wait_change(&r.op, NULL, 0, 20) : rv);
+	} while (rv == WREP_AGAIN);
+	if (rv)
+		sim_count("reads refused under a shared lock");
+	return rv;
+}
+
 /* As wrep_file_stat(), after waiting for the repair of a lost file. */
 static int stat_repaired(struct inode *inode, struct stat *st)
 {
@@ -652,7 +671,8 @@ int request_getattr(struct inode *inode, struct stat *st, bool *is_cacheable)
 			rv = -ESTALE;
 	}
 	st->st_ino = inode->number | (is_database && !st->st_nlink ? LOST_ITS_NAME : 0);
-	*is_cacheable = is_database && st->st_nlink && !wrep_stat_may_wait(file);
+	*is_cacheable = is_database && st->st_nlink && !wrep_stat_may_wait(file) &&
+			!wrep_pool_is_in_doubt(file);
 	sim_yield();
 	return read_error(rv);
 }

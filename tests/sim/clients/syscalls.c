@@ -296,7 +296,10 @@ int sys_fsync(int fd)
 int sys_fstat(int fd, struct stat *st)
 {
 	struct inode *inode = enter(fd, STEP_PLAIN)->inode;
+	const int rv = inode->st_is_valid ? 0 : request_admit_fstat(inode);
 
+	if (rv)
+		return rv;
 	if (!inode->st_is_valid)
 		request_await_writer(inode);
 	return inode_stat(inode, false, st);
