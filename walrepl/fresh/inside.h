@@ -33,6 +33,8 @@ struct wrep_fresh {
 	_Atomic uint64_t foreign_names;
 	/* The last entry of another node that has removed or replaced a database that is open here. */
 	_Atomic uint64_t open_removed;
+	/* The last entry that was delivered when the applier last saw this node stale (pool.c). */
+	_Atomic uint64_t missed_entry;
 	/* How often this node may have missed announcements, and how many of these gaps are closed (moves.h). */
 	_Atomic uint64_t gaps, closed_gaps;
 

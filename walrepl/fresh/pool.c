@@ -4,10 +4,12 @@
 #include <errno.h>
 #include "base/io.h"
 #include "base/phase.h"
+#include "base/work.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
+#include "fresh/inside.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "fresh/veil.h"
@@ -15,22 +17,41 @@
 #include "sqlite/formats.h"
 #include "strict_reads.h"
 
-/* Does the database lack a commit, or may it miss one before the applier looks again? */
-static bool is_in_doubt(struct wrep_db *db)
+/* Does the database lack a commit that its readers would have kept out on a healthy node? In the mode `single` they keep none
+ * out, so only those count that have arrived on a stale node. */
+static bool has_missed(struct wrep_db *db)
 {
 	struct wrep *w = db->w;
+	bool is_current;
 
-	if (!w->config.strict_reads || !wrep_delegating(w))
-		return false;
-	const bool may_miss = wrep_veils_are_due(w);
-	LOCK_SCOPE(db->lock);
+	pthread_mutex_lock(&db->lock);
+	is_current = wrep_db_is_current(db);
+	pthread_mutex_unlock(&db->lock);
+	if (is_current || wrep_delegating(w))
+		return !is_current;
+	const uint64_t undone = wrep_queue_undone_entry_in(w->queue, db->id);
 
-	return db->life == WREP_LIVE && db->extra->openers.count && !db->local.wal_mode &&
-	       (may_miss || !wrep_db_is_current(db));
+	return undone && undone <= w->fresh->missed_entry;
+}
+
+/* Has the database missed a commit, or may it miss one before the applier looks again? */
+static bool is_in_doubt(struct wrep_db *db)
+{
+	bool is_read;
+
+	pthread_mutex_lock(&db->lock);
+	is_read = db->life == WREP_LIVE && db->extra->openers.count && !db->local.wal_mode;
+	pthread_mutex_unlock(&db->lock);
+	return is_read && db->w->config.strict_reads &&
+	       (wrep_veils_are_due(db->w) || has_missed(db));
 }
 
 void wrep_pool_alert(struct wrep_db *db)
 {
+	struct wrep *w = db->w;
+
+	if (wrep_stale_now(w))
+		w->fresh->missed_entry = w->delivery.last;
 	if (is_in_doubt(db))
 		wrep_db_invalidate(db, WREP_DB, WREP_BEYOND_ALL_PAGES, 1);
 }

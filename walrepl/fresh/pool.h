@@ -1,7 +1,8 @@
-/* Strict reads for a *pool*: several connections of one process to a database with a rollback journal, in the mode `all`.
+/* Strict reads for a *pool*: several connections of one process to a database with a rollback journal.
  *
- * They share one SHARED lock. While one of them reads, the next begins without a lock call. On a healthy node that lock keeps all
- * writers out (lock/bars.h). But writers go on without a node that has lost its read lease.
+ * They share one SHARED lock. While one of them reads, the next begins without a lock call. In the mode `all` that lock keeps all
+ * writers out (lock/bars.h). But writers go on without a node that has lost its read lease. In the mode `single` they also pass
+ * the readers of a healthy follower. Its pools are left alone, or each commit beside a long reader would fail their reads.
  *
  * SQLite still begins each transaction with an fstat of the database (pager.c, sqlite3PagerSharedLock()), and makes none while it
  * reads. So the kernel keeps no attributes of a database that is *in doubt*, and that fstat takes the place of the lock call.

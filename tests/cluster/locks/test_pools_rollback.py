@@ -17,10 +17,10 @@ ROWS = 300
 
 
 @contextmanager
-def cluster_with(commit_timeout):
+def cluster_with(commit_timeout, mode="all"):
     with Workspace() as workspace:
         network = Network(workspace, 3)
-        options = ["--election-timeout=2000", f"--commit-timeout={commit_timeout}", "--reader-limit=600"]
+        options = ["--election-timeout=2000", f"--commit-timeout={commit_timeout}", f"--mode={mode}"]
         cluster = Cluster(workspace, options=options, hosts=network.hosts, prefixes=network.prefixes())
         cluster.network = network
         yield cluster.start()
@@ -35,6 +35,12 @@ def hasty():
 @pytest.fixture(scope="module")
 def patient():
     with cluster_with(600) as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def single():
+    with cluster_with(8, "single") as cluster:
         yield cluster
 
 
@@ -71,17 +77,18 @@ def value(connection):
         return error.sqlite_errorname
 
 
-@pytest.mark.parametrize("begin", ["BEGIN", "BEGIN IMMEDIATE"])
-def test_new_read_gets_nothing_old_on_a_node_that_is_cut_off_or_back(hasty, db, begin):
-    with pool(hasty, db) as (leader, there, first, second):
+@pytest.mark.parametrize("kind, begin", [("hasty", "BEGIN"), ("hasty", "BEGIN IMMEDIATE"), ("single", "BEGIN")])
+def test_new_read_gets_nothing_old_on_a_node_that_is_cut_off_or_back(request, db, kind, begin):
+    cluster = request.getfixturevalue(kind)
+    with pool(cluster, db) as (leader, there, first, second):
         first.execute(begin)
         assert value(first) == value(second) == 0
-        with cut_off(hasty):
+        with cut_off(cluster):
             sql(leader, db, "UPDATE t SET n = 1", busy_ms=20000)
             assert value(second) == REFUSED
             assert os.stat(there.path(db)).st_size
             assert len(first.execute("SELECT * FROM large").fetchall()) == ROWS
-        fresh_nodes(hasty)
+        fresh_nodes(cluster)
         assert value(second) == REFUSED
         assert value(first) == 0
         first.execute("ROLLBACK")
