@@ -86,6 +86,7 @@ walrepl_sources = files(
   'db/naming.c',
   'db/permission.c',
   'db/previous.c',
+  'db/seal.c',
   'db/shm.c',
   'db/sides.c',
   'db/spool.c',

@@ -34,11 +34,13 @@
 #include "db/attach.h"
 #include "db/db.h"
 #include "db/files.h"
+#include "db/seal.h"
 #include "db/table.h"
 #include "fresh/veil.h"
 #include "txn/abort.h"
 #include "txn/sender.h"
 
+#define SEAL_MS 20	  /* between two looks at a sealed writer */
 #define RETRY_MS 2	  /* between attempts to close a fence that is busy */
 #define FULL_LOG_MS 60000 /* between two lines that tell of a full disk */
 #define SHORTAGE_OVER_MS 5000 /* without a work that lacks space */
@@ -176,7 +178,7 @@ static void deal_with(struct wrep *w, struct wrep_work *work)
 	wrep_queue_done(w->queue, work);
 }
 
-/* Returns as wrep_veils_settle(). A veil keeps the daemon's connection, and with it a fence that may be needless. */
+/* Also settles the seals. Returns as wrep_veils_settle(). A veil keeps the daemon's connection, and with it a fence that may be needless. */
 static int settle_veils(struct wrep *w)
 {
 	bool has_lifted = false;
@@ -184,7 +186,7 @@ static int settle_veils(struct wrep *w)
 
 	if (has_lifted)
 		wrep_fences_settle(w);
-	return again_ms;
+	return wrep_seals_settle(w) && (again_ms < 0 || again_ms > SEAL_MS) ? SEAL_MS : again_ms;
 }
 
 static void *applier_main(void *arg)
@@ -282,6 +284,7 @@ void wrep_applier_stop(struct wrep *w)
 	wrep_applier_end_rest(w);
 	/* The connections were the applier's; it is gone. */
 	wrep_reserved_end(w);
+	wrep_seals_settle(w);
 	wrep_fences_trim(w, 0);
 	WREP_EACH_DB(db, w) {
 		wrep_db_detach(db);

@@ -154,6 +154,7 @@ struct wrep {
 	struct wrep_pins *pins;				    /* db/ */
 	struct wrep_locals *locals;			    /* db/ */
 	struct wrep_previous *previous;			    /* db/ */
+	struct wrep_seal *seals;			    /* db/ */
 	struct wrep_fresh *fresh;			    /* fresh/ */
 	struct wrep_txns *txns;				    /* txn/ */
 	struct wrep_waits *waits;			    /* txn/ */

@@ -29,9 +29,9 @@ void wrep_previous_release(const struct wrep_file *f) REQUIRES(f->db->lock);
 void wrep_previous_revoke(struct wrep_db *db, struct wrep_file *f, struct wrep_file *shm)
 	REQUIRES(db->lock);
 /* Invalidates the revoked wal-indexes of `db` again. A commit or checkpoint that was under way stores a valid header in its
- * mapping, and no other byte of a wal-index can fail a read from SQLite's cache. So this is called
+ * mapping. So this is called
  *   - at each write and truncation: one of them follows every restart of the -wal, and precedes every commit of this node;
- *   - at each unlock of a -shm: one follows every header, but the daemon sees it only with cluster locks;
+ *   - at each unlock of a -shm: one follows every header, but the daemon sees it only with cluster locks (see seal.h);
  *   - when another node's commit is applied.
  * `db` may be NULL. [no lock held] */
 void wrep_previous_spoil(const struct wrep_db *db);

@@ -13,10 +13,12 @@
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/previous.h"
+#include "db/seal.h"
 #include "db/sides.h"
 #include "db/users.h"
 #include "local/orphan.h"
 #include "pages/capture.h"
+#include "scope.h"
 #include "snapshot/current_manifest.h"
 #include "sqlite/formats.h"
 #include "txn/abort.h"
@@ -91,6 +93,7 @@ int wrep_former_give_up(struct wrep_db *db, struct wrep_former *old)
 
 	pthread_mutex_unlock(&db->lock);
 	const bool bypasses = !goes_on && wrep_db_bypass_cache(db, true);
+	AUTO_CLOSE int shm_fd = goes_on ? -1 : wrep_seal_prepare(db);
 	const int rc = take_from_all(db, old);
 
 	if (bypasses && (rc || old->goes_on))
@@ -99,6 +102,8 @@ int wrep_former_give_up(struct wrep_db *db, struct wrep_former *old)
 		return rc;
 	invalidate(db->w, old->files[WREP_DB]);
 	invalidate(db->w, old->files[WREP_WAL]);
+	if (!old->goes_on)
+		wrep_seal(db->w, TAKE_FD(shm_fd));
 	wrep_db_detach(db); /* the locks of its connection are on the old inode */
 	return 0;
 }

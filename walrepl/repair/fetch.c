@@ -63,6 +63,7 @@
 #include "db/files.h"
 #include "db/links.h"
 #include "db/previous.h"
+#include "db/seal.h"
 #include "db/spool.h"
 #include "db/state_files.h"
 #include "db/sync.h"
@@ -847,6 +848,8 @@ static void retire(struct wrep_db *db, const char *cause)
 	struct wrep_parts *parts;
 
 	wrep_db_bypass_cache(db, true);
+	const int shm_fd = wrep_seal_prepare(db);
+
 	pthread_mutex_lock(&db->lock);
 	if (db->opens)
 		wrep_logf(w, 'W',
@@ -872,6 +875,7 @@ static void retire(struct wrep_db *db, const char *cause)
 			w->config.host.invalidate(w->config.host_ctx, file[i], 0, 0);
 		wrep_file_unref(file[i]);
 	}
+	wrep_seal(w, shm_fd);
 	wrep_db_detach(db); /* last: what it kept readers out of may be half applied */
 	wrep_db_hide(db, 0);
 	wrep_announce_name(w, db->name);

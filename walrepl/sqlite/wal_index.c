@@ -46,6 +46,7 @@
 #include <unistd.h>
 #include "bytes.h"
 #include "walrepl.h"
+#include "whole.h"
 
 #define RESTARTS_MAX 255u /* few, so that a random salt does not pass for a restart */
 
@@ -226,6 +227,15 @@ void wrep_wal_index_unusable(uint8_t out[static WREP_WAL_INDEX_HEADERS_BYTES])
 	header_checksum(&h, h.checksum);
 	memcpy(out, &h, sizeof(h));
 	memcpy(out + sizeof(h), &h, sizeof(h));
+}
+
+int wrep_wal_index_clear_marks(int shm_fd)
+{
+	uint32_t not_used[WREP_SHM_READERS_COUNT - 1];
+
+	memset(not_used, 0xff, sizeof(not_used));
+	return rlog_write_all(shm_fd, not_used, sizeof(not_used),
+			      offsetof(struct shm_head, marks[1]));
 }
 
 int wrep_wal_index_spoil(int shm_fd)

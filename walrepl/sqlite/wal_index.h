@@ -44,6 +44,9 @@ bool wrep_wal_index_lags(const struct wrep_wal_index_head *head, uint32_t frames
 #define WREP_SHM_READERS 123u
 #define WREP_SHM_READERS_COUNT 5u
 
+/* Makes all read marks unused. Hold locks that keep them from changing. 0 or -errno. */
+int wrep_wal_index_clear_marks(int shm_fd);
+
 /* So many frames of the -wal are in use; 0 also when there is no valid wal-index. `old[i]`: whoever has a lock on byte
  * WREP_SHM_READERS + i does not see the last transaction. */
 uint32_t wrep_wal_index_frames(const struct wrep_wal_index_head *head,

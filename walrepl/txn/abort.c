@@ -19,6 +19,7 @@
 #include "db/files.h"
 #include "db/journal.h"
 #include "db/previous.h"
+#include "db/seal.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "record/entry.h"
@@ -138,6 +139,7 @@ static int renew(struct wrep_db *db, struct wrep_file *old) REQUIRES(db->lock)
 static bool revoke_handles(struct wrep_db *db, bool if_shown)
 {
 	const bool bypasses = wrep_db_bypass_cache(db, true);
+	AUTO_CLOSE int shm_fd = wrep_seal_prepare(db);
 	struct wrep *w = db->w;
 	struct wrep_file *old[2];
 	char name[WREP_NAME_MAX + 16];
@@ -176,6 +178,7 @@ static bool revoke_handles(struct wrep_db *db, bool if_shown)
 			w->config.host.invalidate(w->config.host_ctx, old[i], 0, 0);
 		wrep_file_unref(old[i]);
 	}
+	wrep_seal(w, TAKE_FD(shm_fd));
 	wrep_db_detach(db);
 	if (!rc)
 		rc = remove_lost_journal(db);

@@ -110,8 +110,20 @@ def test_late_commit_hides_no_later_one(workspace, revoke_in_commit, options):
 @pytest.mark.parametrize("options", SHM.values(), ids=list(SHM))
 def test_late_commit_is_noticed_without_any_request(workspace, revoke_in_commit, options):
     cluster, node, other = start(workspace, SINGLE, *options)
-    old = revoke_in_commit(node, lambda: rename(cluster, node, other))
-    until("the old connection fails", lambda: is_refused(old))
+    assert is_refused(revoke_in_commit(node, lambda: rename(cluster, node, other)))
+
+
+@pytest.mark.soak(unless=["default"])
+@pytest.mark.parametrize("options", SHM.values(), ids=list(SHM))
+def test_late_commit_hides_none_that_has_overtaken_it(workspace, revoke_in_commit, options):
+    cluster, node, other = start(workspace, SINGLE, "--reader-limit=1", *options)
+
+    def overtake():
+        sql(cluster.have_lead(other), "a.db", "INSERT INTO t VALUES(2)", busy_ms=30000)
+        until("the writer is revoked", lambda: "file handles are revoked" in node.log_text())
+        assert sql(node, "a.db", COUNT, busy_ms=30000) == "3"
+
+    assert is_refused(revoke_in_commit(node, overtake))
 
 
 def test_commit_that_ends_after_a_transfer_hides_no_later_one(workspace, revoke_in_commit):
