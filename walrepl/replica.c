@@ -533,7 +533,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 
 void wrep_stop(struct wrep *w)
 {
-	wrep_txns_abort_unjournaled(w);
+	wrep_txns_hide_uncommitted(w);
 	if (wrep_is_ready(w))
 		wrep_snapshotter_take(w, CLOSE_POINT_MS); /* the next start has less to do */
 	stop(w);

@@ -5,6 +5,7 @@
 #include "../rig/foreign.h"
 #include "../rig/replica_wal.h"
 #include "apply/opening.h"
+#include "base/phase.h"
 #include "db/db.h"
 #include "sqlite/formats.h"
 
@@ -133,6 +134,52 @@ static void open_that_is_queued_after_the_stop_ends_at_the_close(void **state)
 	start();
 }
 
+static _Atomic bool was_hidden_in_time;
+
+static void note_hiding(struct wrep_file *file)
+{
+	uint8_t page[PAGE];
+
+	if (wrep_file_kind(file) == WREP_DB && !wrep_closing(w) &&
+	    wrep_file_read(file, page, PAGE, 0) == -ESTALE)
+		was_hidden_in_time = true;
+}
+
+/* Once the node closes, a lookup on the way to the -journal can fail. SQLite then takes the pages for committed. */
+static void assert_stop_hides_pages(struct wrep_file *file)
+{
+	was_hidden_in_time = false;
+	on_invalidate = note_hiding;
+	wrep_stop(w);
+	on_invalidate = NULL;
+	close_database(file);
+	wrep_close(w);
+	wipe_state();
+	start();
+	assert_true(was_hidden_in_time);
+}
+
+static void spilled_pages_go_before_a_stop_refuses_lookups(void **state)
+{
+	lead();
+	struct wrep_file *file = make_database("a.db");
+
+	assert_int_equal(write_uncommitted(file, PAGES, 1), 0);
+	assert_stop_hides_pages(file);
+}
+
+static void undecided_pages_go_before_a_stop_refuses_lookups(void **state)
+{
+	struct op o;
+
+	lead();
+	struct wrep_file *file = make_database("a.db");
+
+	assert_int_equal(write_transaction(file, PAGES, 1, &o), WREP_PENDING);
+	assert_stop_hides_pages(file);
+	assert_int_equal(wait_op(&o), -EIO);
+}
+
 static void stand_still(struct wrep *replica, struct wrep_work *work)
 {
 	while (applier_is_held)
@@ -241,6 +288,9 @@ static void unseen_program_commits_no_journal_that_is_still_open(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(spilled_pages_go_before_a_stop_refuses_lookups,
+						setup, teardown),
+		TEST_SINGLE(undecided_pages_go_before_a_stop_refuses_lookups),
 		cmocka_unit_test_setup_teardown(
 			write_succeeds_while_a_removal_ends_the_commit_before_it, setup, teardown),
 		cmocka_unit_test_setup_teardown(

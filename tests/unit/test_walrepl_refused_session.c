@@ -267,7 +267,7 @@ static void page_refused_during_an_abort_takes_the_others_along(void **state)
 
 	begin(1);
 	hold_applier();
-	wrep_txns_abort_unjournaled(w);
+	wrep_txns_hide_uncommitted(w);
 	rc = write_page(6, 2, &o);
 	wrep_file_read(file, page, PAGE, PAGE);
 	applier_is_held = false;

@@ -543,7 +543,7 @@ void wrep_txn_release(struct wrep_db *db, struct wrep_handle *handle)
 
 /* ---- the daemon or its mount goes away -------------------------------------------------------------- */
 
-void wrep_txns_abort_unjournaled(struct wrep *w)
+void wrep_txns_hide_uncommitted(struct wrep *w)
 {
 	struct wrep_db *db;
 
@@ -552,6 +552,7 @@ void wrep_txns_abort_unjournaled(struct wrep *w)
 		if (db->txn.kind == WREP_TXN_UNJOURNALED && !db->pending)
 			wrep_txn_abort(db, WREP_ABORT_REVOKING, NULL, 0);
 		wrep_txn_unlock(db);
+		wrep_db_hide_uncommitted(db);
 	}
 }
 

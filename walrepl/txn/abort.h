@@ -57,14 +57,14 @@ bool wrep_db_revoke_shown(struct wrep_db *db);
 /* Revokes the database's handles, as wrep_db_revoke(), but only if it has a transaction that is not committing. */
 bool wrep_db_revoke_writer(struct wrep_db *db);
 
-/* Aborts every unjournaled transaction that is not committing, when the daemon stops. Only an abort
- * tells readers that such pages are not committed. No lock held. */
-void wrep_txns_abort_unjournaled(struct wrep *w);
+/* Keeps readers from uncommitted pages, before a stopping daemon begins to refuse lookups: SQLite takes a -journal that it cannot
+ * look up for absent. Transactions without a journal are aborted, unless they are committing. No lock held. */
+void wrep_txns_hide_uncommitted(struct wrep *w);
 /* If the mount is gone, has the applier revoke the handles of journaled transactions: see wrep_unmounted(). [any thread] */
 void wrep_txns_abort_unmounted(struct wrep *w);
 
-/* Before a removed database loses a hot journal: applies wrep_txn_removed(), and drops the uncommitted pages from the kernel's
- * cache. No lock held. [applier] */
+/* Before readers can miss a hot journal: applies wrep_txn_removed(), and drops the uncommitted pages from the kernel's cache.
+ * No lock held. [applier, or the thread that stops the node] */
 void wrep_db_hide_uncommitted(struct wrep_db *db);
 
 #endif
