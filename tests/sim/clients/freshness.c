@@ -1,10 +1,11 @@
-/* See freshness.h. The daemon's tick serves as the poller's clock, and nothing else of the product is watched. */
+/* See freshness.h. The daemon's tick serves as the poller's clock. Besides that, only the veils' turn is watched. */
 #include "clients/freshness.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 #include "clients/history.h"
 #include "fresh/fresh.h"
+#include "fresh/veil.h"
 #include "reads.h"
 #include "world/fiber.h"
 
@@ -25,6 +26,9 @@ static struct watched {
 	size_t stale_count;
 	uint64_t excused_at;
 	struct suspicion suspicion;
+	/* The veils' last turn, and the last freeze that they have had a turn after. */
+	uint64_t settled_ns, thawed_ns;
+	uint64_t paused_ns, resumed_at; /* their turns before and after that freeze */
 } of_node[SIM_NODES_MAX];
 
 static unsigned here(void)
@@ -82,6 +86,34 @@ void change_missed(const char *format, ...)
 	if (sim_has_strict_reads())
 		sim_finding("with strict reads, %s", s->text);
 	sim_trace("suspects: %s", s->text);
+}
+
+bool freshness_is_paused(const struct change *c, uint64_t read_at)
+{
+	const struct watched *n = &of_node[here()];
+	const uint64_t thawed_ns = sim_thaw_time(&sim_nodes[here()]);
+
+	if (!thawed_ns || !sim_has_strict_reads() || sim_has_cluster_locks())
+		return false;
+	if (n->thawed_ns != thawed_ns)
+		return c->acknowledged_ns > n->settled_ns;
+	return read_at < n->resumed_at && c->acknowledged_ns > n->paused_ns;
+}
+
+SIM_WRAPS(wrep_veils_settle);
+int __wrap_wrep_veils_settle(struct wrep *w, bool *has_lifted)
+{
+	struct watched *n = &of_node[here()];
+	const uint64_t began_ns = sim_now(), thawed_ns = sim_thaw_time(&sim_nodes[here()]);
+	const int again_ms = __real_wrep_veils_settle(w, has_lifted);
+
+	if (n->thawed_ns != thawed_ns) {
+		n->thawed_ns = thawed_ns;
+		n->paused_ns = n->settled_ns;
+		n->resumed_at = history_now();
+	}
+	n->settled_ns = began_ns;
+	return again_ms;
 }
 
 void freshness_excuse(void)

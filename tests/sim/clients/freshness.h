@@ -7,7 +7,7 @@
  *  - The writer's call took longer than an election timeout, and its own node became stale meanwhile.
  *  - The caller of freshness_excuse() names the case.
  *
- * With --reads=strict nothing is excused.
+ * With --reads=strict, only freshness_is_paused() excuses a read.
  *
  * Moments are those of history_now(). The functions use the node of the calling fiber. None switches fibers.
  */
@@ -30,6 +30,10 @@ void change_acknowledge(struct change *c);
 bool change_is_due(const struct change *c, uint64_t read_at);
 /* Such a read lacks the change. That is a finding with this text, unless the next status excuses it. */
 void change_missed(const char *format, ...) __attribute__((format(printf, 1, 2)));
+
+/* Did a read of a database begin after a freeze, and before the daemon could draw its veils, and does the change stem from that
+ * pause? With kernel locks, no request stops such a read (docs/reference/consistency.md, "Strict reads"). */
+bool freshness_is_paused(const struct change *c, uint64_t read_at);
 
 /* The reads that are under way on this node fall under an exception of the manual. */
 void freshness_excuse(void);

@@ -308,13 +308,18 @@ static void check_version_is_fresh(const struct version *v, uint64_t began_at, c
 {
 	if (!sim_has_strict_reads() && may_be_replaced(v->generation))
 		return;
-	for (const struct version *later = v->next; later; later = later->next)
-		if (change_is_due(&later->change, began_at))
+	for (const struct version *later = v->next; later; later = later->next) {
+		if (!change_is_due(&later->change, began_at))
+			continue;
+		if (freshness_is_paused(&later->change, began_at))
+			sim_count("known limit: a read came before its paused daemon");
+		else
 			change_missed(
 				"%s is stale on node %u: it shows version %u, after node %u has "
 				"acknowledged %u%s",
 				path_of(v), process_node()->index, v->id, later->node, later->id,
 				remark);
+	}
 	if (v->change.node != process_node()->index && change_is_due(&v->change, began_at))
 		sim_count("fresh reads of another node's commit");
 }

@@ -64,6 +64,7 @@ world_wraps += [
   'wrep_propose',
   'wrep_shm_spoil',
   'wrep_users_lose',
+  'wrep_veils_settle',
   'wrep_version_clear',
   'wrep_watcher_submit',
   'wrep_wait_fresh',

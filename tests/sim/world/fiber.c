@@ -339,6 +339,11 @@ void sim_freeze(const struct sim_node *node, uint64_t until)
 	of_node[node->index].frozen_until = until;
 }
 
+uint64_t sim_thaw_time(const struct sim_node *node)
+{
+	return of_node[node->index].frozen_until;
+}
+
 void sim_after_steps(const struct sim_node *node, uint64_t steps,
 		     void (*fire)(struct sim_node *node))
 {

@@ -59,6 +59,8 @@ bool sim_is_atomic(void);
 void sim_kill_others(const struct sim_node *node);
 /* The node's fibers stand still until then, as after SIGSTOP. */
 void sim_freeze(const struct sim_node *node, uint64_t until);
+/* When the last freeze of the node's present life ends or has ended; 0: there was none. */
+uint64_t sim_thaw_time(const struct sim_node *node);
 /* Calls `fire` in the fiber of the node that makes the `steps`-th sim_yield() from now. 0 steps: never. */
 void sim_after_steps(const struct sim_node *node, uint64_t steps,
 		     void (*fire)(struct sim_node *node));
