@@ -193,8 +193,12 @@ int rlog_dial_gathering(const char *address, const struct rlog_self *self, uint6
 			struct rlog_self *found, bool *same)
 {
 	struct rlog_message reply;
-	int rv = greet(address, self, list, rlog_clock_ms() + GATHERING_MS, &reply);
+	unsigned tries = self->tls == NULL ? HANG_UPS_MAX : 1;
+	int rv;
 
+	do
+		rv = greet(address, self, list, rlog_clock_ms() + GATHERING_MS, &reply);
+	while ((rv == -ECONNRESET || rv == -EPIPE) && --tries > 0);
 	if (rv != 0)
 		return rv;
 	found->id = reply.welcome.from;

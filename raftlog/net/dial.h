@@ -12,7 +12,8 @@ int rlog_dial_stream(const struct rlog_self *self, uint64_t id, const char *addr
 int rlog_dial_who(const char *address, const struct rlog_self *self, unsigned timeout_ms,
 		  struct rlog_self *found);
 /* The same for a node that gathers (gather.c). 0: where the other does, too, its cluster is 0, and
- * `*same` says whether its list has this checksum; -errno. */
+ * `*same` says whether its list has this checksum; -errno. Without TLS, -ECONNRESET and -EPIPE
+ * mean that it keeps hanging up, and has not just ended. */
 int rlog_dial_gathering(const char *address, const struct rlog_self *self, uint64_t list,
 			struct rlog_self *found, bool *same);
 

@@ -1,6 +1,7 @@
 /* Nodes that are given the same list, and have no cluster yet: who begins it, and when. */
 #include <arpa/inet.h>
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -145,6 +146,45 @@ static void nodes_with_different_lists_begin_nothing(void **state)
 	close_all(&nodes);
 }
 
+/* Starts the first of two nodes, and returns the second, which only listens. */
+static struct node *start_one_of_two(struct nodes *nodes, unsigned timeout_ms)
+{
+	open_all(nodes, timeout_ms);
+	nodes->list[2] = NULL;
+	start(&nodes->all[0]);
+	return &nodes->all[1];
+}
+
+static void node_that_ends_while_it_is_asked_is_no_member(void **state)
+{
+	struct nodes nodes;
+	struct node *other = start_one_of_two(&nodes, 1000);
+
+	(void)state;
+	assert_int_equal(poll(&(struct pollfd){.fd = other->fd, .events = POLLIN}, 1, -1), 1);
+	close(other->fd);
+	other->fd = -1;
+	pthread_join(nodes.all[0].thread, NULL);
+	assert_int_equal(nodes.all[0].result, -ETIMEDOUT);
+	assert_non_null(strstr(nodes.all[0].errmsg, other->address));
+	close_all(&nodes);
+}
+
+/* A member that wants TLS treats plain TCP like this. */
+static void node_that_always_hangs_up_is_a_member(void **state)
+{
+	struct nodes nodes;
+	struct node *other = start_one_of_two(&nodes, 60000);
+
+	(void)state;
+	while (pthread_tryjoin_np(nodes.all[0].thread, NULL) != 0)
+		if (poll(&(struct pollfd){.fd = other->fd, .events = POLLIN}, 1, 10) == 1)
+			close(accept(other->fd, NULL, NULL));
+	assert_int_equal(nodes.all[0].result, 0);
+	assert_string_equal(nodes.all[0].member, other->address);
+	close_all(&nodes);
+}
+
 static bool at_once(void)
 {
 	return true;
@@ -168,6 +208,8 @@ int main(void)
 		cmocka_unit_test(two_of_three_begin_nothing),
 		cmocka_unit_test(first_of_all_begins),
 		cmocka_unit_test(nodes_with_different_lists_begin_nothing),
+		cmocka_unit_test(node_that_ends_while_it_is_asked_is_no_member),
+		cmocka_unit_test(node_that_always_hangs_up_is_a_member),
 		cmocka_unit_test(who_is_stopped_gives_up),
 	};
 
