@@ -19,6 +19,7 @@
 #include "db/attach.h"
 #include "db/links.h"
 #include "db/permission.h"
+#include "db/table.h"
 #include "db/users.h"
 #include "pages/overlay.h"
 #include "sqlite/formats.h"
@@ -154,10 +155,11 @@ static int refuse_follower(struct wrep_db *db) REQUIRES(db->lock)
 	return wrep_delegation_ask(db);
 }
 
-/* May a copy begin? A copier takes no lock, so the write fence itself does not stop it. */
+/* May a copy begin? A copier takes no lock, so the write fence itself does not stop it. The delegation can come before the last
+ * holder's commits are applied. */
 static bool may_copy(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	return wrep_db_may_begin(db) && !wrep_db_is_fenced(db);
+	return wrep_db_may_begin(db) && !wrep_db_is_fenced(db) && !wrep_db_lags(db);
 }
 
 /* Begins a copy once only the copier's `own` opens are left. 0, WREP_AGAIN or -errno. */

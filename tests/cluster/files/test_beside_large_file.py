@@ -56,6 +56,19 @@ def test_holder_with_an_earlier_descriptor_reads_all(slow):
     assert copier.wait(60) == 0
 
 
+def test_ftruncate_waits_for_the_commit_that_has_emptied_the_file(workspace, tmp_path_factory):
+    """The node gets the delegation while that commit still waits behind the large one."""
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'slow_write')}", f"SLOW_WHILE={workspace.base}"]
+    writer, other = Cluster(workspace, 2, prefixes=[(), prefix]).start().nodes
+    writer.path("large").write_bytes(b"old")
+    with open(other.path("large"), "r+b", buffering=0) as early:
+        writer.path("large").write_bytes(os.urandom(MIB) * 6)
+        os.truncate(writer.path("large"), 0)
+        early.truncate(0)
+        early.write(b"new")
+    assert writer.path("large").read_bytes() == b"new"
+
+
 def test_stat_on_the_writing_node_is_answered_between_two_slices(slow):
     cluster, flag = slow
     writer, content = cluster.leader(), os.urandom(MIB) * 48
