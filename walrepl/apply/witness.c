@@ -18,6 +18,7 @@
 #include "txn/commit.h"
 #include "txn/proposal.h"
 #include "txn/sender.h"
+#include "txn/waits.h"
 
 #define NICE (-10)		/* as the Raft loop's: a busy machine is not a sick one */
 #define FLOCK_PROBE_MS 250	/* between two probes of the disk while the node has a flock */
@@ -97,7 +98,8 @@ static void renew_delegations(struct wrep *w, bool has_advanced)
 			reason = reason_of(db, is_blocked, has_advanced);
 		/* The writer may be waiting for the node: in a lookup, or to create its journal in a locked directory.
 		 * Without space or descriptors that wait has no end, and the leader sees no lag while the Raft log has room. */
-		if (reason && (wrep_arrivals_hold_up_requests(w) || wrep_proposals_are_pending(w)))
+		if (reason && (wrep_arrivals_hold_up_requests(w) || wrep_proposals_are_pending(w) ||
+			       wrep_waits_include_strict_read(w)))
 			reason = has_shortage(w) ? 0 : WREP_REPORT_COMMITS;
 		if (reason && rlog_clock_ms() >= w->applier->stalls_call_until_ms)
 			wrep_delegation_renew(w, id, reason);

@@ -20,6 +20,7 @@
 #include "db/table.h"
 #include "fresh/stale.h"
 #include "guarded.h"
+#include "scope.h"
 #include "strict_reads.h"
 
 #define CLOSE_MS 1000 /* how long a request waits for others to close the database */
@@ -346,6 +347,17 @@ static int check_fresh(struct wrep_request *r, struct round *round)
 	if (r->wait.needs_leader && !wrep_stale_expects_leader(round->w))
 		return -EAGAIN;
 	return round->now_ms < r->wait.until_ms ? WREP_PENDING : -ETIMEDOUT;
+}
+
+bool wrep_waits_include_strict_read(struct wrep *w)
+{
+	const struct wrep_request *r;
+
+	LOCK_SCOPE(w->waits->lock);
+	TAILQ_FOREACH(r, &w->waits->list, wait.link)
+		if (r->wait.state == WREP_WAIT_PARKED && r->wait.until == WREP_UNTIL_FRESH)
+			return true;
+	return false;
 }
 
 /* ---- the right to write ----------------------------------------------------------------------------- */

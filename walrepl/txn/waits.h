@@ -43,5 +43,7 @@ void wrep_wait_watch(struct wrep *w, struct wrep_op *op,
 
 /* As wrep_waits_look(), after this node has got a delegation. */
 void wrep_waits_granted(struct wrep *w);
+/* Does a request wait for this node to be fresh (strict_reads.h)? [any thread, any lock] */
+bool wrep_waits_include_strict_read(struct wrep *w);
 
 #endif

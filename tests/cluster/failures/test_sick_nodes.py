@@ -10,6 +10,7 @@ import pytest
 
 from children import python
 from counters import INCREMENT, VALUE, last_writer
+from freshness import reads
 from harness import PYTHON, Cluster, Connection, Hang, Network, SqlError, Workspace, run, sql, until
 from lock_agents import DONE, Agent
 from preloads import preloaded
@@ -202,6 +203,23 @@ def test_lagging_node_loses_the_delegation_while_a_change_locks_its_directory(cl
         with slow_link(cluster):
             upload(healthy, "ballast", 3 << 20)
             changer.send(f"os.fchmod(fd, {mode})")
+            other.execute(INCREMENT)
+        changer.receive()
+    changer.end()
+
+
+def test_stale_node_loses_the_delegation_while_a_lookup_locks_its_directory(cluster, db):
+    healthy, _, far = cluster.nodes
+    changer = Agent(far, "maker.job")
+    healthy.path("unconfirmed").mkdir(0o750)
+    with last_writer(far, db, "DELETE") as stuck, Connection(healthy, db, busy_ms=15000) as other:
+        assert other.value(VALUE) == 1
+        stuck.execute("BEGIN IMMEDIATE")
+        with slow_link(cluster):
+            upload(healthy, "ballast", 3 << 20)
+            healthy.path("unconfirmed").chmod(0o700)
+            until("the node is stale", lambda: not reads(far)["fresh"])
+            changer.send(f"os.mkdir('{far.path('made')}')")
             other.execute(INCREMENT)
         changer.receive()
     changer.end()
