@@ -188,7 +188,7 @@ static void take_away(struct wrep_db *db, uint64_t waited_ms)
 	if (undecided)
 		return;
 	wrep_find_holder(db, process);
-	if (wrep_db_revoke(db) || wrep_db_revoke_removed(db))
+	if (wrep_db_revoke_shown(db))
 		wrep_logf(
 			w, 'W',
 			"an application kept replication waiting, so its file handles are revoked: "
@@ -402,16 +402,20 @@ static void advance(struct wrep_db *db, const struct wrep_gathered *g, uint64_t 
  *
  * The reason for a skip lasts until the database is gone, so all later transactions are skipped too. The database is removed
  * or retired. Or its file is gone, no other node votes, and an earlier one was skipped for that (wrep_cannot_apply()),
- * even if somebody has put the file back since. */
-bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version)
+ * even if somebody has put the file back since.
+ *
+ * Until its first skip, a removed database takes what changes nothing, so that it does not count as incomplete. */
+bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version, bool changes_nothing)
 {
-	bool takes;
+	LOCK_SCOPE(db->lock);
+	const bool is_next = applied_version(db) == base_version;
 
-	pthread_mutex_lock(&db->lock);
-	takes = !wrep_db_is_passed_over(db) && !db->local.left_behind;
-	assert(!takes || applied_version(db) == base_version);
-	pthread_mutex_unlock(&db->lock);
-	return takes;
+	if (db->local.left_behind)
+		return false;
+	if (wrep_db_is_passed_over(db))
+		return db->life == WREP_REMOVED && changes_nothing && is_next;
+	assert(is_next);
+	return true;
 }
 
 /* ---- another node's ------------------------------------------------------------------------------- */
@@ -777,7 +781,7 @@ static int make_plain_ready(struct wrep_db *db)
 	sqlite = db->overlay || may_be_read_by_sqlite(db);
 	has_wal = db->local.wal_mode;
 	pthread_mutex_unlock(&db->lock);
-	if (sqlite && !wrep_db_revoke(db))
+	if (sqlite && !wrep_db_revoke_shown(db))
 		return -EBUSY;
 	/* The commit brings only the pages that differ, and the others may still be in the -wal. */
 	rc = has_wal ? wrep_fence_last_checkpoint(db) : 0;
@@ -929,7 +933,7 @@ int wrep_apply_make_ready(struct wrep_db *db, struct wrep_gathered *g)
 		g->only_free_pages = writes_only_free_pages(db, &g->txn);
 	noticed |= g->only_free_pages;
 	if (open && (needs_revocation(db, g) || !noticed)) {
-		if (!wrep_db_revoke(db))
+		if (!wrep_db_revoke_shown(db))
 			return -EBUSY;
 		if (!noticed)
 			log_unnoticed(db);
@@ -1428,9 +1432,10 @@ static void run_transaction(struct wrep *w, struct wrep_work *work)
 	struct transaction_work *t = (struct transaction_work *)work;
 	int rc;
 
-	if (t->is_applied || !wrep_apply_takes(t->work.db, t->base_version))
+	if (t->is_applied)
 		return;
-	rc = gather_once(w, t);
+	rc = wrep_apply_takes(work->db, t->base_version, t->changes_nothing) ? gather_once(w, t)
+									     : -ECANCELED;
 	if (!rc && !t->changes_nothing)
 		rc = apply_once(w, t);
 	if ((rc == -ENOENT || rc == -EUCLEAN || rc == -EBADMSG) && !wrep_db_is_removed(work->db) &&
@@ -1450,6 +1455,8 @@ static void run_transaction(struct wrep *w, struct wrep_work *work)
 		wrep_apply_put_off(work, t->work.db, rc, t->gathered.needs_locks, &t->waiting);
 	else if (rc != -ECANCELED)
 		wrep_cannot_apply(t->work.db, rc);
+	else
+		wrep_reader_revoke_removed(t->work.db);
 	if (rc == -EBUSY || wrep_is_shortage(rc))
 		let_readers_in(t->work.db, rc, &t->waiting);
 }

@@ -66,7 +66,7 @@ struct wrep_gathered {
 
 /* Is the transaction on `base_version` still to be applied? False: the database skips it, and all
  * later ones. */
-bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version);
+bool wrep_apply_takes(struct wrep_db *db, uint64_t base_version, bool changes_nothing);
 /* Stores the images of the COMMIT `e` in `spool`, if there is one, behind those of its PAGES entries. 0;
  * -ECANCELED: it is no longer to be applied; or an error for which wrep_apply_waits(). */
 int wrep_apply_keep(struct wrep *w, struct wrep_db *db, struct wrep_spool *spool,

@@ -90,7 +90,7 @@ static int drain_removed(struct wrep_db *db)
 	bool is_read;
 
 	pthread_mutex_lock(&db->lock);
-	is_read = wrep_db_is_removed_and_readable(db) && db->opens && wrep_db_is_fenced(db) &&
+	is_read = db->life == WREP_REMOVED && db->opens && wrep_db_is_fenced(db) &&
 		  !db->local.wal_mode;
 	pthread_mutex_unlock(&db->lock);
 	return is_read && wrep_conn_drain(db->conn) == -EBUSY ? -EBUSY : 0;
@@ -107,7 +107,8 @@ static int make_all_ready(struct wrep_multi *multi, struct wrep_multi_attempt *a
 
 		a->at = i;
 		a->of[i].way = PASSED_OVER;
-		if (!wrep_apply_takes(db, multi->members[i].entry.base_version)) {
+		if (!wrep_apply_takes(db, multi->members[i].entry.base_version,
+				      multi->members[i].changes_nothing)) {
 			a->of[i].gathered.needs_locks = true;
 			rc = drain_removed(db);
 			continue;
@@ -149,7 +150,7 @@ static int apply_all(struct wrep_multi *multi, struct wrep_multi_attempt *a)
 	assert(a->kept == multi->count);
 	for (uint32_t i = 0; i < multi->count; i++)
 		if (a->of[i].way == PASSED_OVER)
-			wrep_db_revoke_removed(multi->members[i].db);
+			wrep_reader_revoke_removed(multi->members[i].db);
 	for (uint32_t i = 0; i < multi->count && !rc; i++) {
 		struct wrep_db *db = multi->members[i].db;
 

@@ -659,33 +659,11 @@ bool wrep_db_bypass_cache(struct wrep_db *db, bool on)
 #define LINGER_MS 5000
 #define PRUNES_MAX 11 /* with the first wait, a minute */
 
-bool wrep_db_is_removed_and_readable(const struct wrep_db *db)
+bool wrep_db_shows_old_rows(const struct wrep_db *db)
 {
-	return db->life == WREP_REMOVED && wrep_db_is_passed_over(db) && db->files[WREP_DB] &&
+	return db->life == WREP_REMOVED && db->local.version < db->state.version && db->opens &&
+	       (!wrep_users_lack_sqlite(db) || db->names.was_database) && db->files[WREP_DB] &&
 	       !db->files[WREP_DB]->lost;
-}
-
-bool wrep_db_revoke_removed(struct wrep_db *db)
-{
-	struct wrep_file *f = NULL;
-
-	pthread_mutex_lock(&db->lock);
-	const bool is_readable = wrep_db_is_removed_and_readable(db);
-
-	pthread_mutex_unlock(&db->lock);
-	if (is_readable)
-		wrep_db_bypass_cache(db, true);
-	pthread_mutex_lock(&db->lock);
-	if (wrep_db_is_removed_and_readable(db)) {
-		f = wrep_db_file(db, WREP_DB);
-		f->lost = true;
-	}
-	pthread_mutex_unlock(&db->lock);
-	if (!f)
-		return false;
-	db->w->config.host.invalidate(db->w->config.host_ctx, f, 0, 0);
-	wrep_file_unref(f);
-	return true;
 }
 
 bool wrep_db_may_linger(const struct wrep_db *db)

@@ -78,10 +78,14 @@ struct wrep_db *wrep_unsynced_pop(struct wrep *w, unsigned max);
 
 /* ---- removed files ------------------------------------------------------------------------------ */
 
-/* Is it removed, so that it gets no more commits, while its handles still read the previous content? */
-bool wrep_db_is_removed_and_readable(const struct wrep_db *db) REQUIRES(db->lock);
-/* Makes reads fail if wrep_db_is_removed_and_readable(), and returns whether it did. No lock held. [applier] */
-bool wrep_db_revoke_removed(struct wrep_db *db);
+/* Is it a removed database that lacks a commit, and that connections can still read? */
+bool wrep_db_shows_old_rows(const struct wrep_db *db) REQUIRES(db->lock);
+
+/* Can a read miss a commit that the files lack? */
+static inline bool wrep_db_lag_counts(const struct wrep_db *db) REQUIRES(db->lock)
+{
+	return db->life == WREP_LIVE || wrep_db_shows_old_rows(db);
+}
 
 /* Precedes a revocation, so that no read is on its way through the kernel's cache when reads begin to fail: as struct wrep_host's
  * `bypass_cache`. If it has returned true and no revocation follows, call it again without `on`.

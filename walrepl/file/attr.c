@@ -72,8 +72,10 @@ static int stat_backing(struct wrep_file *f, struct stat *st) REQUIRES(f->db->lo
 	struct wrep_db *db = f->db;
 
 	/* The file of a retired database is as long as the fetch has come: told of that, the kernel would end
-	 * a read early, and SQLite take what is missing for zeros. */
-	if (f->revoked || db->life == WREP_RETIRED || wrep_file_is_incomplete(db))
+	 * a read early, and SQLite take what is missing for zeros. With a lost -wal it must not recover the wal-index, or it would
+	 * trust its cache again. */
+	if (f->revoked || db->life == WREP_RETIRED || wrep_file_is_incomplete(db) ||
+	    (f->kind == WREP_WAL && f->lost))
 		return -ESTALE;
 	if (wrep_seen_is(db, f)) {
 		*st = db->extra->seen->st;

@@ -62,7 +62,7 @@ int wrep_replicated_open(struct wrep_db *db, struct wrep_file *f, int flags, boo
 
 /* ---- lookup.c ---------------------------------------------------------------------------------- */
 
-/* Is it a removed regular file whose last commits this node has given up, for lack of space? */
+/* Is it a removed file whose last commits this node has given up? */
 bool wrep_file_is_incomplete(const struct wrep_db *db) REQUIRES(db->lock);
 
 /* ---- stale_name.c ------------------------------------------------------------------------------ */

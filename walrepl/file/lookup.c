@@ -143,8 +143,7 @@ bool wrep_file_is_ordinary(struct wrep_file *f)
 
 bool wrep_file_is_incomplete(const struct wrep_db *db)
 {
-	return db->names.removal_applied && db->local.version < db->state.version &&
-	       wrep_db_is_passed_over(db) && wrep_db_is_plain(db) && !db->names.was_database;
+	return db->names.removal_applied && db->local.version < db->state.version;
 }
 
 enum wrep_validity wrep_file_validity(struct wrep_file *f)

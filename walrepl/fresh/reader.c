@@ -11,6 +11,7 @@
 #include "base/work.h"
 #include "db/attach.h"
 #include "db/files.h"
+#include "db/previous.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
@@ -20,6 +21,7 @@
 #include "fresh/pool.h"
 #include "fresh/stale.h"
 #include "fresh/veil.h"
+#include "scope.h"
 #include "sqlite/conn.h"
 
 #define LOCKED_MS 250U /* longer than the pause between two attempts of the applier */
@@ -38,7 +40,7 @@ static void tell(struct wrep *w, uint64_t node, enum wrep_fresh_kind kind, uint6
 /* The oldest version that a read can see if it begins now. */
 static uint64_t shown_version(const struct wrep_db *db) REQUIRES(db->lock)
 {
-	if (wrep_reader_is_kept_out(db) || db->life != WREP_LIVE)
+	if (wrep_reader_is_kept_out(db) || !wrep_db_lag_counts(db))
 		return db->state.version;
 	return wrep_reader_is_shut(db) ? db->extra->shut_until : db->local.version;
 }
@@ -193,6 +195,35 @@ void wrep_reader_overtakes(struct wrep_db *db)
 	pthread_mutex_unlock(&db->lock);
 }
 
+void wrep_reader_revoke_removed(struct wrep_db *db)
+{
+	pthread_mutex_lock(&db->lock);
+	const bool revokes = wrep_db_shows_old_rows(db), wal_mode = db->local.wal_mode;
+
+	pthread_mutex_unlock(&db->lock);
+	if (!revokes)
+		return;
+	wrep_logf(db->w, 'W',
+		  "the file handles of a database are revoked, because it was removed or replaced "
+		  "before this node had applied its last commits database=%s",
+		  db->name);
+	wrep_db_bypass_cache(db, true);
+	pthread_mutex_lock(&db->lock);
+	if (db->files[WREP_DB]) {
+		db->files[WREP_DB]->lost = true;
+		wrep_previous_revoke(db, db->files[WREP_DB], db->files[WREP_SHM]);
+	}
+	if (db->files[WREP_WAL])
+		db->files[WREP_WAL]->lost = true;
+	wrep_db_extra(db)->shut_until = 0; /* SQLite is to get an error, and not BUSY for ever */
+	wrep_reader_review(db);
+	pthread_mutex_unlock(&db->lock);
+	wrep_db_invalidate(db, WREP_DB, 0, 0);
+	wrep_db_invalidate(db, WREP_WAL, 0, 0);
+	if (wal_mode) /* the daemon's connection could recover the wal-index */
+		wrep_db_detach(db);
+}
+
 void wrep_readers_unbar_all(struct wrep *w)
 {
 	struct wrep_db *db;
@@ -263,9 +294,26 @@ static void remember(struct wrep_db *db, uint64_t from, uint64_t version) REQUIR
 	q->asked_ms = wrep_now_ms();
 }
 
+/* Finds a database, or a removed one that still shows old rows. A reference, or NULL. */
+static struct wrep_db *find_readable(struct wrep *w, uint64_t id)
+{
+	struct wrep_db *found = wrep_db_by_id(w, id), *db;
+
+	if (found)
+		return found;
+	WREP_EACH_USED_DB(db, w) {
+		if (found || db->id != id)
+			continue;
+		LOCK_SCOPE(db->lock);
+		if (wrep_db_shows_old_rows(db))
+			found = wrep_db_ref(db);
+	}
+	return found;
+}
+
 bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_note *note)
 {
-	struct wrep_db *db = wrep_db_by_id(w, note->subject);
+	struct wrep_db *db = find_readable(w, note->subject);
 	bool is_delivered, is_owed, may_bar;
 
 	if (!db) {

@@ -38,7 +38,7 @@ static inline bool wrep_reader_is_kept_out(const struct wrep_db *db) REQUIRES(db
 /* Answers a writer that waits for a confirmation, after the version of the database or of its files has risen. */
 void wrep_reader_review(struct wrep_db *db) REQUIRES(db->lock);
 
-/* The applier calls the next seven, with no lock held. */
+/* The applier calls the next eight, with no lock held. */
 
 /* Confirms to a waiting writer the version after db->local.version, which applications here see already. */
 void wrep_reader_published(struct wrep_db *db);
@@ -54,6 +54,8 @@ void wrep_reader_note_lock(struct wrep_db *db);
 void wrep_reader_unbar(struct wrep_db *db, bool gives_up);
 /* Makes the node stale when the first open of a database passes a deferred transaction: no writer has waited for that. */
 void wrep_reader_overtakes(struct wrep_db *db);
+/* Makes the reads of connections fail if wrep_db_shows_old_rows(). Call it once the missing commit is given up. */
+void wrep_reader_revoke_removed(struct wrep_db *db);
 /* Lets new readers into all databases again, because the disk is full, and any of them may wait behind what has no room. */
 void wrep_readers_unbar_all(struct wrep *w);
 

@@ -7,6 +7,7 @@
 #include "base/phase.h"
 #include "base/report.h"
 #include "base/work.h"
+#include "db/files.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "fresh/confirmations.h"
@@ -418,7 +419,7 @@ static bool lacks_version(struct wrep_db *db, uint64_t *version)
 		newest = db->extra->question.last;
 	if (!*version || *version > newest)
 		*version = newest;
-	return db->life == WREP_LIVE && db->local.version < *version;
+	return wrep_db_lag_counts(db) && db->local.version < *version;
 }
 
 bool wrep_stale_delays(struct wrep_db *db, uint64_t arrived_ms, bool was_delayed, uint64_t *version)

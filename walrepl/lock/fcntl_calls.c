@@ -19,6 +19,7 @@
  */
 #include "base/io.h"
 #include "base/report.h"
+#include "db/files.h"
 #include "db/permission.h"
 #include "db/previous.h"
 #include "db/shm.h"
@@ -571,7 +572,7 @@ static int confirm_strict_read(const struct attempt *a)
 		return 0;
 	pthread_mutex_lock(&a->db->lock);
 	is_current = wrep_db_is_current(a->db) && !is_late_mark;
-	may_pass_bar = a->skips_pending && a->db->life == WREP_LIVE &&
+	may_pass_bar = a->skips_pending && wrep_db_lag_counts(a->db) &&
 		       (!a->db->local.wal_mode || wrep_db_is_barred(a->db));
 	may_pass_bar |= wrep_reader_is_shut(a->db) && !a->db->local.wal_mode;
 	pthread_mutex_unlock(&a->db->lock);

@@ -28,6 +28,7 @@
 #include "db/spool.h"
 #include "db/state_files.h"
 #include "db/table.h"
+#include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "kind/role.h"
 #include "local/orphan.h"
@@ -356,7 +357,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	char name[WREP_NAME_MAX + 16];
 	struct wrep_file *f;
 	bool retired; /* what has its names now is another's */
-	bool is_written;
+	bool is_outdated; /* the kernel may have pages that nobody is to read */
 	int rc = 0;
 
 	if (wrep_hard_link_is_busy(db)) {
@@ -364,6 +365,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		return;
 	}
 	wrep_hard_link_begin_move(db);
+	wrep_reader_revoke_removed(db);
 	wrep_db_detach(db);
 	wrep_db_hide_uncommitted(db);
 	wrep_db_linger(db, !c->work.op && wrep_stale_now(w));
@@ -371,7 +373,7 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 	db->names.removal_applied = true;
 	wrep_plain_let_go(db);
 	retired = db->life == WREP_RETIRED;
-	is_written = db->overlay && !wrep_db_is_plain(db);
+	is_outdated = (db->overlay && !wrep_db_is_plain(db)) || wrep_db_lags(db);
 	f = wrep_db_file(db, WREP_DB);
 	pthread_mutex_unlock(&db->lock);
 	for (int k = 0; k < 4 && !retired; k++) {
@@ -408,9 +410,8 @@ static void run_unlink(struct wrep *w, struct wrep_work *work)
 		wrep_difference_abandon(db);
 	}
 	wrep_hard_link_end_move(db, !retired);
-	/* A stat of the name would go on to find what the kernel kept. Open connections would read the pages of a transaction
-	 * that has just been dropped. */
-	if (f && (!c->work.op || is_written))
+	/* A stat of the name would go on to find what the kernel kept. */
+	if (f && (!c->work.op || is_outdated))
 		w->config.host.invalidate(w->config.host_ctx, f, 0, 0);
 	if (!retired && !c->work.op)
 		wrep_announce_name(w, db->name);

@@ -76,6 +76,7 @@
 #include "db/state_files.h"
 #include "db/table.h"
 #include "db/users.h"
+#include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "local/orphan.h"
 #include "local/undecided.h"
@@ -412,6 +413,7 @@ static int begin(struct rename_work *r)
 		return rc;
 	r->given_up = true;
 	if (r->replaced) {
+		wrep_reader_revoke_removed(r->replaced);
 		wrep_db_detach(r->replaced);
 		r->kept = keep_file(r->replaced);
 	}
