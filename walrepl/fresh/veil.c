@@ -82,7 +82,7 @@ static int unveil(struct wrep_db *db)
 	int rc;
 
 	pthread_mutex_lock(&db->lock);
-	lags = wrep_db_lags(db) && !wrep_db_is_barred(db) && db->life == WREP_LIVE;
+	lags = wrep_db_lags(db) && !wrep_db_is_barred(db) && wrep_db_lag_counts(db);
 	is_shut = lags && db->local.version < db->extra->shut_until;
 	pthread_mutex_unlock(&db->lock);
 	if (db->w->config.cluster_locks ? is_shut : lags)
