@@ -1,11 +1,10 @@
 """An archiver on every node, all with one store, as `dqlitefs setup --archive-command` arranges it."""
 
 import signal
-import time
 
 import pytest
 
-from archive_remotes import Directory, as_time, rows, wait_uploaded
+from archive_remotes import Directory, as_time, rows, uploaded_moment, wait_uploaded
 from archives import Archiver
 from harness import sql, until
 
@@ -28,9 +27,7 @@ def test_no_moment_is_lost_with_the_leader_and_its_archiver(workspace, cluster, 
         moments.append(None)
         if is_awaited:
             cluster.wait_shown("a.db")
-            moments[-1] = time.time() + 0.2
-            for node in cluster.running:
-                wait_uploaded(node, moments[-1])
+            moments[-1] = uploaded_moment(*cluster.running)
 
     commit()
     first_bases = {name for name in remote.names() if "-base-" in name}

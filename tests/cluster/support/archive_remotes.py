@@ -108,9 +108,16 @@ def wait_uploaded(node, moment):
     until("it is uploaded", lambda: any((each["until"] or 0) > moment for each in node.status()["archives"]), 120)
 
 
+def uploaded_moment(*nodes):
+    """A time after the nodes' commits that their archives cover. A commit's time is when the archiver has seen it."""
+    for _ in range(2):
+        moment = time.time()
+        for node in nodes:
+            wait_uploaded(node, moment)
+    return moment
+
+
 def commit(node, value):
     """Returns the commit's index, and a time after it, when the archive is uploaded beyond both."""
     sql(node, "a.db", f"INSERT INTO t VALUES({value})", busy_ms=20000)
-    index, moment = node.status()["commit_index"], time.time() + 0.2
-    wait_uploaded(node, moment)
-    return index, as_time(moment)
+    return node.status()["commit_index"], as_time(uploaded_moment(node))
