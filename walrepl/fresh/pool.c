@@ -40,7 +40,7 @@ static bool is_in_doubt(struct wrep_db *db)
 	bool is_read;
 
 	pthread_mutex_lock(&db->lock);
-	is_read = db->life == WREP_LIVE && db->extra->openers.count && !db->local.wal_mode;
+	is_read = wrep_db_lag_counts(db) && db->extra->openers.count && !db->local.wal_mode;
 	pthread_mutex_unlock(&db->lock);
 	return is_read && db->w->config.strict_reads &&
 	       (wrep_veils_are_due(db->w) || has_missed(db));

@@ -10,6 +10,7 @@ import pytest
 
 from freshness import fresh_nodes, reads
 from harness import PATIENCE, Cluster, Network, Workspace, read_proc, sql, until
+from pauses import standstill
 
 VALUE = "SELECT n FROM t"
 REFUSED = "SQLITE_IOERR_FSTAT"
@@ -93,6 +94,20 @@ def test_new_read_gets_nothing_old_on_a_node_that_is_cut_off_or_back(request, db
         assert value(first) == 0
         first.execute("ROLLBACK")
         assert value(second) == value(first) == 1
+
+
+def test_new_read_gets_nothing_old_from_a_database_that_is_about_to_be_removed(hasty, db):
+    with pool(hasty, db) as (leader, there, first, second):
+        first.execute("BEGIN")
+        assert value(first) == 0
+        with ExitStack() as stack:
+            with cut_off(hasty):
+                sql(leader, db, "UPDATE t SET n = 1", busy_ms=20000)
+                leader.path(db).unlink()
+                stack.enter_context(standstill(there))
+            index = leader.status()["commit_index"]
+            until("the entries are delivered", lambda: there.status()["applied_index"] >= index)
+            assert value(second) == REFUSED
 
 
 def test_writer_in_a_pool_can_roll_back_on_a_stale_node(hasty, db):
