@@ -67,7 +67,8 @@ bool fsd_cache_holds_open(fuse_req_t req, struct fsd_inode *inode,
 bool fsd_cache_holds_reply(fuse_req_t req, struct fsd_inode *inode,
 			   const struct fuse_entry_param *reply, enum fsd_size_reply kind);
 
-/* Drops all pages and the attributes of a file. It does not wait for the page of a counted write. [applier] */
+/* Drops all pages and the attributes of a file. It does not wait for the page of a counted write.
+ * [applier, or the thread that stops the node] */
 void fsd_cache_drop(struct fsd *fs, struct wrep_file *file);
 
 #endif

@@ -9,7 +9,7 @@
  * Raft or for a lock of SQLite's. What must wait takes a `struct wrep_op` and returns WREP_PENDING;
  * its `done` is called later, once, from another thread. What must be tried again later returns WREP_AGAIN
  * (requests.h). The applier thread (one per wrep) is the
- * only one that calls the host's `mounted_open` and `invalidate`.
+ * only one that calls the host's `mounted_open`.
  *
  * Lock order: that of the manifest in force, or wrep->delivery; then wrep->lock (the table of databases), then a
  * database's lock. Who needs those of several databases at once takes them in ascending order of their

@@ -74,8 +74,8 @@ struct wrep_host {
 	 * of applications. A file descriptor or -errno. [applier] */
 	int (*mounted_open)(void *ctx, const char *name, int flags);
 	/* Drop `len` bytes at `off` (len 0: everything) of `file`, and its attributes, from the
-	 * kernel's cache; no read that starts after the return sees what was cached. It is safe beside a write. [applier;
-	 * for the attributes alone, any thread] */
+	 * kernel's cache; no read that starts after the return sees what was cached. It is safe beside a write. [applier,
+	 * or the thread that stops the node; for the attributes alone, any thread] */
 	void (*invalidate)(void *ctx, struct wrep_file *file, uint64_t off, uint64_t len);
 	/* The handles of `file` are about to be revoked: makes their reads bypass the kernel's cache, which may turn any error
 	 * into EIO. Without `on`, they stay valid after all. `invalidate` does the same for a file that is revoked already.
