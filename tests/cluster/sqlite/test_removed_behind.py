@@ -1,6 +1,6 @@
 """A node learns that a database is removed or replaced before it has applied the last commits."""
 
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import pytest
 
@@ -19,6 +19,12 @@ VALUE = "SELECT n FROM t"
 def wait_delivered(node, leader):
     index = leader.status()["commit_index"]
     until("the entries are delivered", lambda: node.status()["applied_index"] >= index)
+
+
+def content(path):
+    """None while a rename has cleared the file's place."""
+    with suppress(FileNotFoundError):
+        return path.read_bytes()
 
 
 def outcome(connection):
@@ -70,5 +76,5 @@ def test_connection_to_a_database_that_became_a_text_delays_no_rename_over_it(wo
             leader.path("data").write_text("first")
             leader.path("new").rename(leader.path("data"))
             wait_delivered(node, leader)
-        until("the rename is applied", lambda: (node.data / "data").read_bytes() == b"second")
+        until("the rename is applied", lambda: content(node.data / "data") == b"second")
         assert outcome(connection) == "disk I/O error"
