@@ -1,6 +1,7 @@
 """Regular files on a full disk are not silently outdated."""
 
 import os
+import tempfile
 from contextlib import suppress
 
 import pytest
@@ -28,18 +29,25 @@ def take_all(disk):
 def test_truncation_on_a_full_disk_outlasts_the_daemon(small, call):
     """There is no room for the note by which a rename would learn of its loss."""
     node, disk = small
-    node.path("a").write_text("old")
-    node.stop()
-    (notes,) = node.data.rglob("unsynced")
-    notes.unlink()  # as on a node that has only read so far
-    node.start()
-    node.path("ready").mkdir()
-    writer = Program(node)
-    take_all(disk)
-    writer.do(call)
-    node.kill9()
-    disk.give_back()
-    node.start()
+
+    def truncates_without_note():
+        """The daemon can free a block after its start. With a note, a kill may undo the truncation."""
+        node.path("a").write_text("old")
+        node.stop()
+        (notes,) = node.data.rglob("unsynced")
+        notes.unlink()  # as on a node that has only read so far
+        node.start()
+        tempfile.mkdtemp(dir=node.mnt)  # it is ready for changes
+        writer = Program(node)
+        take_all(disk)
+        writer.do(call)
+        node.kill9()
+        is_noted = notes.exists() and any(notes.read_bytes())
+        disk.give_back()
+        node.start()
+        return not is_noted
+
+    until("the note has found no room", truncates_without_note)
     assert node.path("a").read_text() == ""
 
 
