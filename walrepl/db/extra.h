@@ -159,6 +159,8 @@ struct wrep_extra {
 	struct wrep_question question;
 	uint64_t locked_ms;  /* when an application's lock last kept a transaction out; 0: never */
 	uint64_t shut_until; /* the version at which it opens again: see reader.h */
+
+	/* ---- changed by db/ fresh/ ---- */
 	enum {
 		WREP_NEVER_VEILED,
 		WREP_VEILED,

@@ -81,6 +81,9 @@ static inline bool wrep_fresh_has_leases(const struct wrep_fresh *f)
 	return atomic_load(&f->has_peers);
 }
 
+/* For how long applications may go on reading, unless something happens. 0: the veils are due. [any thread, no lock held] */
+unsigned wrep_readable_ms(struct wrep *w);
+
 /* Must the leader not yet hear that this node has no lease? See veil.h. Each new lease counts as a gap. No lock held. */
 static inline bool wrep_veils_are_owed(struct wrep *w)
 {

@@ -12,7 +12,6 @@
 #include "fresh/inside.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
-#include "fresh/veil.h"
 #include "scope.h"
 #include "sqlite/formats.h"
 #include "strict_reads.h"
@@ -43,7 +42,7 @@ static bool is_in_doubt(struct wrep_db *db)
 	is_read = wrep_db_lag_counts(db) && db->extra->openers.count && !db->local.wal_mode;
 	pthread_mutex_unlock(&db->lock);
 	return is_read && db->w->config.strict_reads &&
-	       (wrep_veils_are_due(db->w) || has_missed(db));
+	       (!db->w->fresh->is_unveiled || !wrep_readable_ms(db->w) || has_missed(db));
 }
 
 void wrep_pool_alert(struct wrep_db *db)

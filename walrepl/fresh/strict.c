@@ -1,7 +1,12 @@
-/* What the host needs to know about SQLite's locks for strict reads. See strict_reads.h. */
+/* What strict reads need to know about the read lease and SQLite's locks. See strict_reads.h. */
 #include "strict_reads.h"
 
+#include <sys/param.h>
+#include "base/io.h"
 #include "db/db.h"
+#include "delegation/delegation.h"
+#include "fresh/inside.h"
+#include "fresh/stale.h"
 #include "kind/role.h"
 #include "reads.h"
 #include "scope.h"
@@ -11,6 +16,16 @@
 /* The five read locks of the -shm follow those for writing, checkpoints and recovery (WAL-index format, section 2.3). */
 #define FIRST_READ_LOCK (WREP_SHM_WRITE + 3)
 #define READ_LOCKS 5
+#define MARGIN_SHARE 8 /* the veils are due this part of a whole lease before its end */
+
+unsigned wrep_readable_ms(struct wrep *w)
+{
+	const unsigned session_ms = wrep_delegation_session_range(w).shortest_ms;
+	const uint64_t needed_ms = wrep_now_ms() + session_ms / MARGIN_SHARE;
+	const uint64_t end_ms = wrep_stale_now(w) ? 0 : wrep_stale_lease_end_ms(w);
+
+	return end_ms > needed_ms ? (unsigned)MIN(end_ms - needed_ms, session_ms / 2) : 0;
+}
 
 bool wrep_lock_begins_read(const struct wrep_file *f, uint64_t start)
 {

@@ -2,14 +2,12 @@
 #include "fresh/veil.h"
 
 #include <errno.h>
-#include <sys/param.h>
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/work.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/users.h"
-#include "delegation/delegation.h"
 #include "fresh/inside.h"
 #include "fresh/pool.h"
 #include "fresh/stale.h"
@@ -17,19 +15,8 @@
 #include "sqlite/conn.h"
 #include "sqlite/formats.h"
 
-#define MARGIN_SHARE 8 /* the veils are due this part of a whole lease before its end */
-#define RETRY_MS 2     /* between attempts at a lock */
-#define LOOK_MS 20     /* between two looks for databases that were opened without the applier */
-
-/* For how long applications may go on reading, unless something happens. 0: the veils are due. */
-static unsigned readable_ms(struct wrep *w)
-{
-	const unsigned session_ms = wrep_delegation_session_range(w).shortest_ms;
-	const uint64_t needed_ms = wrep_now_ms() + session_ms / MARGIN_SHARE;
-	const uint64_t end_ms = wrep_stale_now(w) ? 0 : wrep_stale_lease_end_ms(w);
-
-	return end_ms > needed_ms ? (unsigned)MIN(end_ms - needed_ms, session_ms / 2) : 0;
-}
+#define RETRY_MS 2 /* between attempts at a lock */
+#define LOOK_MS 20 /* between two looks for databases that were opened without the applier */
 
 static int draw(struct wrep_db *db, bool wal_mode)
 {
@@ -129,10 +116,10 @@ int wrep_veils_settle(struct wrep *w, bool *has_lifted)
 		return -1;
 	if (!wrep_opened(w))
 		return LOOK_MS;
-	left_ms = readable_ms(w);
+	left_ms = wrep_readable_ms(w);
 	if (left_ms && !was_unveiled) {
 		f->is_unveiled = true;
-		left_ms = readable_ms(w); /* the lease may have been given up just before */
+		left_ms = wrep_readable_ms(w); /* the lease may have been given up just before */
 	}
 	if (left_ms && !f->has_veils)
 		return (int)left_ms;
@@ -159,11 +146,6 @@ void wrep_veils_tick(struct wrep *w)
 		wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
 }
 
-bool wrep_veils_are_due(struct wrep *w)
-{
-	return !w->fresh->is_unveiled || !readable_ms(w);
-}
-
 void wrep_veil_to_shut(struct wrep_db *db)
 {
 	bool wal_mode;
@@ -177,7 +159,7 @@ void wrep_veil_to_shut(struct wrep_db *db)
 
 void wrep_veil_if_due(struct wrep_db *db)
 {
-	if (wrep_needs_veils(db->w) && !wrep_stopping(db->w) && !readable_ms(db->w))
+	if (wrep_needs_veils(db->w) && !wrep_stopping(db->w) && !wrep_readable_ms(db->w))
 		veil(db);
 }
 

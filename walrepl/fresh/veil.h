@@ -22,8 +22,6 @@
 int wrep_veils_settle(struct wrep *w, bool *has_lifted);
 /* Wakes the applier if the node has lost its lease before the time, and owes veils. [raftlog's thread, no lock held] */
 void wrep_veils_tick(struct wrep *w);
-/* Is the node stale, or its lease about to end? It stays true until the applier has seen the opposite. [any thread, no lock held] */
-bool wrep_veils_are_due(struct wrep *w);
 /* With kernel locks, veils a database at once if the node's state requires it, before an application can read it. [applier, no lock held] */
 void wrep_veil_if_due(struct wrep_db *db);
 /* Veils a database that is about to be shut (reader.h), for as long as it is. [applier, no lock held] */
