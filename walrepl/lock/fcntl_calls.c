@@ -610,14 +610,14 @@ static bool finds_shut(const struct attempt *a)
 }
 
 /* Would the call end a veil (fresh/veil.h), by a recovery or a restart of the -wal? A reader that may not write only tests the write
- * lock, and fails if that is free. One that has seen the veil just before it went must not recover either: others would get
- * SQLITE_BUSY meanwhile. */
+ * lock, and fails if that is free. A reader that has seen the veil just before it went is refused too, so that it
+ * looks again. */
 static bool meets_veil(const struct attempt *a)
 {
 	const struct wrep_lock *lock = &a->r->lock;
 	const bool recovers =
 		lock->type == F_WRLCK && wrep_lock_covers(lock, WREP_WAL_RECOVER_BYTE);
-	const bool restarts = lock->type == F_WRLCK && lock->bytes.first < SHM_LAST_READER &&
+	const bool restarts = lock->type == F_WRLCK && lock->bytes.first == WREP_SHM_READERS + 1 &&
 			      lock->bytes.last == SHM_LAST_READER;
 	const bool tests = lock->type == F_RDLCK && lock->bytes.first == WREP_SHM_WRITE;
 	struct wrep_wal_index_head head;
@@ -628,7 +628,7 @@ static bool meets_veil(const struct attempt *a)
 	LOCK_SCOPE(a->db->lock);
 	if (a->db->extra->veil != WREP_UNVEILED)
 		return a->db->extra->veil == WREP_VEILED;
-	return recovers && a->db->files[WREP_SHM] &&
+	return !restarts && a->db->files[WREP_SHM] &&
 	       wrep_shm_read_head(a->db->files[WREP_SHM], &head) && wrep_wal_index_is_valid(&head);
 }
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from freshness import fresh_nodes, reads
-from harness import PATIENCE, PYTHON, Cluster, Network, Workspace, end_process, read_proc, sql, until
+from harness import PATIENCE, PYTHON, Cluster, Network, Workspace, end_process, read_proc, run, sql, until
 
 VALUE = "SELECT n FROM t"
 POOL = """if True:
@@ -30,6 +30,16 @@ POOL = """if True:
     for line in sys.stdin:
         thread, connection = pool[line[0]]
         thread.submit(answer, connection, line[1:])"""
+
+ASK_FOR_WRITE_LOCK = """if True:
+    import fcntl, sys
+
+    with open(sys.argv[1], "r+b"), open(sys.argv[1] + "-shm", "r+b") as shm:
+        fcntl.lockf(shm, fcntl.LOCK_SH, 1, 128)
+        try:
+            fcntl.lockf(shm, getattr(fcntl, sys.argv[2]) | fcntl.LOCK_NB, 1, 120)
+        except BlockingIOError:
+            print("refused", end="")"""
 
 
 class Pool:
@@ -155,6 +165,22 @@ def test_reader_waits_for_a_writer_of_its_process_that_has_lost_the_delegation(c
         pool.begin_waiting("B", VALUE)
         pool.send("A", "ROLLBACK")
         assert {pool.receive(), pool.receive()} == {"[]", "[(1,)]"}
+
+
+@pytest.mark.parametrize("shared", ["default"], indirect=True)
+@pytest.mark.parametrize("kind", ["LOCK_SH"])
+def test_reader_that_has_seen_the_veil_gets_no_write_lock_after_it(cluster, db, kind):
+    """With a shared one, a read-only user would fail with SQLITE_READONLY_RECOVERY."""
+    leader, _, there = cluster.nodes
+    with Pool(there, db) as pool:
+        assert pool("A", "BEGIN") == "[]"
+        assert pool("A", VALUE) == pool("B", VALUE) == "[(0,)]"
+        with last_cut_off(cluster):
+            count_to(leader, db, 1)
+            pool.begin_waiting("B", VALUE)
+        assert pool.receive() == "[(1,)]"
+        count_to(there, db, 2)  # opens the fence
+        assert run([PYTHON, "-c", ASK_FOR_WRITE_LOCK, there.path(db), kind]).out == "refused"
 
 
 def test_changes_of_leader_fail_no_reader(cluster, db):
