@@ -609,10 +609,22 @@ static bool finds_shut(const struct attempt *a)
 	       wrep_lock_table_meets(own, F_WRLCK, marks);
 }
 
+/* Is the call a reader's first step towards a recovery? It takes the write lock for that: see intent_of_shm(). */
+static bool prepares_recovery(const struct attempt *a, enum intent intent)
+{
+	const struct wrep_lock_request *r = a->r;
+
+	if (intent != RETRY || r->lock.type != F_WRLCK || r->lock.bytes.first != WREP_SHM_WRITE)
+		return false;
+	LOCK_SCOPE(a->w->locks->lock);
+	return wrep_lock_table_holder(wrep_lock_table_file(&a->w->locks->table, r->number),
+				      &r->owner);
+}
+
 /* Would the call end a veil (fresh/veil.h), by a recovery or a restart of the -wal? A reader that may not write only tests the write
  * lock, and fails if that is free. A reader that has seen the veil just before it went is refused too, so that it
  * looks again. */
-static bool meets_veil(const struct attempt *a)
+static bool meets_veil(const struct attempt *a, enum intent intent)
 {
 	const struct wrep_lock *lock = &a->r->lock;
 	const bool recovers =
@@ -623,7 +635,7 @@ static bool meets_veil(const struct attempt *a)
 	struct wrep_wal_index_head head;
 
 	if (!a->is_shm || !a->db || a->r->owner.is_daemon || a->r->command != WREP_LOCK_TRY ||
-	    !(recovers || restarts || tests))
+	    !(recovers || restarts || tests || prepares_recovery(a, intent)))
 		return false;
 	LOCK_SCOPE(a->db->lock);
 	if (a->db->extra->veil != WREP_UNVEILED)
@@ -707,6 +719,8 @@ static int decide(const struct attempt *a)
 	enum outcome outcome;
 	int rc = 0;
 
+	if (meets_veil(a, intent))
+		return -EAGAIN;
 	if (has_readers &&
 	    intent != ALONE) /* even if a local reader is in the way: PENDING stays */
 		return meet_daemon(a, intent);
@@ -767,8 +781,6 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 
 	if (rc)
 		return rc;
-	if (meets_veil(&a))
-		return -EAGAIN;
 	if (finds_shut(&a))
 		return r->command == WREP_LOCK_WAIT ? wait_for_change(&a, SIGNALS_MS) : -EAGAIN;
 	rc = awaits_commits(&a) ? wait_for_change(&a, 1)

@@ -168,9 +168,10 @@ def test_reader_waits_for_a_writer_of_its_process_that_has_lost_the_delegation(c
 
 
 @pytest.mark.parametrize("shared", ["default"], indirect=True)
-@pytest.mark.parametrize("kind", ["LOCK_SH"])
+@pytest.mark.parametrize("kind", ["LOCK_SH", "LOCK_EX"])
 def test_reader_that_has_seen_the_veil_gets_no_write_lock_after_it(cluster, db, kind):
-    """With a shared one, a read-only user would fail with SQLITE_READONLY_RECOVERY."""
+    """With a shared one, a read-only user would fail with SQLITE_READONLY_RECOVERY. An exclusive one would give a lone
+    writer SQLITE_BUSY."""
     leader, _, there = cluster.nodes
     with Pool(there, db) as pool:
         assert pool("A", "BEGIN") == "[]"
