@@ -254,6 +254,13 @@ def test_higher_seeds_have_a_tiebreaker_and_settings():
     assert status == 0 and "tiebreaker: terms led" in output, output
 
 
+def test_no_commit_passes_the_reader_of_a_pool_in_a_transfer():
+    pools = ["--set=single=0", "--set=strict=1", "--set=pools=1", "--set=gentle=1", "--set=transfers=1"]
+    brief = ["--set=nodes=3", "--set=seconds=5", "--set=others=0", "--set=databases=1"]
+    status, output = simulate("--first", 7_000_000_020, "--seeds", 10, *pools, *brief)
+    assert status == 0, output
+
+
 def test_highest_seeds_have_bystanders_that_meet_writes():
     status, output = simulate("--first", 20_000_000, "--seeds", 12, "--counts", "--set=seconds=5")
     assert status == 0, output

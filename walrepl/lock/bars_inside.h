@@ -26,6 +26,8 @@ enum wrep_bar_kind {
 #define WREP_BAR_HASTY \
 	4U /* ... and waits for no reader: in WAL mode, SHARED lasts until the close */
 #define WREP_BAR_STAYS 8U /* answers a QUERY: the reader is to fail */
+/* Of WREP_BAR_READS: the patience has not run out, so the real answer follows. The node is not to count as silent meanwhile. */
+#define WREP_BAR_EARLY 16U
 
 struct wrep_bar_note {
 	enum wrep_bar_kind kind;
@@ -42,7 +44,7 @@ struct wrep_bar_note {
 struct wrep_bar_peer {
 	uint64_t node;
 	unsigned silent_ms; /* for so long calls have waited for it since its last answer */
-	uint64_t missed_ms; /* when that was last counted */
+	uint64_t missed_ms; /* up to when that is counted */
 	uint64_t waived_until_ms, waived_by; /* that leader grants it no read lease until then */
 };
 

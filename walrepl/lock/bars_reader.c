@@ -191,7 +191,16 @@ static bool take_question(struct wrep_db *db, const struct wrep_bar_note *note)
 	bar->is_suspended = has_lost_lease;
 	bar->question = *note;
 	wrep_locks_wake(w, number, true);
-	return answer(w, bar);
+	const bool refuses = answer(w, bar);
+
+	if (bar->question.number) {
+		struct wrep_bar_note early = *note;
+
+		early.kind = WREP_BAR_READS;
+		early.flags = WREP_BAR_EARLY;
+		wrep_bar_post(w, &early);
+	}
+	return refuses;
 }
 
 /* A node that keeps another's writer out has its disk watched (apply/witness.h), and gives up its lease if it is sick. */

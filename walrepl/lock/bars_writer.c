@@ -340,8 +340,15 @@ void wrep_own_bar_answered(struct wrep *w, const struct wrep_bar_note *note)
 	bar = find(w, note->id);
 	if (!bar || bar->serial != note->serial || bar->question != note->number)
 		return;
+	struct wrep_bar_peer *peer = wrep_bar_peer(w, note->node);
+
+	*peer = (struct wrep_bar_peer){.node = note->node};
+	/* In an election the leader would waive that node at once. The commit would pass its reader. */
+	if (note->flags & WREP_BAR_EARLY) {
+		peer->missed_ms = wrep_now_ms() + WREP_BAR_PATIENCE_MS / 2;
+		return;
+	}
 	barred_of(bar, note->node)->answer = note->kind == WREP_BAR_CLEAR ? CLEAR : READS;
-	*wrep_bar_peer(w, note->node) = (struct wrep_bar_peer){.node = note->node};
 	wrep_locks_wake(w, bar->number, true);
 }
 
