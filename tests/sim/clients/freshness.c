@@ -25,6 +25,7 @@ static struct watched {
 	uint64_t *stale_ns;
 	size_t stale_count;
 	uint64_t excused_at;
+	unsigned suspended_life;
 	struct suspicion suspicion;
 	/* The veils' last turn, and the last freeze that they have had a turn after. */
 	uint64_t settled_ns, thawed_ns;
@@ -116,6 +117,11 @@ int __wrap_wrep_veils_settle(struct wrep *w, bool *has_lifted)
 	return again_ms;
 }
 
+bool freshness_was_suspended(void)
+{
+	return of_node[here()].suspended_life == sim_nodes[here()].life;
+}
+
 void freshness_excuse(void)
 {
 	if (!sim_has_strict_reads())
@@ -131,6 +137,8 @@ static void poll_status(struct wrep *w)
 	bool is_same;
 
 	wrep_reads_status(w, &status);
+	if (status.last_cause == WREP_STALE_LATE)
+		n->suspended_life = sim_nodes[here()].life;
 	if (status.staleness == WREP_STALE_NO_SPACE && !sim_nodes[here()].full_since)
 		sim_finding("node %u is stale for a full disk, but has always had space", here());
 	is_same = n->life == sim_nodes[here()].life && n->periods == status.stale_periods;

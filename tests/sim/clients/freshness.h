@@ -35,6 +35,9 @@ void change_missed(const char *format, ...) __attribute__((format(printf, 1, 2))
  * pause? With kernel locks, no request stops such a read (docs/reference/consistency.md, "Strict reads"). */
 bool freshness_is_paused(const struct change *c, uint64_t read_at);
 
+/* Has a writer stopped waiting for this node, in this life of its daemon? Commits pass the readers of such a node. */
+bool freshness_was_suspended(void);
+
 /* The reads that are under way on this node fall under an exception of the manual. */
 void freshness_excuse(void);
 

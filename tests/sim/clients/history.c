@@ -324,12 +324,13 @@ static void check_version_is_fresh(const struct version *v, uint64_t began_at, c
 		sim_count("fresh reads of another node's commit");
 }
 
-/* A connection that shares the read lock of its process makes no lock call (docs/reference/consistency.md). Only on a healthy node
- * in the mode `all` does that lock keep all writers out. `--set shared-locks=1` makes the other cases findings too. */
+/* A connection that shares the read lock of its process makes no lock call (docs/reference/consistency.md). In the mode
+ * `single` a commit passes that lock, and an applier that hangs on its disk guards no read. `--set shared-locks=1` makes those
+ * cases findings too. */
 static void check_under_shared_lock(const struct version *v, uint64_t began_at)
 {
 	if (sim_setting("shared-locks",
-			sim_node_is_undisturbed(process_node()) && !sim_has_sickness()))
+			!sim_only_leader_writes() && !sim_node_disk_has_hung(process_node())))
 		check_version_is_fresh(v, began_at,
 				       "; the read may share an older lock of its process");
 	else if (v->next && change_is_due(&v->next->change, began_at))

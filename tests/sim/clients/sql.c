@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include "clients/freshness.h"
 #include "clients/sqlite_os.h"
 #include "world/node.h"
 
@@ -127,6 +128,10 @@ static int judge(struct connection *c, const char *sql, int rc)
 	    rc != SQLITE_READONLY && rc != SQLITE_PROTOCOL)
 		sim_finding("%s on node %u: \"%s\" fails with: %s", c->databases[0]->timeline.path,
 			    process_node()->index, sql, sqlite3_errmsg(c->db));
+	if (sqlite3_extended_errcode(c->db) == SQLITE_IOERR_FSTAT && freshness_was_suspended()) {
+		sim_count("known limit: a suspended node refused a read under a shared lock");
+		return rc;
+	}
 	/* A read-only connection cannot take the lock that locking_mode=EXCLUSIVE needs in WAL mode. A huge
 	 * transaction may be refused after several changes of leader. */
 	if (rc == SQLITE_IOERR && sqlite3_extended_errcode(c->db) != SQLITE_IOERR_LOCK &&
