@@ -16,7 +16,7 @@
 enum wrep_bar_kind {
 	WREP_BAR_STATE = 0xa8, /* from the writer's node */
 	WREP_BAR_CLEAR,	       /* no application reads, and none will begin to */
-	WREP_BAR_READS,	       /* one has read for the patience */
+	WREP_BAR_READS,	       /* one has read for the patience, unless WREP_BAR_EARLY */
 	WREP_BAR_QUERY,	       /* a reader waits, and asks for the state */
 };
 

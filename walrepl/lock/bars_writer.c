@@ -217,7 +217,9 @@ static bool is_waived(struct wrep *w, uint64_t node) REQUIRES(w->locks->lock)
 {
 	const struct wrep_bar_peer *peer = wrep_bar_peer(w, node);
 
-	return wrep_now_ms() < peer->waived_until_ms && peer->waived_by == w->locks->bars->leader;
+	/* A waiver that comes after an early answer was asked for before it. */
+	return wrep_now_ms() >= peer->missed_ms && wrep_now_ms() < peer->waived_until_ms &&
+	       peer->waived_by == w->locks->bars->leader;
 }
 
 static void begin_question(struct wrep_bars *all, struct wrep_own_bar *bar)
@@ -282,7 +284,7 @@ static enum answer ask(struct wrep_db *db, const struct wrep_lock_request *r, bo
 	uint64_t nodes[RLOG_MEMBERS_MAX];
 	const unsigned count = wrep_delegation_readers_of(w, db->id, nodes);
 	const unsigned flags = WREP_BAR_HELD | WREP_BAR_ASKS | (is_wal ? WREP_BAR_HASTY : 0);
-	/* A healthy node is silent too, while it waits for its reader. */
+	/* A node gets this long even if its early answers are lost. */
 	const unsigned lease_ms = MAX(wrep_delegation_session_ms(w), 2 * WREP_BAR_PATIENCE_MS);
 	bool repeats, lacks = false, reads = false;
 	struct wrep_own_bar *bar;
