@@ -324,13 +324,15 @@ static void check_version_is_fresh(const struct version *v, uint64_t began_at, c
 		sim_count("fresh reads of another node's commit");
 }
 
-/* A connection that shares the read lock of its process makes no lock call (docs/reference/consistency.md). In the mode
- * `single` a commit passes that lock, and an applier that hangs on its disk guards no read. `--set shared-locks=1` makes those
- * cases findings too. */
+/* A connection that shares the read lock of its process makes no lock call (docs/reference/consistency.md). It may read old rows
+ * on a disturbed node in the mode `single`, or once the applier has hung on its disk. `--set shared-locks=1` excuses neither. */
 static void check_under_shared_lock(const struct version *v, uint64_t began_at)
 {
+	const struct sim_node *node = process_node();
+	const bool is_healthy = sim_node_is_undisturbed(node) && !sim_has_sickness();
+
 	if (sim_setting("shared-locks",
-			!sim_only_leader_writes() && !sim_node_disk_has_hung(process_node())))
+			is_healthy || (!sim_only_leader_writes() && !sim_node_disk_has_hung(node))))
 		check_version_is_fresh(v, began_at,
 				       "; the read may share an older lock of its process");
 	else if (v->next && change_is_due(&v->next->change, began_at))
