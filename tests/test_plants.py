@@ -254,11 +254,11 @@ def test_higher_seeds_have_a_tiebreaker_and_settings():
     assert status == 0 and "tiebreaker: terms led" in output, output
 
 
-def test_no_commit_passes_the_reader_of_a_pool_in_a_transfer():
+def test_no_commit_passes_a_reader_in_a_transfer():
     pools = ["--set=single=0", "--set=strict=1", "--set=pools=1", "--set=gentle=1", "--set=transfers=1"]
-    brief = ["--set=nodes=3", "--set=seconds=5", "--set=others=0", "--set=databases=1"]
-    status, output = simulate("--first", 7_000_000_020, "--seeds", 10, *pools, *brief)
-    assert status == 0, output
+    brief = ["--set=nodes=3", "--set=seconds=5", "--set=others=0", "--set=databases=1", "--set=faults=0"]
+    status, output = simulate("--first", 7_000_000_070, "--seeds", 10, "--counts", *pools, *brief)
+    assert status == 0 and "under a shared lock" not in output, output
 
 
 def test_highest_seeds_have_bystanders_that_meet_writes():
