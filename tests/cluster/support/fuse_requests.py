@@ -33,18 +33,21 @@ def tracepoint():
 
 
 @contextmanager
-def recorded(thread=0):
+def recorded(thread=0, warm_up=lambda: None):
     """A list that, after the block, names the requests of that thread (0: this one), such as ["LOOKUP", "OPEN"].
 
-    The kernel may send a request that nobody waits for, such as RELEASE, from another thread."""
+    The kernel may send a request that nobody waits for, such as RELEASE, from another thread. To begin a record can
+    outlast the kernel's caches, so `warm_up` is called after that, and its requests are left out."""
     number, opcode_at, names = tracepoint()
     attributes = struct.pack("IIQQQ", TYPE_TRACEPOINT, 128, number, 1, SAMPLE_RAW).ljust(128, b"\0")
     libc = ctypes.CDLL(None, use_errno=True)
     fd = libc.syscall(PERF_EVENT_OPEN[os.uname().machine], attributes, thread, -1, -1, FD_CLOEXEC)
     assert fd >= 0, f"perf_event_open: {os.strerror(ctypes.get_errno())}"
     with open(fd, "rb"), mmap.mmap(fd, mmap.PAGESIZE + RING_BYTES) as ring:
+        warm_up()
+        at = mmap.PAGESIZE + struct.unpack_from("Q", ring, DATA_HEAD)[0]
         yield (requests := [])
-        at, (used,) = mmap.PAGESIZE, struct.unpack_from("Q", ring, DATA_HEAD)
+        (used,) = struct.unpack_from("Q", ring, DATA_HEAD)
         assert used < RING_BYTES - mmap.PAGESIZE, "too many requests to record"
         while at < mmap.PAGESIZE + used:
             kind, _, size = struct.unpack_from("IHH", ring, at)
@@ -58,8 +61,9 @@ def needs_at_most(limit, work, thread=0):
     """Repeats `work` until a call makes at most `limit` requests, and returns their names.
 
     Caches take a moment to begin, and a lease can lapse under load, so one call is no measure."""
+
     def check():
-        with recorded(thread) as requests:
+        with recorded(thread, warm_up=work) as requests:
             work()
         assert len(requests) <= limit, f"{len(requests)} requests: {' '.join(requests)}"
         return [requests]
