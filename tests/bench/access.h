@@ -25,7 +25,7 @@ enum work_kind {
 
 struct work {
 	enum work_kind kind;
-	int rows;      /* of a transaction */
+	int rows;      /* of a transaction; for selects, how many a peer gets */
 	int databases; /* client i uses database i modulo this */
 	const char *file;
 	const char *journal;
@@ -36,24 +36,26 @@ struct work {
 
 struct access {
 	const char *kind; /* as in NAME=KIND:WHERE */
-	/* Make the database of that number, if commits are to go there. In a process that ends afterwards. */
+	/* Make the database of that number, and set its counter to 0 for updates. In a process that ends afterwards. */
 	void (*prepare)(const char *where, const struct work *work, int database);
 	void *(*open)(const char *where, const struct work *work, int database);
 	/* One operation. */
 	void (*run)(void *session);
+	/* The value that updates raise. */
+	int64_t (*counter)(void *session);
 	void (*close)(void *session);
 };
 
-extern const struct access access_sqlite, access_files, access_dqlite, access_etcd;
-
-/* Try to insert a row every millisecond, until SQLite says that it is committed. */
-void access_sqlite_poll(const char *path);
+extern const struct access access_sqlite, access_files, access_etcd;
+extern const struct access access_dqlite, access_dqlite_confirmed;
 
 uint64_t next_random(void);
 void fill_random(unsigned char value[VALUE_BYTES]);
 void fill_text(unsigned char value[VALUE_BYTES]);
 /* The current operation ended with SQLITE_BUSY. It counts as refused, and has no latency. */
 void note_refusal(void);
+/* Sleeps after that many conflicts in a row, as long as SQLite's busy handler does. */
+void back_off(unsigned conflicts);
 void fail(const char *what, const char *why) __attribute__((noreturn));
 void *allocate(uint64_t bytes); /* zeroed */
 

@@ -67,4 +67,4 @@ static void run(void *session)
 		fail(s->path, "a wrong answer");
 }
 
-const struct access access_files = {"files", prepare, open_session, run, free};
+const struct access access_files = {"files", prepare, open_session, run, NULL, free};

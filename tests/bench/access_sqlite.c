@@ -2,7 +2,6 @@
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 #include "access.h"
 
 #define BUSY_MS 20000
@@ -65,7 +64,7 @@ static void prepare(const char *folder, const struct work *work, int database)
 	db = open_database(folder, work, database);
 	execute(db, "CREATE TABLE IF NOT EXISTS t(a INTEGER PRIMARY KEY, b BLOB)");
 	if (work->kind == WORK_UPDATE)
-		execute(db, "INSERT OR IGNORE INTO t VALUES(1, 0)");
+		execute(db, "REPLACE INTO t VALUES(1, 0)");
 	sqlite3_close(db);
 }
 
@@ -192,6 +191,15 @@ static void run(void *session)
 		query(s);
 }
 
+static int64_t counter(void *session)
+{
+	struct session *s = session;
+
+	if (sqlite3_step(s->statement) != SQLITE_ROW)
+		fail("select", sqlite3_errmsg(s->db));
+	return sqlite3_column_int64(s->statement, 0);
+}
+
 static void close_session(void *session)
 {
 	struct session *s = session;
@@ -201,25 +209,4 @@ static void close_session(void *session)
 	free(s);
 }
 
-void access_sqlite_poll(const char *path)
-{
-	static const struct timespec pause = {.tv_nsec = 1000000};
-	sqlite3 *db = NULL;
-	sqlite3_stmt *statement;
-
-	if (sqlite3_open(path, &db) != SQLITE_OK)
-		fail(path, sqlite3_errmsg(db));
-	sqlite3_busy_timeout(db, BUSY_MS);
-	statement = statement_of(db, "INSERT INTO t(b) VALUES(1)");
-	sqlite3_busy_timeout(db, 0);
-	for (;;) {
-		sqlite3_step(statement);
-		if (sqlite3_reset(statement) == SQLITE_OK)
-			break;
-		nanosleep(&pause, NULL);
-	}
-	sqlite3_finalize(statement);
-	sqlite3_close(db);
-}
-
-const struct access access_sqlite = {"sqlite", prepare, open_session, run, close_session};
+const struct access access_sqlite = {"sqlite", prepare, open_session, run, counter, close_session};

@@ -1,7 +1,6 @@
 """The parts of scripts/bench --costs about whole workloads, on the leader of three nodes with the options of `setup`.
 
-`application` and `cold_scan` compare ordinary workloads with the disk. `cliffs` changes one circumstance that must
-cost little.
+`cold_scan` compares a scan with the disk. `cliffs` changes one circumstance that must cost little.
 """
 
 from collections.abc import Sequence
@@ -9,16 +8,15 @@ from itertools import count
 from pathlib import Path
 
 from figures import Run
-from harness import PROGRAM, TOP, Cluster, over_io_uring
-from places import DISK, build, system_sqlite
+from harness import PROGRAM, Cluster, over_io_uring
+from places import DISK, build
 from spread import THREE
 from stage import Stage
 from turns import Place, by_turns, place_of
 from usual import setup_options, start_leaders
 
-FLOOR, DEVICE = "the FUSE floor", "--fuse-uring=off"
+DEVICE = "--fuse-uring=off"
 RAILS_MMAP_SIZE = 128 << 20
-SPEEDTEST1 = TOP / "build" / "third-party" / "sqlite" / "upstream" / "speedtest1.c"
 NAMES = (f"{number}.db" for number in count())
 
 
@@ -41,31 +39,6 @@ def measure(stage: Stage, sides: dict[str, tuple[Place, Sequence[object]]], turn
 def start_places(stage: Stage) -> dict[str, Place]:
     leaders = start_leaders(stage)
     return {DISK: Place(stage.disk, stage.disk)} | {name: place_of(leader) for name, leader in leaders.items()}
-
-
-def application(stage: Stage) -> None:
-    places, floor = start_places(stage), stage.floor(with_locks=False)
-    places[FLOOR] = Place(floor, floor, stage.workspace.children[-1].pid)
-    program = str(build(stage.workspace, "speedtest1", [SPEEDTEST1], "-w", system_sqlite()))
-    size, megabytes, requests = stage.scaled(1, 10), stage.scaled(1, 20), stage.scaled(10, 200)
-    works = {
-        "speedtest1, WAL": ["speedtest1", program, "wal", size],
-        "speedtest1, DELETE": ["speedtest1", program, "delete", size],
-        "a site with Rails' pragmas": ["site", megabytes, requests, "wal", RAILS_MMAP_SIZE],
-        "a connection for each read": ["requests", requests, "read"],
-        "a connection for each write": ["requests", requests, "write"],
-        f"a load of {megabytes} MB, WAL": ["load", megabytes, "wal"],
-        "a migration, WAL": ["rewrite", megabytes, "wal", "migration"],
-        "VACUUM, DELETE": ["rewrite", megabytes, "delete", "vacuum"],
-        "VACUUM INTO": ["rewrite", megabytes, "wal", "vacuum_into"],
-        "the backup API": ["rewrite", megabytes, "wal", "backup"],
-    }
-    for _ in stage.runs:
-        for words, work in works.items():
-            run = measure(stage, {name: (place, work) for name, place in places.items()})
-            stage.sheet.compare(f"{words}: time against {DISK}", run.get(THREE, "time"), run.get(DISK, "time"), "us")
-            for other in (name for name in places if name != THREE):
-                stage.sheet.compare(f"{words}: CPU against {other}", run.get(THREE, "cpu"), run.get(other, "cpu"), "us")
 
 
 def cold_scan(stage: Stage) -> None:

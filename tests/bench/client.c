@@ -3,15 +3,15 @@
  *   client commit|update|select|scan|visit [OPTIONS] NAME=KIND:WHERE...
  *   client stat|missing|read|list --file PATH [OPTIONS] NAME=files:FOLDER...
  *
- *   KIND:WHERE           sqlite:FOLDER, dqlite:HOST:PORT or etcd:HOST:PORT. With N folders, separated by
- *                        "|", client i uses folder i modulo N
+ *   KIND:WHERE           sqlite:FOLDER, or etcd, dqlite or dqlite-confirmed with :HOST:PORT. With N folders,
+ *                        separated by "|", client i uses folder i modulo N
  *   --clients N          as many processes, each with a connection to each place (1)
  *   --databases N        client i uses database i modulo N (1)
  *   --file NAME          the databases are NAME0.db, NAME1.db, ... (bench)
  *   --journal MODE       and --synchronous MODE: as SQLite's PRAGMAs (wal, full)
- *   --rows N             rows in a transaction (1)
+ *   --rows N             rows in a transaction, or those that a peer gets for selects (1)
  *   --text               rows hold words instead of random bytes
- *   --begin MODE         of an update, which reads a row and then writes it (immediate)
+ *   --begin MODE         of an update (immediate)
  *   --turn N             operations in a turn, of each client (10), or
  *   --slice MS           how long a turn is
  *   --pause MS           of everybody, before each turn (0)
@@ -19,7 +19,8 @@
  *   --seconds S          until each had so much time
  *   --rate R             operations that come in each second, at random moments, whether or not the former ones
  *                        have been answered; then a latency counts from the moment at which one came
- *   client poll DB       inserts until one is acknowledged; tells when that was
+ *
+ * An update reads a counter and then writes the next value. The client fails if the counters miss an update at the end.
  *
  * What disturbs the machine for longer than a turn disturbs all places alike, so their ratios can be trusted where
  * the figures themselves cannot. The order of the places is another one in every round, and the first round only
@@ -64,6 +65,7 @@ struct place {
 struct tally {
 	uint64_t operations; /* that ended before their turn did */
 	uint64_t refused;
+	uint64_t done; /* also in the round that warms up */
 	uint64_t samples;
 	uint64_t latency_ns[SAMPLES_MAX];
 };
@@ -151,6 +153,14 @@ void note_refusal(void)
 	is_refused = true;
 }
 
+void back_off(unsigned conflicts)
+{
+	static const unsigned ms[] = {1, 2, 5, 10, 15, 20, 25, 25, 25, 50, 50, 100};
+	const unsigned last = sizeof ms / sizeof *ms - 1;
+
+	usleep(1000 * ms[conflicts < last ? conflicts : last]);
+}
+
 void fail(const char *what, const char *why)
 {
 	fprintf(stderr, "%s: %s\n", what, why);
@@ -200,6 +210,7 @@ static void note(struct tally *t, uint64_t begin)
 	bool was_refused = is_refused;
 
 	is_refused = false;
+	t->done += !was_refused;
 	if (!shared->counts)
 		return;
 	if (was_refused) {
@@ -379,6 +390,23 @@ static int compare(const void *a, const void *b)
 	return x < y ? -1 : x > y;
 }
 
+static void check_counters(int place)
+{
+	const struct access *access = places[place].access;
+	int64_t missing = 0;
+
+	for (int i = 0; i < client_count; i++)
+		missing += (int64_t)tally_of(i, place)->done;
+	for (int database = 0; database < work.databases; database++) {
+		void *session = access->open(where_of(database, place), &work, database);
+
+		missing -= access->counter(session);
+		access->close(session);
+	}
+	if (missing != 0)
+		fail(where_of(0, place), "the counter differs from the number of updates");
+}
+
 static void report(int place)
 {
 	uint64_t count = 0, operations = 0, refused = 0, fewest = UINT64_MAX, *all;
@@ -424,7 +452,7 @@ static void split_where(struct place *place, char *where)
 static void add_place(char *text)
 {
 	static const struct access *const all[] = {&access_sqlite, &access_files, &access_dqlite,
-						   &access_etcd};
+						   &access_dqlite_confirmed, &access_etcd};
 	char *kind = strchr(text, '='), *where = kind != NULL ? strchr(kind, ':') : NULL;
 
 	if (where == NULL || place_count == PLACES_MAX)
@@ -519,26 +547,14 @@ static void read_options(int argc, char **argv)
 		fail("client", "wants places, 1 to 256 --clients, and --count or --seconds");
 }
 
-static void poll_until_acknowledged(const char *path)
-{
-	printf("polling\n");
-	fflush(stdout);
-	access_sqlite_poll(path);
-	printf("%llu\n", (unsigned long long)now_ns());
-}
-
 int main(int argc, char **argv)
 {
 	pthread_barrierattr_t across_processes;
 
 	if (argc < 3)
 		fail("usage",
-		     "client commit|update|select|scan|poll ...: see the head of client.c");
+		     "client commit|update|select|scan ...: see the head of client.c");
 	seed = 88172645463325252u ^ now_ns();
-	if (strcmp(argv[1], "poll") == 0) {
-		poll_until_acknowledged(argv[2]);
-		return 0;
-	}
 	read_kind(argv[1]);
 	read_options(argc - 1, argv + 1);
 	shared = map_shared(sizeof *shared);
@@ -548,7 +564,10 @@ int main(int argc, char **argv)
 	pthread_barrier_init(&shared->barrier, &across_processes, (unsigned)client_count);
 	prepare_places();
 	run_clients();
-	for (int i = 0; i < place_count; i++)
+	for (int i = 0; i < place_count; i++) {
+		if (work.kind == WORK_UPDATE)
+			check_counters(i);
 		report(i);
+	}
 	return 0;
 }

@@ -1,26 +1,22 @@
-"""The parts of scripts/bench --costs: what commits, regular files and a whole application cost."""
+"""The parts of scripts/bench --costs: the costs that the main table leaves out."""
 
 import os
 import time
-from pathlib import Path
 
-import peers
-from application import FLOOR, application, cliffs, cold_scan
-from cluster_locks import locks
+from application import cliffs, cold_scan
 from everyday import everyday, import_slope
-from harness import PROGRAM, Network, Node
+from harness import PROGRAM, Node
 from idle import idle, idle_setup
-from places import DISK
-from site_load import load_site, start_sites
+from places import DISK, FLOOR
 from small_machine import small_machine
 from spread import ONE, STALL, THREE
-from stage import BASELINE, cpu_us, figures_of, resident_kib, succeed
-from unchanged import SINGLE, chown, reads, tree
-from usual import archive, usual, usual_import, usual_site
+from stage import BASELINE, by_turns, cpu_us, figures_of, resident_kib, succeed
+from unchanged import chown, tree
+from usual import archive
 from vacuum import vacuum
+from variants import fallbacks, gluster, layouts
 
-PLAIN, LEADER = "three nodes with --insecure", "the leader of three"
-LINKS = {"no limit": None, "1 Gbit/s": "1gbit", "100 Mbit/s": "100mbit"}  # as tc writes them
+PLAIN = "three nodes with --insecure"
 
 
 def disk_one_three(stage):
@@ -85,97 +81,25 @@ def commit(stage):
         measure_cpu(stage, clusters)
 
 
-def against_disk(stage, words, options, most, with_floor=False):
-    _, places = disk_one_three(stage)
-    if with_floor:
-        places[FLOOR] = stage.floor()
-    for _ in stage.runs:
-        run = stage.measure(["commit", *options], places)
-        for place in (each for each in places if each != DISK):
-            figures = run.get(place, "median"), run.get(DISK, "median")
-            stage.sheet.compare(f"{words}: {place} against {DISK}", *figures, "us", at_most=most.get(place))
-
-
-def normal(stage):
-    options = ["--synchronous", "normal", "--count", stage.scaled(20, 500), "--turn", 50]
-    against_disk(stage, "synchronous=NORMAL, median", options, {})
-
-
-def journal(stage):
-    """SQLite's default mode, in which every transaction also looks up its -journal, even a read."""
-    _, places = disk_one_three(stage)
-    pairs = [(ONE, DISK), (THREE, DISK)]
-    if stage.baseline:
-        places[BASELINE] = stage.baseline_nodes().wait_follows().mnt
-        pairs.append((THREE, BASELINE))
+def chores(stage):
+    """Programs that write many small files. Each waits for the entries of the Raft log in turn."""
+    leader, items = stage.three_nodes().wait_follows(), stage.scaled(5, 40)
+    places = {THREE: leader.mnt, DISK: stage.disk}
+    clones = {top: stage.workspace.base / f"clone{i}" for i, top in enumerate(places.values())}
     works = {
-        "one-row commit": ["commit", "--journal", "delete", "--count", stage.scaled(20, 300), "--turn", 50],
-        "point select": ["select", "--count", stage.scaled(500, 5000), "--turn", 500],
+        "an item of a library scan": lambda top: stage.job("scan", top, items)["item"],
+        "a git push of one commit": lambda top: stage.job("push", top, clones[top], items // 10 + 1)["item"],
     }
     for _ in stage.runs:
-        for words, options in works.items():
-            run = stage.measure(options, places)
-            for place, other in pairs:
-                figures = run.get(place, "median"), run.get(other, "median")
-                stage.sheet.compare(f"journal_mode=DELETE, {words}, median: {place} against {other}", *figures, "us")
-
-
-def bulk(stage):
-    rows = stage.scaled(2000, 200000)
-    options = ["--rows", rows, "--turn", 1, "--count", 1, "--pause", stage.scaled(0, 200)]
-    against_disk(stage, f"{rows:,} rows in one transaction", options, {ONE: 1.8, THREE: 2.2}, with_floor=True)
-
-
-def writers(stage):
-    assert peers.etcd_program(), "there is no etcd to compare with: add --install-peers"
-    places = {THREE: stage.three_nodes().wait_follows().mnt, "etcd": peers.start_etcd(stage.workspace)}
-    for _ in stage.runs:
-        run = stage.measure(["commit", "--clients", 8, "--slice", 250, "--seconds", stage.scaled(0.25, 1)], places)
-        rates = run.get(THREE, "per second"), run.get("etcd", "per second")
-        stage.sheet.compare("8 writers, one database: three nodes against etcd", *rates, "/s", at_least=1)
-
-
-def sent_bytes(cluster):
-    """By all nodes so far, with the headers of the packets."""
-    tables = (Path(f"/proc/{node.process.pid}/net/dev").read_text() for node in cluster.nodes)
-    return sum(int(table.partition("eth0:")[2].split()[8]) for table in tables)
-
-
-def limited_clusters(stage):
-    """{link: a cluster whose nodes each send at that rate at most}"""
-    network, clusters = Network(stage.workspace, 3 * len(LINKS)), {}
-    for i, (link, rate) in enumerate(LINKS.items()):
-        its = slice(3 * i, 3 * i + 3)
-        for name in network.names[its] if rate else ():
-            bucket = ["tbf", "rate", rate, "burst", "3k" if rate == "100mbit" else "30k", "latency", "500ms"]
-            succeed("tc", "-n", name, "qdisc", "add", "dev", "eth0", "root", *bucket)
-        clusters[link] = stage.three_nodes(f"l{i}n", hosts=network.hosts[its], prefixes=network.prefixes()[its])
-    return clusters
-
-
-def links(stage):
-    """Rows of text. The token buckets hold a quarter of a millisecond, so that they delay single commits too."""
-    clusters, sheet = limited_clusters(stage), stage.sheet
-    places = {link: cluster.wait_follows().mnt for link, cluster in clusters.items()}
-    free, *limited = LINKS
-    count, rows = stage.scaled(20, 300), stage.scaled(100, 10000)
-    for _ in stage.runs:
-        before = sent_bytes(clusters[free])
-        small = stage.measure(["commit", "--text", "--count", count, "--turn", 10], places)
-        kilobytes = (sent_bytes(clusters[free]) - before) / (count + 10) / 1000  # the first turn warms up
-        sheet.record("bytes on the network for a commit of one row of text", kilobytes, "KB", at_most=4.75)
-        options = ["--text", "--file", "large", "--rows", rows, "--count", 2, "--turn", 1]
-        large = stage.measure(["commit", *options], places)
-        for link in limited:
-            for words, run in (("one row", small), (f"{rows:,} rows", large)):
-                figures = run.get(link, "median"), run.get(free, "median")
-                sheet.compare(f"{link}: {words} of text, against no limit", *figures, "us")
+        for words, work in works.items():
+            run = by_turns(words, places, stage.scaled(2, 7), work)
+            stage.sheet.compare(f"{words}: against {DISK}", run.get(THREE, "median"), run.get(DISK, "median"), "us")
 
 
 def record_stall(sheet, words, place, result):
     run = figures_of(words, {place: result})
     most = None if place == DISK else STALL
-    words = f"{words}, against a mean commit: {'the disk' if place == DISK else place}"
+    words = f"{words}, against a mean commit: {place}"
     sheet.compare(words, run.get(place, "worst"), run.get(place, "commit"), "us", at_most=most)
 
 
@@ -243,28 +167,6 @@ def large_file(stage):
             sheet.compare(words, run.get(place, "worst"), run.get(DISK, "worst"), "us", at_most=1)
 
 
-def django(stage):
-    """Three Gunicorn servers behind HAProxy. On three nodes there is one on each, or all are on the leader."""
-    sheet = stage.sheet
-    folders = {DISK: [stage.disk] * 3, ONE: [stage.one_node()] * 3}
-    folders[LEADER] = [stage.three_nodes().wait_follows().mnt] * 3
-    folders[FLOOR] = [stage.floor()] * 3
-    folders[SINGLE] = [stage.three_nodes("single", ["--mode=single"]).wait_follows().mnt] * 3
-    folders[THREE] = [node.mnt for node in stage.three_nodes("spread").nodes]
-    authors = start_sites(stage, folders)
-    for _ in stage.runs:
-        run = figures_of("django", {at: load_site(its, stage.scaled(0.2, 3)) for at, its in authors.items()})
-        for place in folders:
-            sheet.record(f"idle CPU beside a Django site: {place}", run.get(place, "idle").value, "%")
-            if place == DISK:
-                continue
-            rates, cpu = ((run.get(place, what), run.get(DISK, what)) for what in ("rate", "cpu"))
-            least = {FLOOR: None, ONE: 0.7, LEADER: 0.7, SINGLE: 0.7}.get(place, 0.55)
-            sheet.compare(f"requests to a Django site: {place} against the disk", *rates, "/s", at_least=least)
-            sheet.compare(f"CPU for such a request: {place} against the disk", *cpu, "us")
-
-
-PARTS = (commit, normal, journal, writers, bulk, links, small_files, large_file, reads, tree, chown, locks, django)
-PARTS += (everyday, import_slope, vacuum, idle, idle_setup, usual, usual_import, usual_site, archive)
-PARTS += (application, cold_scan, cliffs, small_machine)
+PARTS = (commit, chores, small_files, large_file, tree, chown, everyday, import_slope, vacuum, fallbacks, layouts)
+PARTS += (gluster, idle, idle_setup, archive, cold_scan, cliffs, small_machine)
 COSTS = {part.__name__: part for part in PARTS}

@@ -3,9 +3,8 @@ with a slower network."""
 
 from dataclasses import dataclass, field
 
-from harness import over_io_uring
 from network import DelayingNetwork
-from places import DISK, Client, Nodes, OneNode
+from places import DISK, Client, Nodes
 
 CURVES = ["clients", "databases", "rows", "load", "delay"]
 MODEL = "model"
@@ -26,11 +25,10 @@ class Curve:
 
 
 class Curves:
-    def __init__(self, workspace, quick, note, options=None):
+    def __init__(self, workspace, quick, note):
         self.workspace = workspace
         self.quick = quick
         self.note = note
-        self.options = over_io_uring() if options is None else options
         self.client = Client(workspace)
         self.curves = []
         self.clusters = {}
@@ -38,9 +36,9 @@ class Curves:
         self.disk.mkdir()
 
     def start(self):
-        self.clusters["1 node"] = OneNode(self.workspace, "one", self.options).start()
+        self.clusters["1 node"] = Nodes(self.workspace, "one", [], 1).start()
         for count in (3, 5):
-            nodes = Nodes(self.workspace, f"of{count}n", self.options, count)
+            nodes = Nodes(self.workspace, f"of{count}n", [], count)
             self.clusters[f"{count} nodes"] = nodes.start()
 
     def places(self):
@@ -115,7 +113,7 @@ class Curves:
     def delay(self):
         """Three nodes whose network is slow. A commit should cost what it costs without that, and one round trip."""
         network = DelayingNetwork(self.workspace, 3)
-        nodes = Nodes(self.workspace, "far", self.options, hosts=network.hosts, prefixes=network.prefixes()).start()
+        nodes = Nodes(self.workspace, "far", [], hosts=network.hosts, prefixes=network.prefixes()).start()
         title = "A commit of three nodes over a slow network"
         curve = self.curve("delay", title, "round trip between nodes, ms (measured)", "median, ms")
         trips = {}

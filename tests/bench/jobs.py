@@ -13,7 +13,6 @@ import subprocess
 import sys
 import threading
 import time
-from typing import Callable
 
 FILE_BYTES = 2000
 ROW_BYTES = 65536  # of the large database
@@ -45,17 +44,6 @@ def commits(db, count):
 
 def say(**result):
     print(json.dumps(result), flush=True)
-
-
-def stale(count, journal, written, *others):
-    """Commits to one path, and reads at once from one of the others."""
-    writer = create(written, journal)
-    readers = [connect(path) for path in others]
-    missed = 0
-    for i in range(int(count)):
-        row = writer.execute("INSERT INTO t(b) VALUES(0)").lastrowid
-        missed += readers[i % len(readers)].execute("SELECT max(a) FROM t").fetchall() != [(row,)]
-    say(missed=missed)
 
 
 def write_files(folder, count):
@@ -194,23 +182,6 @@ def tree(top: str, count: str) -> None:
     say()
 
 
-def waits(path: str) -> None:
-    """How often a read of an unchanged file or directory sleeps. Each FUSE request that it waits for counts once."""
-
-    def read() -> None:
-        descriptor = os.open(path, os.O_RDONLY)
-        os.read(descriptor, 8192)
-        os.close(descriptor)
-
-    def count(work: Callable[[], object], times: int = 300) -> float:
-        before = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
-        for _ in range(times):
-            work()
-        return (resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw - before) / times
-
-    say(read=count(read), listing=count(lambda: os.listdir(os.path.dirname(path))))
-
-
 def until_told(database):
     """Commits until a line arrives on stdin."""
     db = create(database)
@@ -258,6 +229,7 @@ def large_database(path: str, rows: str) -> None:
             db.execute("INSERT INTO t(b) VALUES(randomblob(?))", [ROW_BYTES])
         db.execute("COMMIT")
     db.close()
+    say()
 
 
 def snapshot_indexes(snapshot: str) -> set[bytes]:
@@ -338,7 +310,7 @@ def rename_tenth(top: str) -> None:
 
 
 if __name__ == "__main__":
-    JOBS = {job.__name__: job for job in (stale, small_files, copy, beside_copy, until_told, roam, site, tree, waits)}
+    JOBS = {job.__name__: job for job in (small_files, copy, beside_copy, until_told, roam, site, tree)}
     JOBS |= {job.__name__: job for job in (many_files, many_databases, large_database)}
     JOBS |= {job.__name__: job for job in (churn, rename_tenth, commit_and_read, scan, replace, push, steady)}
     JOBS |= {job.__name__: job for job in (upload, rename_folders, insert, first_commit)}

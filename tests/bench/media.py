@@ -11,8 +11,8 @@ from figures import Run
 from harness import PROGRAM, Cluster, Node, run, until
 from jobs import FILE_BYTES
 from scale import FACTOR, PATIENCE_S, peak_mib
-from stage import BASELINE, Session, Stage, figures_of
-from usual import by_turns, setup_options
+from stage import BASELINE, Session, Stage, by_turns, figures_of
+from usual import setup_options
 
 FILES = 200_000
 FILES_PER_FOLDER = 4

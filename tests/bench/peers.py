@@ -10,11 +10,9 @@ import shutil
 import socket
 import struct
 import subprocess
-import sys
 import urllib.request
 from pathlib import Path
 
-import gluster
 from harness import TOP, free_port, run, until
 
 FOLDER = TOP / "build" / "peers"
@@ -158,17 +156,6 @@ def start_dqlite(workspace, program):
     for i in (1, 2):
         dqlite_add(addresses[0], i + 1, addresses[i])
     return f"dqlite:{addresses[0]}"
-
-
-def start_file_systems(workspace):
-    """{name: folder} of those that are there. One that this machine cannot run is told, and left out."""
-    if not gluster.is_unpacked(FOLDER):
-        return {}
-    try:
-        return {"GlusterFS": gluster.start(workspace, FOLDER)}
-    except AssertionError as error:
-        print(f"# GlusterFS is left out: {error}", file=sys.stderr, flush=True)
-        return {}
 
 
 def start(workspace):

@@ -1,24 +1,14 @@
-"""Where the client works: the disk itself, and mounts on the same disk over both of FUSE's transports."""
+"""Where the client works: the disk itself, and mounts on the same disk."""
 
-import os
-import subprocess
 from pathlib import Path
 
 from figures import Run
-from harness import TOP, Cluster, Node, over_io_uring, run, until
+from harness import TOP, Cluster, run
 
 SOURCES = Path(__file__).resolve().parent
 CLIENT_SOURCES = ["client.c", "connection.c", "access_sqlite.c", "access_files.c", "access_dqlite.c", "access_etcd.c"]
 STATISTICS = ["median", "p99", "p99.9", "worst"]  # as client.c prints them, in microseconds
-DISK = "SQLite"
-
-
-def transports():
-    """{name: options of a node}; over io_uring only where the kernel can."""
-    found = {"/dev/fuse": ["--fuse-uring=off"]}
-    if over_io_uring():
-        found["io_uring"] = ["--fuse-uring=on"]
-    return found
+DISK, DEFAULT, SINGLE, FLOOR = "the disk", "the default", "single", "bare FUSE"
 
 
 def build(workspace, program, sources, *libraries):
@@ -41,27 +31,12 @@ def build_client(workspace):
     return build(workspace, "client", CLIENT_SOURCES, system_sqlite())
 
 
-class OneNode:
-    def __init__(self, workspace, name, options, prefix=()):
-        self.node = Node(workspace, name, options=options, prefix=prefix)
-
-    def start(self):
-        self.node.start()
-        until(f"{self.node} leads", lambda: self.node.status()["role"] == "leader")
-        return self
-
-    def folder(self):
-        return self.node.mnt
-
-    def stop(self):
-        self.node.stop()
-
-
 class Nodes:
     """A cluster on this one machine, and its leader's mount."""
 
     def __init__(self, workspace, prefix, options, count=3, **more):
         self.cluster = Cluster(workspace, count, options=options, prefix=prefix, **more)
+        self.cluster.nodes[0].election = []  # the default, which also limits the read lease; tests have a longer one
 
     def start(self):
         self.cluster.start()
@@ -69,9 +44,6 @@ class Nodes:
 
     def folder(self):
         return self.cluster.wait_leader().mnt
-
-    def follower(self):
-        return self.cluster.followers()[0].mnt
 
     def stop(self):
         """Followers first: nobody has to be elected."""
@@ -109,31 +81,3 @@ class Client:
 def spread_over(folders):
     """The place at which the clients use these folders, one after the other."""
     return "|".join(map(str, folders))
-
-
-def interrupt_counts():
-    """{number: (its count on each CPU)}"""
-    counts = {}
-    for line in Path("/proc/interrupts").read_text().splitlines()[1:]:
-        name, *words = line.split()
-        if name.rstrip(":").isdigit():
-            counts[name] = [int(word) for word in words[: os.cpu_count()] if word.isdigit()]
-    return counts
-
-
-def disk_cpu(folder):
-    """The CPU that takes the interrupts of the disk beneath a folder: where most come while it writes."""
-    before = interrupt_counts()
-    script = (
-        "import os, sys; f = os.open(sys.argv[1], os.O_CREAT | os.O_WRONLY)\n"
-        "for i in range(300): os.pwrite(f, b'x' * 4096, 0); os.fdatasync(f)"
-    )
-    probe = folder / "probe"
-    subprocess.run(["/usr/bin/python3", "-c", script, str(probe)], check=True, timeout=60)
-    probe.unlink()
-    growth = {
-        (after - was, cpu)
-        for name, counts in interrupt_counts().items()
-        for cpu, (after, was) in enumerate(zip(counts, before.get(name, counts)))
-    }
-    return max(growth)[1]

@@ -1,4 +1,4 @@
-"""Plots as SVG, without a library: lines over an axis, and bars beside each other."""
+"""Plots as SVG, without a library: lines over an axis."""
 
 import math
 from html import escape
@@ -114,28 +114,3 @@ def lines(title, x_label, y_label, series, log_x=True, log_y=True):
     parts.append(text(14, middle, y_label, more=f'transform="rotate(-90 14 {middle:.0f})"'))
     parts += legend(series, LEFT, 36, COLOURS)[0]
     return page(title, WIDTH, HEIGHT, parts)
-
-
-def bars(title, names, groups):
-    """`groups`: {words: [a value or None for each of `names`]}, from 0 to the right; 1 is marked."""
-    left, thick, gap = 220, 12, 10
-    parts, y = legend(names, 20, 36, COLOURS[1:])
-    begin = y = y + 12
-    axis = Axis([0, 1, *(v for values in groups.values() for v in values if v)], left, WIDTH - 50, False)
-    shown = []
-    for words, values in groups.items():
-        there = [(value, colour) for value, colour in zip(values, COLOURS[1:]) if value is not None]
-        shown.append(text(left - 8, y + gap + thick * len(there) / 2 + 4, words, "end"))
-        y += gap
-        for value, colour in there:
-            width = axis.at(value) - left
-            shown.append(
-                f'<rect x="{left}" y="{y}" width="{width:.1f}" height="{thick - 1}" fill="{colour}"/>'
-            )
-            shown.append(text(left + width + 4, y + thick - 2, f"{value:.2f}", "start"))
-            y += thick
-    y += gap
-    for tick in axis.ticks:
-        parts.append(rule(axis.at(tick), begin, axis.at(tick), y))
-        parts.append(text(axis.at(tick), y + 14, number(tick)))
-    return page(title, WIDTH, y + 24, [*parts, *shown, rule(axis.at(1), begin, axis.at(1), y, "#444")])

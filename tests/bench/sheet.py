@@ -35,6 +35,26 @@ class Line:
         return [self.words, f"{span} {self.unit}".strip(), target, met, f"{sides} {self.sides_unit}".strip()]
 
 
+class Table:
+    """A row for each thing, and a column for each place. A cell has the median of the runs."""
+
+    def __init__(self):
+        self.lines = {}  # words -> place -> the value of each run
+
+    def add(self, words, run, statistic, unit):
+        row = self.lines.setdefault(f"{words}, {unit}", {})
+        for (place, its), figure in run.figures.items():
+            if its == statistic:
+                row.setdefault(place, []).append(figure.value)
+
+    def markdown(self):
+        places = list(dict.fromkeys(place for row in self.lines.values() for place in row))
+        rows = [["", *places], ["---"] * (len(places) + 1)]
+        for words, row in self.lines.items():
+            rows.append([words, *(number(statistics.median(row[at])) if at in row else "-" for at in places)])
+        return ["| " + " | ".join(row) + " |" for row in rows]
+
+
 class Sheet:
     HEAD = ["", "range of the runs", "target", "met in", "medians of the runs"]
 
@@ -42,6 +62,7 @@ class Sheet:
         """`show` gets the text of a line whenever that has a new value."""
         self.show = show
         self.lines = {}
+        self.table = Table()
 
     def record(self, words, value, unit="", at_most=None, at_least=None, sides=(), sides_unit=""):
         """Adds the value of one run to the line with these words."""

@@ -1,9 +1,7 @@
 """A Django site under load: three Gunicorn servers behind HAProxy, and six authors."""
 
-import os
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from django_site import Author, DjangoSite
 from sites import Instance, serve
@@ -24,19 +22,6 @@ def requests_per_second(authors, seconds):
     begun = time.monotonic()
     with ThreadPoolExecutor(len(authors)) as pool:
         return sum(pool.map(work, authors)) / (time.monotonic() - begun)
-
-
-def busy_us():
-    """The processor time of the whole machine so far."""
-    user, nice, system, _, _, irq, softirq = map(int, Path("/proc/stat").read_text().split()[1:8])
-    return (user + nice + system + irq + softirq) * 1e6 / os.sysconf("SC_CLK_TCK")
-
-
-def load_site(authors, seconds):
-    begun, before = time.monotonic(), busy_us()
-    rate = requests_per_second(authors, seconds)
-    busy = (busy_us() - before) / (time.monotonic() - begun)
-    return {"rate": rate, "cpu": busy / rate, "idle": max(0, 100 - busy / 1e4 / os.cpu_count())}
 
 
 def start_sites(stage, folders):

@@ -1,16 +1,18 @@
-"""What one part of scripts/bench --spread, --costs or --scale works with: its own workspace, and the shared sheet."""
+"""What one part of scripts/bench works with: its own workspace, and the shared sheet."""
 
 import json
 import select
+import statistics
 import subprocess
 import time
 from pathlib import Path
 
 from figures import Run
-from harness import PYTHON, TOP, Hang, is_mounted, over_io_uring, run, until
-from places import SOURCES, Nodes, OneNode, build
+from harness import PYTHON, TOP, Hang, is_mounted, run, until
+from places import DEFAULT, SINGLE, SOURCES, Nodes, build
 
 BASELINE = "the baseline"
+ENABLE_URING = Path("/sys/module/fuse/parameters/enable_uring")
 
 
 class Stage:
@@ -30,7 +32,7 @@ class Stage:
         return quick if self.quick else full
 
     def one_node(self):
-        return OneNode(self.workspace, "one", []).start().folder()
+        return Nodes(self.workspace, "one", [], 1).start().folder()
 
     def three_nodes(self, prefix="n", options=(), **more):
         return Nodes(self.workspace, prefix, options, **more).start().cluster
@@ -41,13 +43,21 @@ class Stage:
             node.program = str(program)
         return nodes.start().cluster
 
-    def baseline_nodes(self):
-        return self.nodes_of(self.baseline, "base", ["--no-protect"])
+    def baseline_nodes(self, options=("--mode=all", "--reads=strict")):
+        """By default with the guarantees that need no option since format level 11. The secret turns on TLS."""
+        secret = self.workspace.base / "baseline.secret"
+        succeed(self.baseline, "secret", secret)
+        return self.nodes_of(self.baseline, "base", [*options, f"--secret={secret}", "--no-protect"])
 
-    def floor(self, with_locks=True):
-        """Mounts floor.c, and returns the mount point. Call it after a node has chosen the FUSE transport.
+    def both_modes(self, with_baseline=False):
+        """{place: three nodes}. The baseline, if there is one, runs in the mode single."""
+        clusters = {DEFAULT: self.three_nodes(), SINGLE: self.three_nodes("single", ["--mode=single"])}
+        if with_baseline and self.baseline:
+            clusters[BASELINE] = self.baseline_nodes(["--mode=single"])
+        return clusters
 
-        Without locks, the kernel keeps them, as in the mode `single`."""
+    def floor(self):
+        """Mounts floor.c with locks as requests, and returns the mount point."""
         prefix = TOP / "build" / "third-party" / "prefix"
         is_ours = (prefix / "lib" / "libfuse3.a").exists()
         flags = succeed("env", f"PKG_CONFIG_PATH={prefix}/lib/pkgconfig", "pkg-config", "--libs", "fuse3").split()
@@ -55,9 +65,8 @@ class Stage:
         backing, point = self.workspace.base / "floor-data", self.workspace.base / "floor-mnt"
         backing.mkdir()
         point.mkdir()
-        options = ["-oio_uring"] if is_ours and over_io_uring() else []
-        command = ["setpriv", "--pdeathsig=KILL", program, backing, point, *options]
-        command = ["env", "FLOOR_LOCKS=1", *command] if with_locks else command
+        options = ["-oio_uring"] if is_ours and floor_can_use_io_uring() else []
+        command = ["env", "FLOOR_LOCKS=1", "setpriv", "--pdeathsig=KILL", program, backing, point, *options]
         process = subprocess.Popen(command, start_new_session=True)  # a scheduling group of its own, like a node
         self.workspace.children.append(process)
         until("the floor is mounted", lambda: process.poll() is not None or is_mounted(point), 60)
@@ -94,6 +103,15 @@ class Session:
         return json.loads(line)
 
 
+def floor_can_use_io_uring():
+    """A node switches that parameter on for its own mount only."""
+    return ENABLE_URING.exists() and ENABLE_URING.read_text().strip() == "Y"
+
+
+def leaders_of(clusters):
+    return {place: cluster.wait_follows().mnt for place, cluster in clusters.items()}
+
+
 def job_command(words, program="jobs.py"):
     return [PYTHON, "-B", str(SOURCES / program), *map(str, words)]
 
@@ -113,10 +131,19 @@ def folder(node, name):
 def figures_of(what, places):
     """A Run from {place: {statistic: value}}, which the caller has measured by turns."""
     found = Run(what)
-    for place, statistics in places.items():
-        for statistic, value in statistics.items():
+    for place, values in places.items():
+        for statistic, value in values.items():
             found.add(place, statistic, value)
     return found
+
+
+def by_turns(words, places, turns, measure):
+    """A Run with each place's median of measure(its value). Every other turn has the reverse order."""
+    values = {place: [] for place in places}
+    for turn in range(turns):
+        for place in reversed(places) if turn % 2 else places:
+            values[place].append(measure(places[place]))
+    return figures_of(words, {place: {"median": statistics.median(its)} for place, its in values.items()})
 
 
 def resident_kib(node):

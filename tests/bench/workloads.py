@@ -85,16 +85,15 @@ def speedtest1(path: str, program: str, mode: str, size: str) -> Steps:
         yield None
 
 
-def requests(path: str, count: str, verb: str) -> Steps:
-    """Each request opens the only connection, reads a row, changes one if `verb` is "write", and closes."""
+def requests(path: str, count: str) -> Steps:
+    """Each request opens the only connection, reads a row, changes one, and closes."""
     rows = create(path, "0.2", "journal_mode=wal")
     while True:
         yield None
         for _ in range(int(count)):
             with closing(connect(path)) as db:
                 look_up(db, rows)
-                if verb == "write":
-                    update(db, rows)
+                update(db, rows)
         yield None
 
 

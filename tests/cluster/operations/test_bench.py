@@ -58,7 +58,6 @@ def test_plots_are_whole(tmp_path):
     drawn = [
         plot.lines("<title>", "x", "y", series),
         plot.lines("title", "x", "y", {"flat": [(0, 0), (5, 0)]}, log_x=False, log_y=False),
-        plot.bars("title", ["one", "two"], {"row": [0.5, None], "other": [1, 30.0]}),
     ]
     for picture in drawn:
         assert xml.etree.ElementTree.fromstring(picture).tag.endswith("svg")
@@ -77,6 +76,28 @@ def test_client_spreads_over_folders_and_counts_refusals(workspace, client):
     words = ["update", "--clients", 4, "--begin", "deferred", "--file", "shared", "--count", 1, "--turn", 200]
     run = client.measure("updates", words, {"one": folders[0]})
     assert run.get("one", "operations").value + run.get("one", "refused").value == 800
+
+
+def test_client_fails_if_a_counter_misses_updates(workspace, client):
+    """Two folders stand for two nodes that do not share their database."""
+    folders = {name: workspace.base / name for name in ("a", "b")}
+    for folder in folders.values():
+        folder.mkdir()
+    words = ["update", "--clients", 2, "--count", 4, "--turn", 2]
+    client.measure("updates", words, folders)
+    with pytest.raises(AssertionError, match="the counter differs from the number of updates"):
+        client.measure("updates", words, {"both": spread_over(folders.values())})
+
+
+def test_table_has_a_column_for_each_place_and_the_median_of_the_runs():
+    table = Sheet().table
+    for words, place, value in (("commit", "a", 100), ("commit", "a", 300), ("commit", "a", 110), ("read", "b", 5)):
+        run = Run(words)
+        run.add(place, "median", value)
+        run.add("other", "worst", 1)
+        table.add(words, run, "median", "us")
+    head, _, *rows = table.markdown()
+    assert (head, rows) == ("|  | a | b |", ["| commit, us | 110 | - |", "| read, us | - | 5.00 |"])
 
 
 def test_sheet_shows_the_range_and_how_often_the_target_was_met():
