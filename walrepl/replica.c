@@ -41,6 +41,7 @@
 #include "fresh/fresh.h"
 #include "local/abandoned.h"
 #include "local/local.h"
+#include "lock/fcntl_state.h"
 #include "lock/lock.h"
 #include "record/entry.h"
 #include "record/manifest.h"
@@ -373,6 +374,7 @@ static const struct wrep_up up = {
 	.held_up = wrep_flocks_break_deadlock,
 	.expect_adoption = wrep_flocks_expect_adoption,
 	.has_readers = wrep_locks_have_readers,
+	.own_lock = wrep_lock_own,
 };
 
 /* With everything that cannot fail; NULL: no memory. */

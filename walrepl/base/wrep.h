@@ -51,6 +51,7 @@ struct wrep_up {
 	void (*held_up)(struct wrep_db *db, pid_t holder); /* as wrep_flocks_break_deadlock() */
 	void (*expect_adoption)(struct wrep *w, uint64_t id); /* as wrep_flocks_expect_adoption() */
 	bool (*has_readers)(struct wrep *w, uint64_t shm); /* as wrep_locks_have_readers() */
+	int (*own_lock)(struct wrep_file *f, int type, struct wrep_bytes bytes); /* as wrep_lock_own() */
 };
 
 /* How far the delivery of committed entries has come. deliver.c advances it. */

@@ -74,6 +74,15 @@ static int conn_mounted_open(void *ctx, const char *name, int flags)
 	return fd;
 }
 
+static struct wrep_file *conn_take_file(void *ctx, enum wrep_kind kind)
+{
+	struct wrep_db *db = ctx;
+	LOCK_SCOPE(db->lock);
+	const struct wrep_file *f = db->files[kind];
+
+	return f && atomic_load(&f->host_data) ? wrep_db_file(db, kind) : NULL;
+}
+
 static void conn_invalidate(void *ctx, enum wrep_kind kind, uint64_t off, uint64_t len)
 {
 	wrep_db_invalidate(ctx, kind, off, len);
@@ -154,6 +163,9 @@ int wrep_db_attach(struct wrep_db *db)
 		.cluster_locks = db->w->config.cluster_locks,
 		.may_veil = wrep_needs_veils(db->w),
 		.mounted_open = conn_mounted_open,
+		.take_file = conn_take_file,
+		.drop_file = wrep_file_unref,
+		.lock = db->w->up->own_lock,
 		.invalidate = conn_invalidate,
 		.settle = conn_settle,
 		.removed = conn_removed,

@@ -540,3 +540,19 @@ int wrep_lease_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op 
 	wrep_leases_trim(w, r->number);
 	return await(w, r, op);
 }
+
+int wrep_lock_own(struct wrep_file *f, int type, struct wrep_bytes bytes)
+{
+	static const struct wrep_handle no_handle;
+	struct wrep *w = f->db->w;
+	/* The daemon has one connection to a file, so the file can name the owner. */
+	struct wrep_lock_request r = {.command = WREP_LOCK_TRY,
+				      .number = w->config.host.number_of(w->config.host_ctx, f),
+				      .file = f,
+				      .owner = {(uintptr_t)f, &no_handle, .is_daemon = true},
+				      .lock = {type, bytes}};
+	const int rc = wrep_lock(w, &r, &(struct wrep_op){0});
+
+	wrep_lock_end(w, &r);
+	return rc == -EAGAIN ? -EBUSY : rc;
+}

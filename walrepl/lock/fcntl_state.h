@@ -45,6 +45,8 @@ int wrep_locks_strongest(struct wrep *w, uint64_t number, const struct wrep_lock
 /* As wrep_lease_lock() and wrep_lease_end(), but within this node: they take no lease. */
 int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
 void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r);
+/* Sets a lock of the daemon's connection on a database or its -shm, without waiting. 0, -EBUSY or -ENOLCK. [no lock held] */
+int wrep_lock_own(struct wrep_file *f, int type, struct wrep_bytes bytes);
 /* Frees all range leases, and their references to files. */
 void wrep_leases_clear(struct wrep *w);
 

@@ -29,6 +29,11 @@ struct wrep_conn_host {
 	bool may_veil;	     /* wrep_conn_veil() may be called */
 	/* As in struct wrep_host; names as in the mount. A file descriptor or -errno. */
 	int (*mounted_open)(void *ctx, const char *name, int flags);
+	/* With cluster locks: a reference to the WREP_DB or WREP_SHM that was just opened, or NULL if it is gone; and its end. */
+	struct wrep_file *(*take_file)(void *ctx, enum wrep_kind kind);
+	void (*drop_file)(struct wrep_file *file);
+	/* Sets a lock on that file as F_OFD_SETLK would, but without a request. 0, -EBUSY or -errno. */
+	int (*lock)(struct wrep_file *file, int type, struct wrep_bytes bytes);
 	/* Drop what the kernel keeps of the WREP_DB or WREP_WAL, before SQLite goes on. */
 	void (*invalidate)(void *ctx, enum wrep_kind kind, uint64_t off, uint64_t len);
 	/* As in struct wrep_host, of one of these. `fd`: of mounted_open. */

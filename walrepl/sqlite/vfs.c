@@ -39,6 +39,12 @@
 #include "sqlite/wal_index.h"
 #include "whole.h"
 
+/* A file that is open through the mount, for its locks. */
+struct lockable {
+	int fd;
+	struct wrep_file *file; /* of the host's `take_file`, or NULL */
+};
+
 /* One database and its open files. The connection's thread owns all of it. */
 
 struct wrep_vfs {
@@ -49,13 +55,13 @@ struct wrep_vfs {
 	char *wal_name, *shm_name;
 	struct wrep_conn_host host;
 
-	int db_fd;	/* backing */
-	int db_lock_fd; /* mounted */
-	bool shared;	/* SQLite holds SHARED */
-	unsigned held;	/* WREP_HOLD_*, conn.c's */
+	int db_fd; /* backing */
+	struct lockable db_lock;
+	bool shared;   /* SQLite holds SHARED */
+	unsigned held; /* WREP_HOLD_*, conn.c's */
 
 	int shm_fd; /* backing, or with host.cached_shm mounted; -1 while SQLite is not attached to the wal-index */
-	int shm_lock_fd;		    /* mounted */
+	struct lockable shm_lock;
 	unsigned shm_shared, shm_exclusive; /* SQLite's locks, a bit each */
 	bool keep_wal;
 	bool veils;	     /* all bytes behind the write lock are at least shared */
@@ -232,7 +238,7 @@ int wrep_vfs_grow_database(struct wrep_vfs *v, uint64_t size)
 {
 	struct wrep_vfs_file f = {.v = v,
 				  .fd = v->db_fd,
-				  .mounted_fd = v->db_lock_fd,
+				  .mounted_fd = v->db_lock.fd,
 				  .kind = WREP_DB};
 	struct statx known;
 
@@ -363,7 +369,7 @@ static struct flock bytes(short type, off_t start, off_t len)
 }
 
 /* Sets an OFD lock of `type` (F_RDLCK, F_WRLCK or F_UNLCK) on a range of bytes, without waiting. 0, -EBUSY or -errno. */
-static int byte_lock(int fd, short type, off_t start, off_t len)
+static int fd_lock(int fd, short type, off_t start, off_t len)
 {
 	struct flock l = bytes(type, start, len);
 
@@ -375,12 +381,34 @@ static int byte_lock(int fd, short type, off_t start, off_t len)
 	return 0;
 }
 
-/* Closes a descriptor. With cluster locks it unlocks first: the daemon would learn of the close only some time later. */
-static void close_locked(const struct wrep_vfs *v, int fd)
+/* As fd_lock(). With cluster locks a call on the mount only comes back to this daemon, so the host takes the lock instead.
+ * The fence stays with the descriptor, on which a thread can wait for it, and which another thread can hand over. */
+static int byte_lock(const struct wrep_vfs *v, const struct lockable *l, short type, off_t start,
+		     off_t len)
+{
+	if (!l->file || start == (l == &v->shm_lock ? WREP_SHM_WRITE : WREP_RESERVED_BYTE))
+		return fd_lock(l->fd, type, start, len);
+	return v->host.lock(l->file, type,
+			    (struct wrep_bytes){(uint64_t)start, (uint64_t)(start + len - 1)});
+}
+
+static struct lockable lockable_of(const struct wrep_vfs *v, int fd, enum wrep_kind kind)
+{
+	return (struct lockable){fd, v->host.cluster_locks ? v->host.take_file(v->host.ctx, kind)
+							   : NULL};
+}
+
+/* Closes the file. With cluster locks it unlocks first: the daemon would learn of the close only some time later. */
+static void close_locked(const struct wrep_vfs *v, struct lockable *l)
 {
 	if (v->host.cluster_locks)
-		byte_lock(fd, F_UNLCK, 0, 0);
-	close(fd);
+		fd_lock(l->fd, F_UNLCK, 0, 0);
+	if (l->file) {
+		v->host.lock(l->file, F_UNLCK, (struct wrep_bytes){0, INT64_MAX});
+		v->host.drop_file(l->file);
+	}
+	close(l->fd);
+	*l = (struct lockable){.fd = -1};
 }
 
 static int lock_rc(struct wrep_vfs *v, int r, int ioerr)
@@ -411,24 +439,24 @@ int wrep_vfs_hold(struct wrep_vfs *v, unsigned lock)
 		return 0;
 	switch (lock) {
 	case WREP_HOLD_RESERVED:
-		r = byte_lock(v->db_lock_fd, F_WRLCK, WREP_RESERVED_BYTE, 1);
+		r = byte_lock(v, &v->db_lock, F_WRLCK, WREP_RESERVED_BYTE, 1);
 		break;
 	case WREP_HOLD_SHARED:
 		assert(!v->shared && !(v->held & WREP_HOLD_EXCLUSIVE)); /* the same bytes */
-		r = byte_lock(v->db_lock_fd, F_RDLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
+		r = byte_lock(v, &v->db_lock, F_RDLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
 		break;
 	case WREP_HOLD_PENDING:
-		r = byte_lock(v->db_lock_fd, F_WRLCK, WREP_PENDING_BYTE, 1);
+		r = byte_lock(v, &v->db_lock, F_WRLCK, WREP_PENDING_BYTE, 1);
 		break;
 	case WREP_HOLD_EXCLUSIVE:
 		assert(v->held & WREP_HOLD_PENDING);
-		r = byte_lock(v->db_lock_fd, F_WRLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
+		r = byte_lock(v, &v->db_lock, F_WRLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
 		break;
 	case WREP_HOLD_WAL_WRITE:
-		assert(v->shm_lock_fd >= 0);
+		assert(v->shm_lock.fd >= 0);
 		/* SQLite never holds it between its transactions */
 		assert(!(v->shm_exclusive & 1u << SHM_WRITE));
-		r = byte_lock(v->shm_lock_fd, F_WRLCK, SHM_LOCK_BASE + SHM_WRITE, 1);
+		r = byte_lock(v, &v->shm_lock, F_WRLCK, SHM_LOCK_BASE + SHM_WRITE, 1);
 		break;
 	default:
 		assert(!"one lock at a time");
@@ -442,7 +470,7 @@ int wrep_vfs_hold(struct wrep_vfs *v, unsigned lock)
 int wrep_vfs_await(struct wrep_vfs *v, unsigned lock, uint64_t ns)
 {
 	const bool wal = lock == WREP_HOLD_WAL_WRITE;
-	const int fd = wal ? v->shm_lock_fd : v->db_lock_fd;
+	const int fd = wal ? v->shm_lock.fd : v->db_lock.fd;
 	struct flock l = bytes(F_WRLCK, wal ? SHM_LOCK_BASE + SHM_WRITE : WREP_RESERVED_BYTE, 1);
 	struct wrep_alarm alarm;
 	int r;
@@ -468,14 +496,14 @@ void wrep_vfs_drop(struct wrep_vfs *v, unsigned locks)
 	v->held &= ~locks;
 	/* Dropping a lock cannot fail for a reason that leaves it held. */
 	if (locks & (WREP_HOLD_EXCLUSIVE | WREP_HOLD_SHARED))
-		byte_lock(v->db_lock_fd, v->shared ? F_RDLCK : F_UNLCK, WREP_SHARED_FIRST,
+		byte_lock(v, &v->db_lock, v->shared ? F_RDLCK : F_UNLCK, WREP_SHARED_FIRST,
 			  WREP_SHARED_BYTES);
 	if (locks & WREP_HOLD_PENDING)
-		byte_lock(v->db_lock_fd, F_UNLCK, WREP_PENDING_BYTE, 1);
+		byte_lock(v, &v->db_lock, F_UNLCK, WREP_PENDING_BYTE, 1);
 	if (locks & WREP_HOLD_RESERVED)
-		byte_lock(v->db_lock_fd, F_UNLCK, WREP_RESERVED_BYTE, 1);
+		byte_lock(v, &v->db_lock, F_UNLCK, WREP_RESERVED_BYTE, 1);
 	if (locks & WREP_HOLD_WAL_WRITE && !(v->shm_exclusive & 1u << SHM_WRITE))
-		byte_lock(v->shm_lock_fd, F_UNLCK, SHM_LOCK_BASE + SHM_WRITE, 1);
+		byte_lock(v, &v->shm_lock, F_UNLCK, SHM_LOCK_BASE + SHM_WRITE, 1);
 }
 
 unsigned wrep_vfs_held(const struct wrep_vfs *v)
@@ -487,7 +515,7 @@ int wrep_vfs_has_writer(const struct wrep_vfs *v)
 {
 	struct flock l = bytes(F_WRLCK, WREP_RESERVED_BYTE, 1);
 
-	return fcntl(v->db_lock_fd, F_OFD_GETLK, &l) ? -errno : l.l_type != F_UNLCK;
+	return fcntl(v->db_lock.fd, F_OFD_GETLK, &l) ? -errno : l.l_type != F_UNLCK;
 }
 
 /* ---- SQLite's locks on the database ---- */
@@ -507,15 +535,15 @@ static int vfs_lock(sqlite3_file *file, int level)
 	/* Readers pass through PENDING, so that they queue behind a writer who waits for the old
 	 * ones to leave. When that is us, it is held, and taking it shared would open it to all. */
 	if (!(v->held & WREP_HOLD_PENDING)) {
-		r = byte_lock(v->db_lock_fd, F_RDLCK, WREP_PENDING_BYTE, 1);
+		r = byte_lock(v, &v->db_lock, F_RDLCK, WREP_PENDING_BYTE, 1);
 		if (r)
 			return lock_rc(v, r, SQLITE_IOERR_LOCK);
 	}
 	r = 0;
 	if (!(v->held & WREP_HOLD_EXCLUSIVE))
-		r = byte_lock(v->db_lock_fd, F_RDLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
+		r = byte_lock(v, &v->db_lock, F_RDLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
 	if (!(v->held & WREP_HOLD_PENDING))
-		byte_lock(v->db_lock_fd, F_UNLCK, WREP_PENDING_BYTE, 1);
+		byte_lock(v, &v->db_lock, F_UNLCK, WREP_PENDING_BYTE, 1);
 	v->shared = r == 0;
 	return lock_rc(v, r, SQLITE_IOERR_LOCK);
 }
@@ -528,7 +556,7 @@ static int vfs_unlock(sqlite3_file *file, int level)
 	if (level >= SQLITE_LOCK_SHARED || !v->shared)
 		return SQLITE_OK;
 	if (!(v->held & WREP_HOLD_EXCLUSIVE))
-		r = byte_lock(v->db_lock_fd, F_UNLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
+		r = byte_lock(v, &v->db_lock, F_UNLCK, WREP_SHARED_FIRST, WREP_SHARED_BYTES);
 	v->shared = false;
 	return r ? wrep_vfs_fails(v, "unlock", -r, SQLITE_IOERR_UNLOCK) : SQLITE_OK;
 }
@@ -552,19 +580,19 @@ static int shm_dead_man_switch(struct wrep_vfs *v)
 	struct flock l = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = SHM_DMS, .l_len = 1};
 	int r;
 
-	if (fcntl(v->shm_lock_fd, F_OFD_GETLK, &l))
+	if (fcntl(v->shm_lock.fd, F_OFD_GETLK, &l))
 		return wrep_vfs_fails(v, "look at a lock", errno, SQLITE_IOERR_LOCK);
 	if (l.l_type == F_WRLCK)
 		return SQLITE_BUSY;
 	if (l.l_type == F_UNLCK) {
-		r = byte_lock(v->shm_lock_fd, F_WRLCK, SHM_DMS, 1);
+		r = byte_lock(v, &v->shm_lock, F_WRLCK, SHM_DMS, 1);
 		if (r)
 			return lock_rc(v, r, SQLITE_IOERR_LOCK);
 		if (ftruncate(v->shm_fd, SHM_TRUNCATED))
 			return wrep_vfs_fails(v, "truncate of the -shm", errno,
 					      SQLITE_IOERR_SHMOPEN);
 	}
-	return lock_rc(v, byte_lock(v->shm_lock_fd, F_RDLCK, SHM_DMS, 1), SQLITE_IOERR_LOCK);
+	return lock_rc(v, byte_lock(v, &v->shm_lock, F_RDLCK, SHM_DMS, 1), SQLITE_IOERR_LOCK);
 }
 
 /* How many regions one mapping holds: it is made of whole pages (os_unix.c, unixShmRegionPerMap()). */
@@ -640,7 +668,7 @@ int wrep_vfs_veil(struct wrep_vfs *v, bool veils)
 		return veil_header(v, veils);
 	if (veils) {
 		/* A checkpoint keeps its lock while it waits for a reader. No recovery can mend the header meanwhile. */
-		r = v->veils ? 0 : byte_lock(v->shm_lock_fd, F_RDLCK, first, SHM_DMS - first);
+		r = v->veils ? 0 : byte_lock(v, &v->shm_lock, F_RDLCK, first, SHM_DMS - first);
 		v->veils = !r;
 		failed = wrep_shm_mirror_veil(v->mirror, r ? WREP_VEIL_HEADER : WREP_VEIL_ALL);
 		return failed ? failed : r;
@@ -649,7 +677,7 @@ int wrep_vfs_veil(struct wrep_vfs *v, bool veils)
 	if (r || !v->veils)
 		return r;
 	v->veils = false;
-	return byte_lock(v->shm_lock_fd, F_UNLCK, first, SHM_DMS - first);
+	return byte_lock(v, &v->shm_lock, F_UNLCK, first, SHM_DMS - first);
 }
 
 /* Close the -shm, with every lock in it. */
@@ -668,27 +696,24 @@ static void vfs_detach(struct wrep_vfs *v)
 		v->host.maps_shm(v->host.ctx, false);
 	if (v->shm_fd >= 0)
 		close(v->shm_fd);
-	if (v->shm_lock_fd >= 0)
-		close_locked(v, v->shm_lock_fd);
-	v->shm_fd = v->shm_lock_fd = -1;
+	if (v->shm_lock.fd >= 0)
+		close_locked(v, &v->shm_lock);
+	v->shm_fd = -1;
 	v->shm_shared = v->shm_exclusive = 0;
 	v->held &= ~WREP_HOLD_WAL_WRITE;
 }
 
 static int shm_open_locked(struct wrep_vfs *v)
 {
-	int rc;
-
 	/* First through the mount, which makes the file when there is none. */
-	v->shm_lock_fd =
-		v->host.mounted_open(v->host.ctx, v->shm_name, O_RDWR | O_CREAT | O_CLOEXEC);
-	wrep_vfs_opened(v, "open of the mounted -shm", v->shm_lock_fd);
-	if (v->shm_lock_fd < 0) {
-		v->shm_lock_fd = -1;
+	int rc = v->host.mounted_open(v->host.ctx, v->shm_name, O_RDWR | O_CREAT | O_CLOEXEC);
+
+	wrep_vfs_opened(v, "open of the mounted -shm", rc);
+	if (rc < 0)
 		return SQLITE_CANTOPEN;
-	}
+	v->shm_lock = lockable_of(v, rc, WREP_SHM);
 	v->shm_fd = v->host.cached_shm
-			    ? fcntl(v->shm_lock_fd, F_DUPFD_CLOEXEC, 0)
+			    ? fcntl(v->shm_lock.fd, F_DUPFD_CLOEXEC, 0)
 			    : openat(v->host.shm_fd, v->shm_name, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	wrep_vfs_opened(v, "open of the -shm", v->shm_fd < 0 ? -errno : 0);
 	rc = v->shm_fd < 0 ? SQLITE_CANTOPEN : shm_dead_man_switch(v);
@@ -789,7 +814,7 @@ static int shm_lock(struct wrep_vfs *v, int first, int n, int flags)
 		len--;
 	}
 	if (len > 0)
-		r = byte_lock(v->shm_lock_fd, type, start, len);
+		r = byte_lock(v, &v->shm_lock, type, start, len);
 	if (r)
 		return lock_rc(v, r, SQLITE_IOERR_SHMLOCK);
 	if (first == SHM_WRITE && type == F_WRLCK && !write_held)
@@ -990,7 +1015,7 @@ static int vfs_open(sqlite3_vfs *vfs, sqlite3_filename name, sqlite3_file *file,
 	*f = (struct wrep_vfs_file){.v = v, .fd = -1};
 	if (flags & SQLITE_OPEN_MAIN_DB) {
 		f->fd = v->db_fd;
-		f->mounted_fd = v->db_lock_fd;
+		f->mounted_fd = v->db_lock.fd;
 		f->kind = WREP_DB;
 		f->base.pMethods = &main_methods;
 	} else if ((flags & SQLITE_OPEN_WAL) && !wal_is_taken(v)) {
@@ -1095,7 +1120,7 @@ int wrep_vfs_open(struct wrep_vfs **out, const char *name, const struct wrep_con
 	if (!v)
 		return -ENOMEM;
 	v->host = *host;
-	v->db_fd = v->db_lock_fd = v->shm_fd = v->shm_lock_fd = -1;
+	v->db_fd = v->db_lock.fd = v->shm_fd = v->shm_lock.fd = -1;
 	if (asprintf(&v->filename, "/%s", name) < 0) {
 		v->filename = NULL;
 		goto fail;
@@ -1117,7 +1142,7 @@ int wrep_vfs_open(struct wrep_vfs **out, const char *name, const struct wrep_con
 	r = host->mounted_open(host->ctx, name, O_RDWR | O_CLOEXEC);
 	if (r < 0)
 		goto fail;
-	v->db_lock_fd = r;
+	v->db_lock = lockable_of(v, r, WREP_DB);
 
 	/* One VFS per database: that is how SQLite's calls find their way back here. */
 	snprintf(v->vfs_name, sizeof(v->vfs_name), "dqlitefs-%p", (void *)v);
@@ -1156,8 +1181,8 @@ void wrep_vfs_close(struct wrep_vfs *v)
 	if (v->base.zName)
 		sqlite3_vfs_unregister(&v->base);
 	vfs_detach(v);
-	if (v->db_lock_fd >= 0)
-		close_locked(v, v->db_lock_fd);
+	if (v->db_lock.fd >= 0)
+		close_locked(v, &v->db_lock);
 	if (v->db_fd >= 0)
 		close(v->db_fd);
 	free(v->shm_name);

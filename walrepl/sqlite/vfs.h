@@ -5,6 +5,8 @@
  * through the mount, because only there do its locks meet those of applications. The locks are OFD locks: they belong to the descriptor, neither to the process nor
  * to any other code in it that opens and closes the same file.
  *
+ * With cluster locks the daemon keeps all locks itself, and only the fence takes the way through the mount.
+ *
  * (A child process that keeps the descriptors keeps the locks: they are all close-on-exec.)
  *
  * On the same descriptors conn.c holds locks of its own (the fence, and those for writing the
