@@ -106,13 +106,6 @@ def test_posix_calls_and_lock_files_outlast_changes_of_the_only_writer():
     assert_no_finding(12, "nodes=3 single=1 seconds=4", "others=0 posix=1 publish=1")
 
 
-def test_pause_for_a_backup_is_no_wait_for_a_sick_node():
-    status, output = simulate("--seed", 7501486)
-    assert status == 0, output
-    status, output = simulate("--seed", 1218887192, "--set", "single=0")  # the attempt fails
-    assert status == 0, output
-
-
 def test_commits_of_other_healthy_nodes_are_no_wait_for_a_sick_node():
     status, output = simulate("--seed", 861025644)
     assert status == 0, output

@@ -313,50 +313,6 @@ json_t *fsd_control_quorum(struct fsd *fs, uint64_t index)
 
 /* ---- commands ----------------------------------------------------------------------------------- */
 
-#define PATIENCE_MS 5000
-#define FENCE_MS 2 /* more for each database that is open: its write fence has to be closed */
-#define FENCES_MOST 10000 /* a command waits 30 s for an answer */
-
-/* Pauses all writers until "resume", or for `lasts_ms`. `opened`: how many databases the command has open. */
-static json_t *answer_quiesce(struct fsd *fs, int lasts_ms, uint64_t opened)
-{
-	const unsigned patience_ms =
-		PATIENCE_MS + FENCE_MS * (unsigned)(opened < FENCES_MOST ? opened : FENCES_MOST);
-	struct wrep_quiesced still;
-	json_t *local = json_array();
-	const char *glob;
-	int rv = wrep_quiesce(fs->wrep, patience_ms, (unsigned)lasts_ms, &still);
-
-	for (size_t i = 0; (glob = wrep_local_glob(fs->wrep, i)); i++)
-		json_array_append_new(local, fsd_bytes_json(glob));
-	if (!rv)
-		return json_pack("{s:o, s:o, s:o, s:o}", "ticket", fsd_number_json(still.ticket),
-				 "index", fsd_number_json(still.index), "databases",
-				 fsd_status_databases(fs), "local", local);
-	json_decref(local);
-	if (rv == -EMFILE)
-		return json_pack(
-			"{s:b, s:s}", "out_of_descriptors", 1, "error",
-			"the daemon is out of file descriptors, so it cannot pause the writers: raise its "
-			"limit (ulimit -Hn, or LimitNOFILE= of a service), or name fewer databases");
-	if (rv == -EBUSY)
-		return error_answer(
-			"a transaction is open on this node for %u s, or a reader delays the replication of a database: see 'dqlitefs status', then retry, or use another node",
-			patience_ms / 1000);
-	return error_answer(rv == -EAGAIN
-				    ? "this node is catching up, or leadership is moving: try again"
-				    : "the daemon is stopping: see the daemon log");
-}
-
-static json_t *answer_resume(struct fsd *fs, uint64_t ticket)
-{
-	if (wrep_quiesce_end(fs->wrep, ticket))
-		return error_answer(
-			"it took too long to start reading all databases: try again when "
-			"there is less load");
-	return json_object();
-}
-
 static const struct rlog_member *find_member(const struct rlog_status *status, const char *name)
 {
 	char id[17];
@@ -1016,12 +972,12 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 {
 	json_t *reply;
 	const char *command = NULL;
-	json_t *to_json = NULL, *ticket = NULL;
+	json_t *to_json = NULL;
 	char *to = NULL;
-	int keep_ms = 0, lasts_ms = 0;
+	int keep_ms = 0;
 
-	if (json_unpack(request, "{s:s, s?o, s?i, s?i, s?o}", "command", &command, "to", &to_json,
-			"keep_ms", &keep_ms, "lasts_ms", &lasts_ms, "ticket", &ticket) ||
+	if (json_unpack(request, "{s:s, s?o, s?i}", "command", &command, "to", &to_json, "keep_ms",
+			&keep_ms) ||
 	    (to_json && !(to = fsd_bytes_of(to_json))))
 		reply = error_answer("not a request");
 	else if (!strcmp(command, "pid"))
@@ -1043,10 +999,6 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 		reply = fsd_tiebreaker_list(fs, to);
 	else if (!strcmp(command, "stand_by"))
 		reply = answer_stand_by(fs, fsd_flag_at(request, "on"));
-	else if (!strcmp(command, "quiesce"))
-		reply = answer_quiesce(fs, lasts_ms, fsd_number_at(request, "opened"));
-	else if (!strcmp(command, "resume"))
-		reply = answer_resume(fs, fsd_number_of(ticket));
 	else if (!strcmp(command, "settings"))
 		reply = fsd_mode_answer(fs, request);
 	else if (!strcmp(command, "policy"))

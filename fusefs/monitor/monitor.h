@@ -56,10 +56,9 @@ void fsd_http_stop(struct fsd_monitor *m);
 json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request);
 /* The status without the databases, but with all conditions. Waits for no peer, and only until a hang is noticed. */
 json_t *fsd_status_brief(const struct fsd_monitor *m);
-/* Parts of the status: "leader", one of the "members", and "databases". */
+/* Parts of the status: "leader", and one of the "members". */
 json_t *fsd_status_leader(const struct rlog_status *status);
 json_t *fsd_status_member(const struct rlog_member *m);
-json_t *fsd_status_databases(struct fsd *fs);
 
 /* Answers an archiver's report with {} or {"error": ...}. `is_expected`: the cluster lists its directory. */
 json_t *fsd_archives_report(int state_fd, const json_t *request, bool is_expected);

@@ -162,17 +162,6 @@ static json_t *databases_json(const struct fsd_readings *r)
 	return list;
 }
 
-json_t *fsd_status_databases(struct fsd *fs)
-{
-	struct fsd_readings r = {0};
-	json_t *list;
-
-	wrep_databases(fs->wrep, &r.databases, &r.database_count, &r.files);
-	list = databases_json(&r);
-	fsd_readings_clear(&r);
-	return list;
-}
-
 static json_t *log_json(const struct rlog_status *status)
 {
 	return json_pack("{s:o, s:o, s:o, s:o}", "first_index",

@@ -1,7 +1,5 @@
 /* The control socket of a running node. An input is one request. Every request gets an answer. */
-#include <stdio.h>
 #include <unistd.h>
-#include "base/values.h"
 #include "fuzz.h"
 #include "node.h"
 
@@ -16,24 +14,11 @@ static json_t *ask(const void *request, size_t len)
 	return answer;
 }
 
-/* Ends the pause that a "quiesce" has begun, for which later requests would wait. */
-static void resume(const json_t *ticket)
-{
-	char request[80];
-	const int len = snprintf(request, sizeof request,
-				 "{\"command\": \"resume\", \"ticket\": %" PRIu64 "}",
-				 fsd_number_of(ticket));
-
-	json_decref(ask(request, (size_t)len));
-}
-
 bool fuzz_one(const uint8_t *input, size_t len)
 {
 	json_t *answer = ask(input, len < REQUEST_MAX ? len : REQUEST_MAX);
 	const bool accepted = !json_object_get(answer, "error");
 
-	if (json_object_get(answer, "ticket"))
-		resume(json_object_get(answer, "ticket"));
 	json_decref(answer);
 	return accepted;
 }
@@ -53,7 +38,6 @@ void fuzz_seeds(void)
 		"{\"command\":\"drain\",\"on\":false}",
 		"{\"command\":\"stand_by\",\"on\":false}",
 		"{\"command\":\"events\",\"after\":1}",
-		"{\"command\":\"quiesce\",\"lasts_ms\":100,\"ticket\":1}",
 		"{\"command\":\"token\",\"minutes\":60}",
 		"{\"command\":\"voters\",\"wanted\":3}",
 		"{\"command\":\"feed\"}",

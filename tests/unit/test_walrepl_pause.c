@@ -183,49 +183,6 @@ static void who_does_not_lead_has_no_writers_to_pause(void **state)
 	assert_false(wrep_may_write(w));
 }
 
-/* The former one is ended by the applier, a moment after it was asked to. */
-static void databases_that_stood_still_can_be_made_to_again_at_once(void **state)
-{
-	struct wrep_quiesced still;
-	struct wrep_file *f;
-
-	(void)state;
-	lead();
-	f = make_database("a.db");
-	for (unsigned i = 0; i < 500; i++) {
-		assert_int_equal(wrep_quiesce(w, LONG_MS, LONG_MS, &still), 0);
-		assert_int_equal(begin_to_write("a.db"), -EAGAIN);
-		assert_int_equal(wrep_quiesce_end(w, still.ticket), 0);
-	}
-	wait_until_writable("a.db");
-	close_database(f);
-}
-
-static void poll_for_ever(struct wrep *replica, struct wrep_work *work)
-{
-	wrep_work_put_off(work, LONG_MS);
-}
-
-/* A handover polls while it keeps a recalled delegation for a writer, which the pause keeps out. */
-static void quiesce_waits_only_for_work_that_holds_changes_back(void **state)
-{
-	static const struct wrep_work_ops ops = {.name = "poll",
-						 .run = poll_for_ever,
-						 .is_no_progress = true};
-	struct wrep_work *in_lane = wrep_work_make(sizeof *in_lane, &ops);
-	struct wrep_quiesced still;
-
-	lead();
-	wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
-	assert_int_equal(wrep_quiesce(w, LONG_MS, LONG_MS, &still), 0);
-	wrep_work_is_about(in_lane, WREP_LANE_NAMES);
-	wrep_queue_push(w->queue, in_lane);
-	assert_int_equal(wrep_quiesce_end(w, still.ticket), 0);
-	while (!wrep_writers_may_begin(w))
-		usleep(500);
-	assert_int_equal(wrep_quiesce(w, SOON_MS, LONG_MS, &still), -EBUSY);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -240,10 +197,6 @@ int main(void)
 		TEST_SINGLE(pause_covers_a_database_whose_backing_file_is_removed),
 		TEST_SINGLE(pause_fails_while_a_database_cannot_be_locked),
 		TEST_SINGLE(who_does_not_lead_has_no_writers_to_pause),
-		cmocka_unit_test_setup_teardown(
-			databases_that_stood_still_can_be_made_to_again_at_once, setup, teardown),
-		cmocka_unit_test_setup_teardown(quiesce_waits_only_for_work_that_holds_changes_back,
-						setup, teardown),
 	};
 
 	return replica_run("pause", tests, sizeof tests / sizeof *tests);

@@ -24,7 +24,6 @@
 #include "apply/fence.h"
 #include "apply/inside.h"
 #include "apply/opening.h"
-#include "apply/quiesce.h"
 #include "apply/witness.h"
 #include "base/io.h"
 #include "base/phase.h"
@@ -218,14 +217,11 @@ static void *applier_main(void *arg)
 
 int wrep_applier_new(struct wrep *w)
 {
-	int rc;
-
 	w->applier = calloc(1, sizeof *w->applier);
 	if (!w->applier)
 		return -ENOMEM;
 	STAILQ_INIT(&w->applier->idle_conns);
-	rc = wrep_witness_new(w);
-	return rc ? rc : wrep_quiesce_new(w);
+	return wrep_witness_new(w);
 }
 
 void wrep_applier_free(struct wrep *w)
@@ -234,7 +230,6 @@ void wrep_applier_free(struct wrep *w)
 		return;
 	assert(!w->applier->is_running);
 	wrep_witness_free(w);
-	wrep_quiesce_free(w);
 	free(w->applier);
 }
 

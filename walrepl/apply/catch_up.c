@@ -125,8 +125,6 @@ static void run_view(struct wrep *w, struct wrep_work *work)
 	if (latest && !is_held && admits_writers(w) && !w->leadership.writers_paused &&
 	    !wrep_fetching(w))
 		wrep_writers_welcome(w);
-	if (latest && !w->leadership.writers_paused)
-		atomic_store(&w->standing.spares_wal, false);
 	pthread_mutex_unlock(&w->lock);
 	if (!latest)
 		return;

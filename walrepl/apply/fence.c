@@ -37,7 +37,6 @@
 #include "db/shm.h"
 #include "db/table.h"
 #include "db/users.h"
-#include "db/wal_delay.h"
 #include "delegation/delegation.h"
 #include "local/local.h"
 #include "local/orphan.h"
@@ -539,20 +538,19 @@ static bool fence_waits(struct wrep_db *db)
 
 int wrep_fence_prepare(struct wrep_db *db)
 {
-	bool lacks_sqlite, lags, is_leftover, is_delayed;
+	bool lacks_sqlite, lags, is_leftover;
 
 	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
 	lacks_sqlite = wrep_users_lack_sqlite(db);
 	lags = wrep_db_lags(db);
-	is_delayed = wrep_wal_delay_applies(db) && wrep_wal_delay_settle(db);
 	is_leftover = lacks_sqlite && !lags;
 	if (is_leftover) /* under the lock, so that the next SQLite asks for a new one */
 		wrep_db_unfence(db);
 	pthread_mutex_unlock(&db->lock);
 	if (is_leftover)
 		wrep_db_detach(db);
-	if (lacks_sqlite || is_delayed || (!lags && wrep_db_needs_no_fence(db)) || fence_waits(db))
+	if (lacks_sqlite || (!lags && wrep_db_needs_no_fence(db)) || fence_waits(db))
 		return 0;
 	return wrep_fence_close(db);
 }
@@ -735,7 +733,7 @@ static bool try_to_close(struct wrep_db *db)
 bool wrep_fence_settle(struct wrep_db *db)
 {
 	const bool may_write = wrep_db_needs_no_fence(db);
-	bool is_missing, lags, plain, kept, was_delayed, is_delayed, is_moving;
+	bool is_missing, lags, plain, kept;
 
 	assert(wrep_is_applier(db->w));
 	pthread_mutex_lock(&db->lock);
@@ -744,14 +742,7 @@ bool wrep_fence_settle(struct wrep_db *db)
 		     !wrep_users_lack_sqlite(db) && !wrep_db_is_fenced(db);
 	lags = wrep_db_lags(db);
 	kept = wrep_db_is_kept(db);
-	was_delayed = db->apply.delays_wal;
-	is_delayed = wrep_wal_delay_settle(db);
-	is_moving = is_delayed && is_missing && !wrep_wal_delay_is_still(db);
 	pthread_mutex_unlock(&db->lock);
-	if (is_delayed)
-		return is_moving;
-	if (was_delayed)
-		wrep_waits_look(db->w);
 	if (plain && !may_write)
 		return wrep_plain_settle(db);
 	if (kept) /* its transactions go into its difference */

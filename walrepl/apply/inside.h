@@ -13,7 +13,6 @@ struct wrep_applier {
 	bool is_running; /* of the thread that opens and closes the replica */
 	_Atomic pid_t tid;
 	struct wrep_witness *witness;
-	struct wrep_quiesce *quiesce;
 	TAILQ_HEAD(, wrep_waiter)
 	opens; /* w->lock; those that wait for the leader or the applier */
 	_Atomic uint64_t lacks_descriptors_until_ms; /* a work has been put off for that */

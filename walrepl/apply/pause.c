@@ -11,8 +11,6 @@
  * since that needs the applier itself. Whoever is in a transaction that is not about to end is waited for as long as the
  * caller says; one that commits, however long that takes over a slow network, a little longer.
  */
-#include "apply/pause.h"
-
 #include <errno.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -26,9 +24,9 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/files.h"
-#include "db/wal_delay.h"
 #include "guarded.h"
 #include "requests.h"
+#include "walrepl.h"
 
 #define TRY_NS (3 * RLOG_NS_PER_MS)
 #define AGAIN_MS 1
@@ -137,8 +135,6 @@ static void run(struct wrep *w, struct wrep_work *work)
 	priority = wrep_priority_raise();
 	commits = try_to_close(w);
 	wrep_priority_restore(priority);
-	if (atomic_load(&w->standing.delays_wal) && wrep_wal_delay_may_split(w))
-		wrep_fences_settle_later(w);
 	now = rlog_clock_ns();
 	if (commits && now < pause->latest_ns)
 		pause->until_ns = now + pause->patience_ns;
@@ -172,7 +168,7 @@ static const struct wrep_work_ops ops = {
 };
 
 /* This node leads, and its fences are open, or about to be (after an attempt that failed just now). */
-static int begin(struct wrep *w, bool delays_wal)
+static int begin(struct wrep *w)
 {
 	int rc = 0;
 
@@ -185,10 +181,6 @@ static int begin(struct wrep *w, bool delays_wal)
 		rc = -EROFS;
 	else
 		w->leadership.writers_paused = true;
-	if (!rc) {
-		atomic_store(&w->standing.spares_wal, delays_wal);
-		atomic_store(&w->standing.delays_wal, delays_wal);
-	}
 	pthread_mutex_unlock(&w->lock);
 	return rc;
 }
@@ -213,11 +205,11 @@ static int wait(struct wrep *w, struct pause *pause)
 	return result;
 }
 
-static int pause_writers(struct wrep *w, unsigned timeout_ms, bool delays_wal)
+int wrep_pause_writers(struct wrep *w, unsigned timeout_ms)
 {
 	const uint64_t now = rlog_clock_ns(), patience_ns = timeout_ms * RLOG_NS_PER_MS;
 	struct pause *pause = calloc(1, sizeof *pause);
-	int result = pause ? begin(w, delays_wal) : -ENOMEM;
+	int result = pause ? begin(w) : -ENOMEM;
 
 	if (result) {
 		free(pause);
@@ -236,25 +228,13 @@ static int pause_writers(struct wrep *w, unsigned timeout_ms, bool delays_wal)
 	return result;
 }
 
-int wrep_pause_writers(struct wrep *w, unsigned timeout_ms)
-{
-	return pause_writers(w, timeout_ms, false);
-}
-
-int wrep_pause_for_backup(struct wrep *w, unsigned timeout_ms)
-{
-	return pause_writers(w, timeout_ms, true);
-}
-
 /* As the latest view says, which may be another one than that in which they were paused. */
 void wrep_resume_writers(struct wrep *w)
 {
 	pthread_mutex_lock(&w->lock);
 	w->leadership.writers_paused = false;
-	atomic_store(&w->standing.delays_wal, false);
 	pthread_mutex_unlock(&w->lock);
-	wrep_waits_look(
-		w); /* not left to the applier, which may wait for a page that a delayed write has locked */
+	wrep_waits_look(w); /* not left to the applier, which may wait for a page that a waiting write has locked */
 	wrep_review_writers(w);
 }
 

@@ -83,8 +83,6 @@ struct wrep_standing {
 	_Atomic bool unmounted;	      /* see wrep_unmounted() */
 	_Atomic bool read_only;	      /* see wrep_read_only() */
 	_Atomic bool begins_to_serve; /* the delegations may not know yet, so opens still wait */
-	/* From wrep_pause_for_backup() on: until writers are welcome again; until wrep_resume_writers(). See db/wal_delay.h. */
-	_Atomic bool spares_wal, delays_wal;
 };
 
 /* How far a snapshot transfer is with the files that it keeps (db/difference.h). The steps follow each other in a circle, and

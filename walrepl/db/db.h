@@ -244,8 +244,6 @@ struct wrep_db_apply {
 	bool found_unused : 1;	  /* the applier gives up the fence, to write without a lock */
 	bool conn_idle : 1;	  /* the applier knows, or will, that nobody has it open */
 	bool handover_queued : 1; /* a job for its delegation is queued */
-	bool delays_wal : 1;	/* writes to the -wal wait, in place of a fence: see wal_delay.h */
-	bool shares_writer : 1; /* with another database in a pause: see wal_delay.h */
 	bool has_spoiled_index : 1; /* its connection has met a wrong wal-index, and has to recover it */
 };
 

@@ -275,7 +275,6 @@ struct wrep_pins {
 	/* Descriptors of the process. Those from `fd_spare` on are for the daemon alone. */
 	int fd_limit, fd_spare;
 	struct rlog_allowance shortage_lines;
-	_Atomic unsigned shortages; /* how often none was left */
 };
 
 int wrep_pins_new(struct wrep *w) UNCHECKED /* nobody else knows it yet */
@@ -329,16 +328,10 @@ int wrep_descriptor_limit(const struct wrep *w)
 	return w->pins->fd_limit;
 }
 
-unsigned wrep_descriptor_shortages(const struct wrep *w)
-{
-	return w->pins->shortages;
-}
-
 bool wrep_out_of_descriptors(struct wrep *w, int error, const char *name)
 {
 	if (error != -EMFILE && error != -ENFILE)
 		return false;
-	atomic_fetch_add(&w->pins->shortages, 1);
 	if (rlog_allowance_take(&w->pins->shortage_lines, wrep_now_ms(), 1, LOG_MS))
 		wrep_logf(
 			w, 'E',

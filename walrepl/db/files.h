@@ -38,9 +38,8 @@ int wrep_dir_fd(const struct wrep *w, enum wrep_kind kind);
 
 int wrep_pins_new(struct wrep *w);   /* 0 or -ENOMEM */
 void wrep_pins_free(struct wrep *w); /* no other thread is left */
-/* How many descriptors the process may have, and how often it has run out of them. */
+/* How many descriptors the process may have. */
 int wrep_descriptor_limit(const struct wrep *w);
-unsigned wrep_descriptor_shortages(const struct wrep *w);
 /* Opens all files in db->files, and keeps them open until wrep_db_unpin(). 0; -ENOENT: the database
  * file is gone from the data directory (wrep_db_missing()); -EMFILE; -errno. `internal`: not for an
  * application, so it may use spare descriptors. */

@@ -22,7 +22,6 @@
 
 /* SQLite's temporary files, and the daemon's own (unnamed.h). */
 static const char *const builtin[] = {"etilqs_*", ".~dqlitefs-*", NULL};
-#define BUILTIN (sizeof(builtin) / sizeof(builtin[0]) - 1)
 
 static bool begins_like_database(struct wrep *w, const char *name)
 {
@@ -199,17 +198,6 @@ int wrep_name_admits_directory(struct wrep *w, const char *path)
 		return wrep_name_refusal(path);
 	/* Else a database's side file might find its place taken. */
 	return wrep_name_is_reserved(w, path) ? -EPERM : 0;
-}
-
-const char *wrep_local_glob(const struct wrep *w, size_t i)
-{
-	const char *const *more = w->config.local_names;
-
-	if (i < BUILTIN)
-		return builtin[i];
-	for (i -= BUILTIN; i && more && *more; i--)
-		more++;
-	return more ? *more : NULL;
 }
 
 int wrep_name_refusal(const char *name)

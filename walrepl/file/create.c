@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <unistd.h>
 #include "apply/opening.h"
-#include "apply/quiesce.h"
 #include "base/attr.h"
 #include "base/phase.h"
 #include "base/report.h"
@@ -177,13 +176,12 @@ static bool is_entitled(struct wrep *w)
 /* Creates a replicated file through the Raft log. Returns as wrep_database_create().
  *
  * As with mkdir, the entry passes a pause that still waits for a transaction: that may be the caller's, or need the
- * directory which the kernel has locked for this call. A copier passes only such a pause of a backup, and then waits in its
- * first write. */
+ * directory which the kernel has locked for this call. A copier does not pass. */
 static int create_by_log(struct wrep *w, const char *name, const struct wrep_new_file *as,
 			 struct wrep_op *op)
 {
 	const bool may = is_entitled(w);
-	const bool passes = !wrep_opens_as(as->flags, WREP_COPIER) || wrep_quiesce_is_waiting(w);
+	const bool passes = !wrep_opens_as(as->flags, WREP_COPIER);
 
 	if (may && op->request)
 		op->request->waits_ms = WREP_WAITS_LONG; /* no placeholder is due */

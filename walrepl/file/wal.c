@@ -12,7 +12,6 @@
 #include "db/links.h"
 #include "db/shm.h"
 #include "db/users.h"
-#include "db/wal_delay.h"
 #include "file/ops.h"
 #include "pages/capture.h"
 #include "pages/pagesum.h"
@@ -400,8 +399,6 @@ static int wal_write(const struct wrep_write *w)
 		rc = wrep_file_rollback_pending(db)
 			     ? wrep_file_write_later(db, w->op)
 			     : wrep_unjournaled_yield(db, wrep_exclusive_released(db), w->op);
-	} else if (!wrep_wal_delay_is_over(db) && !db->pending && !is_unpublished(db)) {
-		rc = wrep_wait_until(w->op, db, wrep_wal_delay_is_over);
 	} else {
 		rc = follow_writer(db, w->op);
 		if (!rc)

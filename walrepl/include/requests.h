@@ -17,7 +17,7 @@
  *	         ↑                                   │ true       ↑
  *	         └────── WREP_AGAIN ────────────  `resume` ── any other result
  *
- * While the writers pause for a backup or a handover, `waits_ms` does not run.
+ * While the writers pause for a handover, `waits_ms` does not run.
  *
  * A repeated attempt is the same as a request that arrives late, so it may rely on nothing that an earlier attempt saw. The
  * few facts that must outlast an attempt are in `wrep_op.notes`. A waiting request holds no lock of walrepl's. The kernel

@@ -139,9 +139,6 @@ bool wrep_name_is_side_file(struct wrep *w, const char *name);
  * [any thread] */
 bool wrep_name_is_for_database(const char *const *match, const char *name);
 
-/* The globs of names, without directories, whose files may be this node's alone; NULL behind the last. [any thread] */
-const char *wrep_local_glob(const struct wrep *w, size_t i);
-
 /* Would this node accept a copy of `bytes` bytes to the path `name` now? Changes nothing. 0; -EPERM or -ENAMETOOLONG: the
  * name, or regular files as such, are refused; -EBUSY: an application has that database open; -EFBIG: the copy exceeds the
  * limit of a transaction or of a regular file. [any thread] */
@@ -417,21 +414,6 @@ void wrep_resume_writers(struct wrep *w);
 /* The answer of the host's `admits_writers` may have changed. [any thread] */
 void wrep_review_writers(struct wrep *w);
 
-struct wrep_quiesced {
-	uint64_t ticket;
-	uint64_t
-		index; /* of the log: the files show what it says up to there, and nothing behind */
-};
-/* Let no database change for `lasts_ms`, or until wrep_quiesce_end(): who begins a read transaction in each of them has all
- * as of one moment. Opens and writers in WAL mode wait, other writers find them locked.
- * Waits for `patience_ms` until it is so, also behind somebody else.
- * 0; -EBUSY: an application here does not end its transaction, or keeps a database from showing what was committed, or
- * somebody else has them quiesced all the time; -EAGAIN: this node catches up, or its lead is just changing; -EIO: it stops.
- * -EMFILE: instead of -EBUSY, if the daemon lacked descriptors meanwhile. [any thread that may wait] */
-int wrep_quiesce(struct wrep *w, unsigned patience_ms, unsigned lasts_ms,
-		 struct wrep_quiesced *out);
-/* 0: it has lasted until now; -ETIMEDOUT: it had ended. */
-int wrep_quiesce_end(struct wrep *w, uint64_t ticket);
 /* Is this descriptor one of the last, which applications may not use up? */
 bool wrep_descriptor_is_spare(const struct wrep *w, int fd);
 /* Revoke, soon, the handles of all replicated files that applications have open: their reads and writes fail. A database

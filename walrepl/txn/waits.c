@@ -365,7 +365,7 @@ bool wrep_waits_include_strict_read(struct wrep *w)
 /* Where the node delegates, -EROFS means that it lacks the file's delegation, for which the attempt has asked. Otherwise only
  * the leader writes, and the host knows whether waiting is of use. */
 
-/* Can this node get the right to write? Where only the leader writes, its writers may just pause, for a backup or a transfer.
+/* Can this node get the right to write? Where only the leader writes, its writers may just pause, for a transfer.
  * And a leader that has lost its majority may be elected again, until it hears of another. */
 static bool may_come_to_write(struct wrep *w)
 {

@@ -2,21 +2,14 @@
 
 import sqlite3
 import subprocess
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 from backups import backup, ok, unpack
-from harness import PROGRAM, Cluster, Connection, Node, run, sql, sql_file, until
-from pauses import standstill
+from harness import PROGRAM, Cluster, Connection, run, sql, sql_file, until
 
 ROUNDS = 3
-
-
-@pytest.fixture
-def fenced(workspace):
-    """A node that leaves SQLite's locks to the kernel, so that a pause needs the write fences."""
-    return Node(workspace, "n1", options=["--mode=single"]).start().wait_settled()
 
 
 def run_commands(node, folder):
@@ -76,29 +69,3 @@ def test_damaged_database_that_is_open_replaces_no_earlier_export(node, tmp_path
         result = run([PROGRAM, "export", node.mnt, tmp_path / "exported"])
     assert result.code == 1 and "malformed" in result.err, result
     assert sql_file(tmp_path / "exported" / name, "SELECT n FROM t") == "7"
-
-
-@pytest.mark.parametrize("journal", ["wal", "delete"])
-def test_pause_holds_a_writer_whose_backing_file_is_gone(fenced, journal):
-    """The write fence cannot be closed without that file."""
-    writer = sqlite3.connect(fenced.path("a.db"), isolation_level=None, check_same_thread=False)
-    with closing(writer), ThreadPoolExecutor() as pool:
-        writer.executescript(f"PRAGMA journal_mode={journal}; CREATE TABLE t(n)")
-        (fenced.data / "a.db").unlink()
-        with standstill(fenced):
-            commit = pool.submit(writer.execute, "INSERT INTO t VALUES(1)")
-            assert not wait([commit], timeout=0.5).done
-        commit.result()
-
-
-def test_pause_keeps_the_fences_of_two_programs_open(fenced):
-    """Each has a write lock, but no transaction has both."""
-    for name in "a.db", "b.db":
-        sql(fenced, name, "PRAGMA journal_mode=WAL; CREATE TABLE t(n)")
-    with Connection(fenced, "a.db") as first, Connection(fenced, "b.db") as second:
-        for writer in first, second:
-            writer.execute("BEGIN IMMEDIATE")
-        with standstill(fenced):
-            for writer in first, second:
-                writer.execute("ROLLBACK")
-                writer.execute("BEGIN IMMEDIATE")

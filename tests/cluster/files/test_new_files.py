@@ -1,13 +1,10 @@
-"""A new file is on all nodes when `open` returns, also beside a backup or a handover."""
-
-import time
+"""A new file is on all nodes when `open` returns, also beside a handover."""
 
 import pytest
 
 from children import finish, python, start
-from harness import LEADER_ONLY, Cluster, Connection, Hang, Workspace, run, sql, until
+from harness import LEADER_ONLY, Cluster, Workspace, run
 from lock_agents import Agent
-from pauses import await_request, begin_pause, standstill
 
 # Prints whether another node has the file, while it is still open and empty.
 CREATE = """
@@ -30,49 +27,6 @@ def three():
 def leader_only():
     with Workspace() as workspace:
         yield Cluster(workspace, options=[LEADER_ONLY]).start()
-
-
-def waits_to_write(connection):
-    connection.send("BEGIN IMMEDIATE")
-    try:
-        connection.receive(0.5)
-    except Hang:
-        return True
-    connection.execute("COMMIT")
-    return False
-
-
-def test_creation_within_a_transaction_that_a_pause_waits_for_reaches_all_nodes(workspace):
-    node, other, _ = Cluster(workspace).start().nodes
-    for db in "long.db", "probe.db":
-        sql(node, db, "CREATE TABLE t(a)")
-    probe = Connection(node, "probe.db")
-    probe.execute("SELECT * FROM t")
-    creator = Agent(node, "unused")  # the pause gives up after five seconds
-    with Connection(node, "long.db") as writer:
-        writer.execute("BEGIN IMMEDIATE")
-        pause = begin_pause(node)
-        until("the writers pause", lambda: waits_to_write(probe))
-        found = [
-            creator(f"os.open('{name}', eval('O_CREAT | {flags}', vars(os))) and os.path.exists('{other.path(name)}')")
-            for name, flags in KINDS
-        ]
-        writer.execute("COMMIT")
-    with standstill(node, pause):
-        assert found == ["True"] * len(KINDS)
-    creator.end()
-    probe.kill9()
-
-
-def test_creation_outlasts_a_pause_that_is_longer_than_the_commit_timeout(workspace):
-    node, other, _ = Cluster(workspace, options=["--commit-timeout", "2"]).start().nodes
-    assert run(["mkdir", *(node.path(f"{name}.d") for name, _ in KINDS)]).code == 0  # a creation locks its directory
-    with standstill(node):
-        programs = [start(node, CREATE, f"{name}.d/{name}", flags, other.mnt) for name, flags in KINDS]
-        for program in programs:
-            await_request(program)
-        time.sleep(2.2)
-    assert [finish(program) for program in programs] == ["True"] * len(KINDS)
 
 
 def test_creations_beside_handovers_reach_all_nodes(three):

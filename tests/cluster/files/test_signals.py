@@ -146,10 +146,13 @@ def test_posix_workload_under_a_fast_timer_is_explained_for_new_seeds(three):
     check_cluster(three, 100, "--timer")
 
 
-def test_fatal_signal_after_a_handled_one_ends_a_wait(cluster):
-    node = cluster.leader()
+def test_fatal_signal_after_a_handled_one_ends_a_wait(workspace):
+    """The write waits for a delegation, which its node cannot accept."""
+    cluster = Cluster(workspace, 2, ["--commit-timeout=600"]).start()
+    leader, (node,) = cluster.wait_follows(), cluster.followers()
     for number in signal.SIGKILL, signal.SIGTERM, signal.SIGABRT:
-        program = prepare(node, "", "libc.creat(b'never', 0o644)")
+        leader.path(number.name).write_text("old")
+        program = prepare(node, f"fd = os.open('{number.name}', os.O_RDWR)", "libc.write(fd, b'x', 1)")
         with standstill(node):
             let_call(program)
             time.sleep(0.05)

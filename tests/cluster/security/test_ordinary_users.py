@@ -86,7 +86,7 @@ def test_changes_stay_with_root(mounted):
     for verb in ("transfer", "drain"):
         result = run(command(mounted, user(BOB), verb))
         assert result.code == 1 and "only root" in result.err, result
-    for name in ("token", "drain", "transfer", "remove", "voters", "stand_by", "quiesce", "feed", "verify"):
+    for name in ("token", "drain", "transfer", "remove", "voters", "stand_by", "feed", "verify"):
         answer = ask(mounted, user(BOB), json.dumps({"command": name, "on": True, "minutes": 5}))
         assert "only answers queries" in json.loads(answer.out)["error"]
     for request in ("", "[]", "{", '{"command": 1}'):

@@ -1,14 +1,16 @@
-"""Pauses of a node's writers, as a backup makes them, that last until the test ends them; and stopped nodes."""
+"""Nodes that apply nothing until the test lets them, and stopped nodes."""
 
 import ctypes
 import json
 import os
 import socket
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 
 from harness import PATIENCE, read_proc, until
+from processes import thread_stopped
 
 SYS_PIDFD_GETFD = 438
+CONDITION_WAITS = ["0x89", "0x189"]  # FUTEX_WAIT_BITSET_PRIVATE, on either clock; a mutex uses FUTEX_WAIT
 
 
 def ask(node, **request):
@@ -22,22 +24,21 @@ def ask(node, **request):
         return control.makefile("rb")
 
 
-def begin_pause(node):
-    """Returns at once. The pause waits for open transactions."""
-    return ask(node, command="quiesce", lasts_ms=60000)
-
-
 @contextmanager
-def standstill(node, pause=None):
-    """Neither applications nor the applier change a file of the node meanwhile."""
-    with pause or begin_pause(node) as stream:
-        answer = json.load(stream)
-    assert "ticket" in answer, answer
-    try:
+def standstill(node):
+    """The node's applier stands still between two works, where it holds no lock. Raft goes on."""
+    pid = node.process.pid
+    if read_proc(pid, "comm") == b"unshare\n":  # the daemon has a PID namespace of its own
+        pid = int(read_proc(pid, f"task/{pid}/children"))
+
+    def stop_if_idle():
+        tid = stack.enter_context(thread_stopped(pid, "applier"))
+        call = read_proc(tid, "syscall").decode().split()
+        return call[2] in CONDITION_WAITS or stack.close()
+
+    with ExitStack() as stack:
+        until("the applier is idle", stop_if_idle)
         yield
-    finally:
-        with ask(node, command="resume", ticket=answer["ticket"]) as stream:
-            assert "error" not in json.load(stream)
 
 
 def await_request(process):

@@ -67,7 +67,7 @@ def has_ended(pid):
 
 @contextlib.contextmanager
 def thread_stopped(pid, name):
-    """One thread of the daemon stands still, as in a deadlock."""
+    """One thread of the daemon stands still, as in a deadlock. Yields its ID."""
     libc = ctypes.CDLL(None, use_errno=True)
 
     def ptrace(request):
@@ -82,7 +82,7 @@ def thread_stopped(pid, name):
     ptrace(PTRACE_INTERRUPT)
     os.waitpid(tid, WAIT_ALL)
     try:
-        yield
+        yield tid
     finally:
         ptrace(PTRACE_DETACH)
 

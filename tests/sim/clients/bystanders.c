@@ -1,7 +1,7 @@
 /* Programs that change nothing, but get in the way of those that do.
  *
- * A browser lists directories, and opens and reads whatever it finds. An operator asks for the status, and begins a backup that it
- * abandons, so that the applier of its node falls behind.
+ * A browser lists directories, and opens and reads whatever it finds. An operator asks for the status, and makes the applier of
+ * its node fall behind.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -60,10 +60,8 @@ const struct workload browser_workload = {"browser", 40, false, browser_begin, N
 
 static void operator_main(void *arg)
 {
-	uint64_t ticket;
-
 	sys_status();
-	sys_quiesce(50, (unsigned)sim_between(10, 300), &ticket);
+	sys_stall_applier((unsigned)sim_between(10, 300));
 }
 
 static void operator_begin(void)

@@ -1,45 +1,42 @@
 /* Requests on the control socket, as fusefs/daemon/control.c hands them to walrepl. */
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/param.h>
+#include "base/phase.h"
 #include "base/work.h"
 #include "base/wrep.h"
 #include "clients/kernel.h"
 
 #define TRANSFER_MS 300
 
-/* The time for which a backup has paused the databases of a mount, or has tried to. */
-struct pause {
-	struct pause *older;
-	const struct mount *mount;
-	uint64_t ticket, from, until;
+/* The time for which the applier of a node was made to stand still. */
+struct stall {
+	struct stall *older;
+	const struct sim_node *node;
+	uint64_t from, until;
 };
 
-static struct pause *last_pause;
+struct stall_work {
+	struct wrep_work work; /* first */
+	uint64_t ns;
+};
 
-static struct pause *note_pause(uint64_t ticket, uint64_t ns)
+static struct stall *last_stall;
+
+static bool was_stalled(uint64_t at, const struct sim_node *ignored)
 {
-	struct pause *p = sim_alloc(sizeof(*p));
-
-	*p = (struct pause){last_pause, process_self()->mount, ticket, sim_now(), sim_now() + ns};
-	last_pause = p;
-	return p;
-}
-
-static bool was_paused(uint64_t at, const struct sim_node *ignored)
-{
-	for (const struct pause *p = last_pause; p; p = p->older)
-		if (p->mount->node != ignored && p->from <= at && at < p->until)
+	for (const struct stall *s = last_stall; s; s = s->older)
+		if (s->node != ignored && s->from <= at && at < s->until)
 			return true;
 	return false;
 }
 
-uint64_t sys_quiesced_ns(uint64_t since, const struct sim_node *ignored)
+uint64_t sys_stalled_ns(uint64_t since, const struct sim_node *ignored)
 {
 	uint64_t ns = 0;
 
 	for (uint64_t at = since; at < sim_now(); at += SIM_MS)
-		ns += was_paused(at, ignored) ? SIM_MS : 0;
+		ns += was_stalled(at, ignored) ? SIM_MS : 0;
 	return ns;
 }
 
@@ -49,30 +46,58 @@ static struct wrep *control(void)
 	return process_self()->mount->wrep;
 }
 
-int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket)
+static void run_stall(struct wrep *w, struct wrep_work *work)
 {
-	struct wrep *w = control();
-	struct pause *attempt = note_pause(0, patience_ms * SIM_MS);
-	struct wrep_quiesced quiesced = {0};
-	int rv;
+	const struct mount *m = w->config.host_ctx;
+	const uint64_t ns = ((struct stall_work *)work)->ns;
+	struct stall *s;
 
-	rv = wrep_quiesce(w, patience_ms, lasts_ms, &quiesced);
-	attempt->until = MIN(attempt->until, sim_now());
-	sim_trace("quiesce for %u ms: %d", lasts_ms, rv);
-	*ticket = quiesced.ticket;
-	if (!rv)
-		note_pause(*ticket, lasts_ms * SIM_MS);
-	return rv;
+	if (wrep_closing(w) || wrep_queue_has_put_off(w->queue))
+		return;
+	s = sim_alloc(sizeof(*s));
+	*s = (struct stall){last_stall, m->node, sim_now(), sim_now() + ns};
+	last_stall = s;
+	sim_trace("the applier stands still for %llu ms", ns / SIM_MS);
+	sim_count("stalls of an applier");
+	sim_sleep(ns);
 }
 
-int sys_quiesce_end(uint64_t ticket)
+void sys_stall_applier(unsigned ms)
 {
-	const int rv = wrep_quiesce_end(control(), ticket);
+	static const struct wrep_work_ops ops = {.name = "stall",
+						 .run = run_stall,
+						 .follows_log = true,
+						 .is_no_progress = true};
+	struct wrep *w = control();
+	struct stall_work *stall;
 
-	for (struct pause *p = last_pause; p; p = p->older)
-		if (p->mount == process_self()->mount && p->ticket == ticket)
-			p->until = MIN(p->until, sim_now());
-	return rv;
+	if (!wrep_is_ready(w))
+		return;
+	stall = wrep_work_make(sizeof(*stall), &ops);
+	stall->ns = ms * SIM_MS;
+	wrep_work_is_sweep(&stall->work);
+	wrep_queue_push(w->queue, &stall->work);
+}
+
+static bool shows(struct wrep *w, uint64_t index)
+{
+	const uint64_t undone = wrep_queue_undone_entry(w->queue);
+
+	return wrep_is_ready(w) && !wrep_fetching(w) && (!undone || undone > index) &&
+	       !wrep_queue_has_put_off(w->queue);
+}
+
+int sys_await_applier(unsigned patience_ms)
+{
+	const uint64_t until = sim_now() + patience_ms * SIM_MS;
+	const uint64_t delivered = atomic_load(&control()->delivery.last);
+
+	while (!shows(control(), delivered)) {
+		if (sim_now() >= until)
+			return -EBUSY;
+		process_sleep(5 * SIM_MS);
+	}
+	return 0;
 }
 
 void request_transfer(struct sim_node *node, void *unused)

@@ -1,8 +1,7 @@
 /* Applications that use SQLite databases, on every node.
  *
  * Each database has a keeper, which creates it. Some keepers also replace, rename or remove it while others have it open. Workers read
- * and write, with several threads and connections, in the journal modes that the database allows. A backup pauses a node and
- * checks that nothing changes meanwhile.
+ * and write, with several threads and connections, in the journal modes that the database allows.
  */
 #include <errno.h>
 #include <sqlite3.h>
@@ -309,33 +308,6 @@ static void keeper_main(void *arg)
 	}
 }
 
-/* ---- backups ---- */
-
-static void backup_main(void *arg)
-{
-	struct connection c = {.databases = {&databases[sim_below(database_count)]},
-			       .only_reads = true};
-	const struct version *first = NULL, *last = NULL;
-	uint64_t ticket;
-
-	/* Opens wait during the pause, so the first read comes before it. */
-	if (!connection_open(&c) && !connection_read(&c, false) &&
-	    !sys_quiesce(300, (unsigned)sim_between(20, 400), &ticket)) {
-		if (!connection_read(&c, false))
-			first = c.seen;
-		process_sleep(sim_below(100 * SIM_MS));
-		if (!connection_read(&c, false))
-			last = c.seen;
-		if (!sys_quiesce_end(ticket) && first && last) {
-			sim_count("pauses for a backup");
-			if (first != last)
-				sim_finding("%s went from version %u to %u during a backup's pause",
-					    c.databases[0]->timeline.path, first->id, last->id);
-		}
-	}
-	connection_close(&c);
-}
-
 /* ---- the end ---- */
 
 const char *database_is_current(void *database)
@@ -533,8 +505,6 @@ static void databases_begin(void)
 					     .run = watcher_main,
 					     .arg = databases},
 			   100 * SIM_MS, 0);
-	if (sim_one_in(3))
-		role_start(&(struct program){.name = "backup", .run = backup_main}, 2 * SIM_S, 40);
 }
 
 const struct workload databases_workload = {"databases", 85, false, databases_begin,

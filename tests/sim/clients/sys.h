@@ -127,11 +127,12 @@ int sys_committed(const char *path, struct wrep_committed *out);
 
 /* For how long the calling process's lookups and opens have waited for the lock of a directory, in all. Does not switch. */
 uint64_t sys_directory_wait_ns(void);
-/* As wrep_quiesce() and wrep_quiesce_end(). */
-int sys_quiesce(unsigned patience_ms, unsigned lasts_ms, uint64_t *ticket);
-int sys_quiesce_end(uint64_t ticket);
-/* For how long those pauses, and the attempts at them, have held any node but `ignored` since `since`, by sim_now(). Does not switch. */
-uint64_t sys_quiesced_ns(uint64_t since, const struct sim_node *ignored);
+/* Makes the applier stand still for `ms`, once it has done what is queued. Returns at once. */
+void sys_stall_applier(unsigned ms);
+/* For how long that has held any node but `ignored` since `since`, by sim_now(). Does not switch. */
+uint64_t sys_stalled_ns(uint64_t since, const struct sim_node *ignored);
+/* Waits until the node's files show every entry that was delivered before the call. 0, or -EBUSY after `patience_ms`. */
+int sys_await_applier(unsigned patience_ms);
 /* Asks everything that `dqlitefs status` and `import` ask. Returns how many databases lag behind the log. */
 int sys_status(void);
 

@@ -130,19 +130,14 @@ static int observe_all(const struct tree *t, struct state *out)
 	return rv;
 }
 
-/* A commit decides every entry before it, and a pause proves that this node shows them all. */
+/* A commit decides every entry before it, and the applier then makes this node show them all. */
 static int catch_up(const struct tree *t)
 {
-	uint64_t ticket;
 	int rv = sys_mkdir(t->mark, 0755);
 
 	if (rv == -EEXIST)
 		rv = sys_rmdir(t->mark);
-	if (!rv)
-		rv = sys_quiesce(500, 100, &ticket);
-	if (!rv)
-		sys_quiesce_end(ticket);
-	return rv;
+	return rv ? rv : sys_await_applier(500);
 }
 
 /* A forwarded entry may reach the leader after its call has failed, and even after its daemon has ended. Only a commit from

@@ -89,8 +89,8 @@ static void check_wait(const char *what, uint64_t began_at, uint64_t extra_ns,
 	if (s->is_slow && (use->goes_on || use->ended_at > since))
 		since = use->goes_on ? sim_now() : use->ended_at;
 	since = MAX(since, use->wrote_at);
-	/* A node that a backup has paused neither writes nor hands a delegation over. */
-	if (sim_now() > since + bound_ns + sys_quiesced_ns(since, s->node))
+	/* A node whose applier stands still hands no delegation over. */
+	if (sim_now() > since + bound_ns + sys_stalled_ns(since, s->node))
 		sim_finding("%s on healthy node %u has waited %" PRIu64 " ms for sick node %u",
 			    what, process_node()->index, ms_since(since), s->node->index);
 	sim_count("waits beside a sick node checked");
