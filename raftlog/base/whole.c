@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 #include "array.h"
@@ -46,6 +47,16 @@ int rlog_read_stored(int fd, void *buf, size_t len, uint64_t off)
 	if (n < 0)
 		return n == -EBADMSG ? -EIO : (int)n; /* as a file system reports a bad checksum */
 	return n == (ssize_t)len ? 0 : -EBADMSG;
+}
+
+int rlog_read_padded(int fd, void *buf, size_t len, uint64_t off)
+{
+	const ssize_t got = rlog_read_some(fd, buf, len, off);
+
+	if (got < 0)
+		return (int)got;
+	memset((uint8_t *)buf + got, 0, len - (size_t)got);
+	return 0;
 }
 
 int rlog_write_all(int fd, const void *buf, size_t len, uint64_t off)

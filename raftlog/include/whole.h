@@ -15,6 +15,8 @@
 /* Reads exactly `len` bytes at `off`. Returns 0, -EBADMSG if the file ends early, or another -errno. A short file is
  * damaged, whereas a failed read says nothing about the content. */
 [[nodiscard]] int rlog_read_stored(int fd, void *buf, size_t len, uint64_t off);
+/* Reads `len` bytes at `off`. Those beyond the end of the file are zeros, as in a hole. Returns 0 or -errno. */
+[[nodiscard]] int rlog_read_padded(int fd, void *buf, size_t len, uint64_t off);
 /* Writes all `len` bytes at `off`. Returns 0 or -errno. After an error, a part may have been written. */
 [[nodiscard]] int rlog_write_all(int fd, const void *buf, size_t len, uint64_t off);
 

@@ -56,17 +56,6 @@ static uint32_t pages_of(uint64_t bytes, uint32_t page_size)
 	return (uint32_t)((bytes + page_size - 1) / page_size);
 }
 
-/* Reads `len` bytes at `off`. Those beyond the end of the file are zeros. 0 or -errno. */
-static int read_padded(int fd, uint8_t *out, size_t len, uint64_t off)
-{
-	const ssize_t got = rlog_read_some(fd, out, len, off);
-
-	if (got < 0)
-		return (int)got;
-	memset(out + got, 0, len - (size_t)got);
-	return 0;
-}
-
 /* ---- the base ---------------------------------------------------------------------------------- */
 
 /* Sets `*wal` to a reference to the -wal, or NULL if there is none. -EIO: a -wal has content and cannot be opened. */
@@ -114,7 +103,7 @@ static int measure_pinned(struct wrep_db *db, struct base *base) REQUIRES(db->lo
 	uint8_t header[WREP_DB_HEADER_BYTES];
 	struct stat st, named;
 	uint32_t unused;
-	int rc = read_padded(fd, header, sizeof header, 0);
+	int rc = rlog_read_padded(fd, header, sizeof header, 0);
 
 	if (rc)
 		return rc;
@@ -142,7 +131,7 @@ static int read_pinned(const struct wrep_difference *d, uint32_t first, uint32_t
 	struct wrep_file *wal = NULL;
 	uint64_t offsets[RUN_PAGES] = {0};
 	uint32_t pgnos[RUN_PAGES];
-	int rc = read_padded(db->files[WREP_DB]->fd, pages, count * size, (first - 1) * size);
+	int rc = rlog_read_padded(db->files[WREP_DB]->fd, pages, count * size, (first - 1) * size);
 
 	for (uint32_t i = 0; i < count; i++)
 		pgnos[i] = first + i;

@@ -269,17 +269,6 @@ static bool concerns_scan(const struct wrep_capture *c, const struct wrep_wal_wr
 	return old_size < end && c->chain.size >= end;
 }
 
-/* Reads `len` bytes at `off`. Those behind the end of the file are zeros, like the hole that the held write leaves. */
-static int read_or_zeros(int fd, uint8_t *bytes, size_t len, uint64_t off)
-{
-	ssize_t n = rlog_read_some(fd, bytes, len, off);
-
-	if (n < 0)
-		return (int)n;
-	memset(bytes + n, 0, len - (size_t)n);
-	return 0;
-}
-
 /* Changes the byte at `gap`, which lies outside `w`. That makes its frame invalid.
  *
  * The kernel's cache needs the change too, which delays the reply. A program that repeats its pages would pay that at each
@@ -293,7 +282,7 @@ static int spoil(struct wrep_capture *c, const struct wrep_wal_write *w, uint64_
 	const uint64_t ahead = is_alone ? gap + 1 : (gap / SPOIL_BYTES + 2) * SPOIL_BYTES;
 	const uint64_t end = ahead < c->chain.size ? ahead : c->chain.size;
 	AUTO_FREE uint8_t *bytes = malloc(end - gap);
-	const int rc = bytes ? read_or_zeros(c->chain.fd, bytes, 1, gap) : -ENOMEM;
+	const int rc = bytes ? rlog_read_padded(c->chain.fd, bytes, 1, gap) : -ENOMEM;
 
 	if (rc != 0)
 		return rc;
@@ -525,11 +514,11 @@ int wrep_capture_image(struct wrep_capture *c, const struct wrep_wal_image *imag
 
 	assert(c->undecided);
 	if (from >= to)
-		return read_or_zeros(c->chain.fd, page, c->chain.header.page_size, start);
+		return rlog_read_padded(c->chain.fd, page, c->chain.header.page_size, start);
 	if (start < from)
-		rc = read_or_zeros(c->chain.fd, bytes, (size_t)(from - start), start);
+		rc = rlog_read_padded(c->chain.fd, bytes, (size_t)(from - start), start);
 	if (rc == 0 && to < end)
-		rc = read_or_zeros(c->chain.fd, bytes + (to - start), (size_t)(end - to), to);
+		rc = rlog_read_padded(c->chain.fd, bytes + (to - start), (size_t)(end - to), to);
 	wrep_wal_write_overlay(&held, bytes, start, c->chain.header.page_size);
 	return rc;
 }

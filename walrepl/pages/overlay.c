@@ -146,20 +146,9 @@ static void clear_units_from(struct wrep_overlay *o, uint64_t first)
 	}
 }
 
-/* Behind the end of the file there are zeros. */
-static int read_all(int fd, void *buf, size_t len, uint64_t off)
-{
-	ssize_t n = rlog_read_some(fd, buf, len, off);
-
-	if (n < 0)
-		return (int)n;
-	memset((uint8_t *)buf + n, 0, len - (size_t)n);
-	return 0;
-}
-
 static int read_written(struct wrep_overlay *o, uint8_t *p, size_t len, uint64_t off)
 {
-	const int rc = read_all(o->fd, p, len, off);
+	const int rc = rlog_read_padded(o->fd, p, len, off);
 
 	return rc ? rc
 		  : wrep_extents_check(&o->extents, o->fd, &(struct wrep_piece){p, len, off}, len);
@@ -181,7 +170,7 @@ static int cut_temporary(struct wrep_overlay *o, uint64_t size)
 static int read_base(const struct wrep_overlay *o, int base_fd, uint8_t *p, size_t len,
 		     uint64_t off)
 {
-	const int rc = read_all(base_fd, p, len, off);
+	const int rc = rlog_read_padded(base_fd, p, len, off);
 
 	return rc == 0 && o->check != NULL && !o->check(o->check_ctx, p, len, off) ? -EBADMSG : rc;
 }
@@ -359,7 +348,7 @@ static int move_to_disk(struct wrep_overlay *o, size_t len, uint64_t off)
 	for (uint64_t unit = next_unit(o, 0, end, true), stop; unit < end && !rc;
 	     unit = next_unit(o, stop, end, true)) {
 		stop = next_unit(o, unit, (unit / PAGE_UNITS + 1) * PAGE_UNITS, false);
-		rc = read_all(o->fd, bytes, (stop - unit) * UNIT_BYTES, unit * UNIT_BYTES);
+		rc = rlog_read_padded(o->fd, bytes, (stop - unit) * UNIT_BYTES, unit * UNIT_BYTES);
 		if (!rc)
 			rc = wrep_extents_write(&o->extents, fd, bytes, (stop - unit) * UNIT_BYTES,
 						unit * UNIT_BYTES);
@@ -541,7 +530,7 @@ static int copy_written(const struct wrep_overlay *o, int base_fd, uint8_t *byte
 
 		while (off < stop) {
 			size_t part = stop - off < room ? (size_t)(stop - off) : room;
-			int rc = read_all(o->fd, bytes, part, off);
+			int rc = rlog_read_padded(o->fd, bytes, part, off);
 
 			if (rc == 0)
 				rc = rlog_write_all(base_fd, bytes, part, off);
