@@ -62,10 +62,7 @@ static void judge_lock(void *arg, uint64_t number, pid_t pid)
 
 static uint64_t processor_us(void)
 {
-	struct timespec time = {0};
-
-	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
-	return (uint64_t)time.tv_sec * 1000000 + (uint64_t)time.tv_nsec / 1000;
+	return rlog_clock_read_ns(CLOCK_THREAD_CPUTIME_ID) / 1000;
 }
 
 /* Scans the kernel's locks, rarely: a scan stops all lock calls of the machine while the kernel lists them. */

@@ -735,10 +735,7 @@ static void terminate_due(struct fsd_revoked *r)
 
 static int64_t thread_cpu_ms(void)
 {
-	struct timespec t;
-
-	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-	return t.tv_sec * 1000 + t.tv_nsec / 1000000;
+	return (int64_t)(rlog_clock_read_ns(CLOCK_THREAD_CPUTIME_ID) / RLOG_NS_PER_MS);
 }
 
 static int look(void *arg)

@@ -66,14 +66,6 @@ struct fsd_server {
 #define EACH_CONNECTION(c, s) \
 	for (struct connection *c = (s)->all; c < (s)->all + (s)->service->connections_max; c++)
 
-static uint64_t thread_cpu_ns(void)
-{
-	struct timespec t;
-
-	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-	return (uint64_t)t.tv_sec * RLOG_NS_PER_S + (uint64_t)t.tv_nsec;
-}
-
 static void keep_reserve(struct fsd_server *s)
 {
 	if (s->reserve_fd < 0)
@@ -227,7 +219,7 @@ static void *worker_main(void *arg)
 	do
 		work(c);
 	while (c->is_kept && await_request(c));
-	c->worker_cpu_ns = thread_cpu_ns();
+	c->worker_cpu_ns = rlog_clock_read_ns(CLOCK_THREAD_CPUTIME_ID);
 	atomic_store(&c->is_answered, true);
 	eventfd_write(c->server->wake_fd, 1);
 	return NULL;
@@ -493,7 +485,8 @@ static void *server_main(void *arg)
 
 		poll_once(s);
 		serve_queues(s);
-		rest_ns = (thread_cpu_ns() - rested_cpu_ns) * REST_FACTOR;
+		rest_ns =
+			(rlog_clock_read_ns(CLOCK_THREAD_CPUTIME_ID) - rested_cpu_ns) * REST_FACTOR;
 		if (!s->service->is_rationed || rest_ns < REST_MIN_NS)
 			continue;
 		rested_cpu_ns += rest_ns / REST_FACTOR;

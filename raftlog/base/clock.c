@@ -4,10 +4,7 @@
 
 uint64_t rlog_clock_ns(void)
 {
-	struct timespec now;
-
-	clock_gettime(CLOCK_BOOTTIME, &now);
-	return (uint64_t)now.tv_sec * RLOG_NS_PER_S + (uint64_t)now.tv_nsec;
+	return rlog_clock_read_ns(CLOCK_BOOTTIME);
 }
 
 uint64_t rlog_clock_ms(void)

@@ -104,14 +104,6 @@ static void wait_for(struct wrep *w, uint64_t entry, uint32_t ms)
 	}
 }
 
-static uint64_t since_1970_ms(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_REALTIME, &now);
-	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 /* Answers the LOG question that `stream` has received. 0, or -errno: the connection is to end. */
 static int log_answer(struct wrep *w, struct wrep_wire *stream)
 {
@@ -123,7 +115,7 @@ static int log_answer(struct wrep *w, struct wrep_wire *stream)
 	if (!rc) {
 		r.next = rlog_get64(stream->body);
 		wait_for(w, r.next, rlog_get32(stream->body + 8));
-		before_ms = since_1970_ms();
+		before_ms = rlog_clock_wall_ms();
 		rc = rlog_read(w->log, &r);
 	}
 	if (rc == -ENOENT) {
@@ -133,7 +125,7 @@ static int log_answer(struct wrep *w, struct wrep_wire *stream)
 		rlog_put64(a.bytes, r.next);
 		rlog_put64(a.bytes + 8, r.delivered);
 		rlog_put64(a.bytes + 16, before_ms);
-		rlog_put64(a.bytes + 24, since_1970_ms());
+		rlog_put64(a.bytes + 24, rlog_clock_wall_ms());
 		rc = wrep_wire_send(stream, WREP_STREAM_LOG, a.bytes, a.len);
 	}
 	free(a.bytes);

@@ -170,31 +170,24 @@ int wrep_scrub_cached(struct wrep_db *db)
 /* A pass reads every file once, at the configured rate. The next pass begins one period after this one began, and in between the
  * disk may sleep. A restart continues both the pass and the period (scrub_record.h). */
 
-static uint64_t wall_ms(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_REALTIME, &now);
-	return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / RLOG_NS_PER_MS;
-}
-
 static uint64_t age_ms(const struct wrep_scrub *s)
 {
-	return wrep_scrub_age_ms(&s->record, wall_ms(), rlog_clock_ms() - s->recorded_ms);
+	return wrep_scrub_age_ms(&s->record, rlog_clock_wall_ms(),
+				 rlog_clock_ms() - s->recorded_ms);
 }
 
 /* Stores the scrub's progress. After a failure the next start only repeats some reads. */
 static void save(struct wrep_scrub *s)
 {
 	s->record.age_ms = age_ms(s);
-	s->record.wall_ms = wall_ms();
+	s->record.wall_ms = rlog_clock_wall_ms();
 	s->recorded_ms = rlog_clock_ms();
 	wrep_scrub_record_write(s->w->config.state_fd, &s->record);
 }
 
 static void begin_pass(struct wrep_scrub *s)
 {
-	s->record = (struct wrep_scrub_record){.wall_ms = wall_ms()};
+	s->record = (struct wrep_scrub_record){.wall_ms = rlog_clock_wall_ms()};
 	s->recorded_ms = rlog_clock_ms();
 }
 

@@ -43,10 +43,7 @@ const char *fsd_time_text(int64_t ms, char out[FSD_TIME_SIZE])
 
 int64_t fsd_time_now_ms(void)
 {
-	struct timespec now;
-
-	clock_gettime(CLOCK_REALTIME, &now);
-	return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+	return (int64_t)rlog_clock_wall_ms();
 }
 
 /* ---- names --------------------------------------------------------------------------------------- */
