@@ -23,6 +23,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "base/addr.h"
+#include "base/contact.h"
 #include "base/dl.h"
 #include "monitor/internal.h"
 
@@ -67,15 +68,6 @@ static struct answer plain(unsigned code, const char *text)
 	return (struct answer){code, "text/plain; charset=utf-8", strdup(text)};
 }
 
-/* Is a leader known and connected? A node still names one for an election timeout after it has died, or removed the node. */
-static bool has_leader(const struct rlog_status *status)
-{
-	for (unsigned i = 0; i < status->member_count; i++)
-		if (status->members[i].id == status->view.leader_id)
-			return status->members[i].connected;
-	return status->view.leader_id != 0;
-}
-
 static bool is_ready(const struct fsd_monitor *m, const struct rlog_status *status)
 {
 	struct fsd_trouble trouble;
@@ -84,7 +76,7 @@ static bool is_ready(const struct fsd_monitor *m, const struct rlog_status *stat
 	if (fsd_monitor_trouble(m, &trouble) || m->fs->removed || m->fs->awaits_mode)
 		return false;
 	wrep_health(m->fs->wrep, &health);
-	return health.state == WREP_SERVING && has_leader(status);
+	return health.state == WREP_SERVING && fsd_contact_has_leader(status);
 }
 
 static struct answer answer_ready(const struct fsd_monitor *m)
