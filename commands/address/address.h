@@ -18,9 +18,9 @@ int fsd_address_parse(const char *text, struct fsd_floating *out);
  * -EEXIST: the address is one of the machine's own. -ENETUNREACH, -ENODEV: there is no such Ethernet device. */
 int fsd_address_place(struct fsd_floating *a, const char *device);
 
-/* Parses and places an address. With `must_be_unused` it also asks the segment, for about a second, and returns
+/* Parses and places an address. It also asks the segment, for about a second, and returns
  * -EADDRINUSE if another machine answers. That needs CAP_NET_RAW, and is right only while no node holds the address. */
-int fsd_address_check(const char *text, const char *device, bool must_be_unused);
+int fsd_address_check(const char *text, const char *device);
 
 /* Is this numeric address one that a holder has put on this machine? False if that cannot be told. Prints nothing. */
 bool fsd_address_is_floating(const char *text);

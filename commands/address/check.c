@@ -161,7 +161,7 @@ static int check_unused(const struct fsd_floating *a)
 	return rv > 0 ? -EADDRINUSE : rv;
 }
 
-int fsd_address_check(const char *text, const char *device, bool must_be_unused)
+int fsd_address_check(const char *text, const char *device)
 {
 	struct fsd_floating a;
 	bool is_held = false;
@@ -169,5 +169,5 @@ int fsd_address_check(const char *text, const char *device, bool must_be_unused)
 
 	if (!rv)
 		rv = place(&a, device, &is_held);
-	return rv || !must_be_unused || is_held ? rv : check_unused(&a);
+	return rv || is_held ? rv : check_unused(&a);
 }

@@ -235,7 +235,7 @@ int fsd_cmd_address(int argc, char **argv)
 	for (struct fsd_floating *a = g.addresses; !rv && a < g.addresses + g.count; a++) {
 		rv = fsd_address_place(a, g.device);
 		if (!rv && g.action == CHECK_UNUSED && !a->is_routed)
-			rv = fsd_address_check(a->text, a->device, true);
+			rv = fsd_address_check(a->text, a->device);
 		if (!rv)
 			printf("%s can be held on %s\n", a->text, a->device);
 	}
