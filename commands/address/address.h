@@ -6,7 +6,6 @@
 #ifndef COMMANDS_ADDRESS_ADDRESS_H
 #define COMMANDS_ADDRESS_ADDRESS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include "address/floating.h"
 

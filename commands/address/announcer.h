@@ -14,7 +14,6 @@
 #ifndef COMMANDS_ADDRESS_ANNOUNCER_H
 #define COMMANDS_ADDRESS_ANNOUNCER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include "address/floating.h"
 

@@ -4,7 +4,6 @@
 
 #include <net/if.h>
 #include <netinet/in.h>
-#include <stdbool.h>
 
 #define FSD_ADDRESSES_MAX 16 /* of one holder */
 

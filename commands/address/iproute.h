@@ -10,7 +10,6 @@
 #ifndef COMMANDS_ADDRESS_IPROUTE_H
 #define COMMANDS_ADDRESS_IPROUTE_H
 
-#include <stdbool.h>
 #include "address/floating.h"
 
 /* `device` gets the device that has the address as a floating one, or "". -EEXIST: it is one of the machine's own. */

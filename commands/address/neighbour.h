@@ -6,7 +6,6 @@
 #define COMMANDS_ADDRESS_NEIGHBOUR_H
 
 #include <net/ethernet.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include "address/floating.h"
 

@@ -6,7 +6,6 @@
 #ifndef COMMANDS_ADDRESS_SURVEY_H
 #define COMMANDS_ADDRESS_SURVEY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "address/floating.h"

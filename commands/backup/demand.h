@@ -6,7 +6,6 @@
 #ifndef COMMANDS_BACKUP_DEMAND_H
 #define COMMANDS_BACKUP_DEMAND_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Zeros at first. All sizes are without holes. */

@@ -8,7 +8,6 @@
 #define COMMANDS_BACKUP_EXTRANEOUS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>

@@ -3,7 +3,6 @@
 #define COMMANDS_REPLAY_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "backup/tree/staging.h"

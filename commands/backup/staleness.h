@@ -3,7 +3,6 @@
 #define COMMANDS_BACKUP_STALENESS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <time.h>
 

@@ -4,7 +4,6 @@
 #define COMMANDS_AGREEMENT_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 /* Sends `request`, which is consumed, to the daemon that serves `data`. Then waits a few seconds at most until every
  * member has stored the policy. Returns the last answer, or NULL after an error message. */

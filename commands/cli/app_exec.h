@@ -2,8 +2,6 @@
 #ifndef COMMANDS_CLI_APP_EXEC_H
 #define COMMANDS_CLI_APP_EXEC_H
 
-#include <stdbool.h>
-
 /* The code of a turn whose command has succeeded in spite of an interrupt, as apt does. No signal gives this code. */
 #define FSD_EXEC_DONE_BUT_INTERRUPTED 199
 

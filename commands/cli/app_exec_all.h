@@ -2,8 +2,6 @@
 #ifndef COMMANDS_CLI_APP_EXEC_ALL_H
 #define COMMANDS_CLI_APP_EXEC_ALL_H
 
-#include <stdbool.h>
-
 /* As fsd_app_exec(), here and then on each other server, up to the first failure, whose code it returns. Different versions at the
  * end are a failure too. Prints each server's result and version on stderr. Changes nothing unless it reaches all servers. */
 int fsd_app_exec_all(const char *mountpoint, char *const *command, bool *resumes);

@@ -2,7 +2,6 @@
 #ifndef COMMANDS_CLI_CMD_ADDRESS_H
 #define COMMANDS_CLI_CMD_ADDRESS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include "address/floating.h"
 #include "client/cli.h"

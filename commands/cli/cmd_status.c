@@ -1,6 +1,5 @@
 /* dqlitefs status MOUNTPOINT [--json|--check[=SCOPE]|--watch]: what the daemon says of itself, for people or for programs. */
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>

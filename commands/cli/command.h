@@ -9,7 +9,6 @@
 
 #include <command_ids.h>
 #include <getopt.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include "base/parse.h"
 

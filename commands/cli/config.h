@@ -13,7 +13,6 @@
 #ifndef COMMANDS_CLI_CONFIG_H
 #define COMMANDS_CLI_CONFIG_H
 
-#include <stdbool.h>
 #include "cli/command.h"
 
 struct fsd_config {

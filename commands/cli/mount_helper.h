@@ -2,8 +2,6 @@
 #ifndef COMMANDS_CLI_MOUNT_HELPER_H
 #define COMMANDS_CLI_MOUNT_HELPER_H
 
-#include <stdbool.h>
-
 /* ---- the options -------------------------------------------------------------------------------- */
 
 /* Translates the option list of fstab(5) and mount(8) into a command line of `dqlitefs mount`. */

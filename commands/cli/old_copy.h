@@ -11,7 +11,6 @@
 #define COMMANDS_CLI_OLD_COPY_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include "base/log.h"
 
 #define FSD_ASIDE_SIZE (PATH_MAX + 64)

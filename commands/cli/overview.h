@@ -2,8 +2,6 @@
 #ifndef COMMANDS_CLI_OVERVIEW_H
 #define COMMANDS_CLI_OVERVIEW_H
 
-#include <stdbool.h>
-
 /* Prints the status or the check of each cluster on this machine, and returns the worst exit code. `scope` is the valid
  * value of --check in lower case, or NULL for no check. */
 int fsd_overview_print(const char *scope, bool as_json);

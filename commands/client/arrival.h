@@ -3,7 +3,6 @@
 #define COMMANDS_CLIENT_ARRIVAL_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FSD_ARRIVAL_TIMEOUT_MS 120000

@@ -6,7 +6,6 @@
 #ifndef COMMANDS_CLIENT_BINDINGS_H
 #define COMMANDS_CLIENT_BINDINGS_H
 
-#include <stdbool.h>
 #include "base/log.h"
 
 /* Makes each bind lead to the current mount. Returns 0 if the application would find all of the cluster's directories. Otherwise

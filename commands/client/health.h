@@ -2,7 +2,6 @@
 #ifndef COMMANDS_CLIENT_HEALTH_H
 #define COMMANDS_CLIENT_HEALTH_H
 
-#include <stdbool.h>
 #include "base/values.h"
 #include "client/conditions.h"
 

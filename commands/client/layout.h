@@ -14,7 +14,6 @@
 
 #include <jansson.h>
 #include <limits.h>
-#include <stdbool.h>
 #include "base/bound_folder.h"
 #include "base/instance.h"
 

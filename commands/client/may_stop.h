@@ -3,7 +3,6 @@
 #define COMMANDS_CLIENT_MAY_STOP_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include "mount/mountinfo.h"
 
 enum fsd_may_stop {

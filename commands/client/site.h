@@ -3,7 +3,6 @@
 #define COMMANDS_CLIENT_SITE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 #define FSD_HTTP_PORT 80
 #define FSD_HTTPS_PORT 443

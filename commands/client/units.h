@@ -6,7 +6,6 @@
 #define COMMANDS_CLIENT_UNITS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include "base/instance.h"
 
 /* The record of `setup` (setup/base/job.h) as a new object. NULL if there is none, or the caller is not root. */

@@ -3,7 +3,6 @@
 #define COMMANDS_NOTIFY_DELIVERY_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FSD_NOTIFY_ERROR_SIZE 128

@@ -5,7 +5,6 @@
 #ifndef COMMANDS_NOTIFY_NOTIFY_H
 #define COMMANDS_NOTIFY_NOTIFY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct fsd_notify_options {

@@ -13,7 +13,6 @@
 #ifndef COMMANDS_NOTIFY_POLICY_H
 #define COMMANDS_NOTIFY_POLICY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "raftlog.h"
 

@@ -14,7 +14,6 @@
 #define COMMANDS_SETUP_SYNC_FILE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 /* Returns the file as a new reference. */
 json_t *fsd_sync_file_read(const char *path);

@@ -8,7 +8,6 @@
 
 #include <assert.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <sys/param.h>
 #include <sys/prctl.h>
 #include "clock.h"

@@ -1,7 +1,6 @@
 /* See labels.h. */
 #include "conditions/labels.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

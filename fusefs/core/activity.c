@@ -2,7 +2,6 @@
 #include "core/activity.h"
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 static _Atomic bool was_written;
 static _Atomic uint64_t count;

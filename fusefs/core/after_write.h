@@ -4,8 +4,6 @@
 #ifndef FUSEFS_CORE_AFTER_WRITE_H
 #define FUSEFS_CORE_AFTER_WRITE_H
 
-#include <stdbool.h>
-
 struct fsd_pend;
 
 /* ---- dropping pages ----------------------------------------------------------------------------- */

@@ -2,7 +2,6 @@
 #ifndef FUSEFS_CORE_PENDING_H
 #define FUSEFS_CORE_PENDING_H
 
-#include <stdbool.h>
 #include <sys/queue.h>
 #include <sys/stat.h>
 #include "base/task.h"

@@ -18,7 +18,6 @@
 #ifndef FUSEFS_CORE_REFILL_H
 #define FUSEFS_CORE_REFILL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

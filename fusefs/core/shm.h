@@ -8,7 +8,6 @@
 #ifndef FUSEFS_SHM_H
 #define FUSEFS_SHM_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "mount/fuse.h"

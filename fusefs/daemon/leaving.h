@@ -8,7 +8,6 @@
 #define FUSEFS_DAEMON_LEAVING_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 struct fsd;
 

@@ -5,7 +5,6 @@
 #define FUSEFS_DAEMON_REVOKED_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include "daemon/start.h"
 #include "mount/mount.h"
 

@@ -7,7 +7,6 @@
 #ifndef FUSEFS_MOUNT_LOCKTRACE_H
 #define FUSEFS_MOUNT_LOCKTRACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 #include "walrepl.h"

@@ -9,7 +9,6 @@
 #ifndef FUSEFS_MOUNT_LOST_COMMITS_H
 #define FUSEFS_MOUNT_LOST_COMMITS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Reads the records from the state directory, which must stay open. Call it once, before the others. 0 or -errno. */

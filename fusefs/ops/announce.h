@@ -7,7 +7,6 @@
 #ifndef FUSEFS_OPS_ANNOUNCE_H
 #define FUSEFS_OPS_ANNOUNCE_H
 
-#include <stdbool.h>
 #include "mount/fuse.h"
 
 struct fsd_new_name {

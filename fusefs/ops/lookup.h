@@ -2,7 +2,6 @@
 #ifndef FUSEFS_OPS_LOOKUP_H
 #define FUSEFS_OPS_LOOKUP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 #include "core/inode.h"

@@ -13,7 +13,6 @@
 #ifndef FUSEFS_OPS_READERS_H
 #define FUSEFS_OPS_READERS_H
 
-#include <stdbool.h>
 #include "mount/fuse.h"
 
 typedef void fsd_read_handler(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,

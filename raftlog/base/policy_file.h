@@ -2,7 +2,6 @@
 #ifndef RAFTLOG_POLICY_FILE_H
 #define RAFTLOG_POLICY_FILE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "token.h"
 

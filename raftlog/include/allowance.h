@@ -3,7 +3,6 @@
 #define RAFTLOG_ALLOWANCE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Zero it before its first use, or to start afresh. */

@@ -9,7 +9,6 @@
 #ifndef RAFTLOG_REST_H
 #define RAFTLOG_REST_H
 
-#include <stdbool.h>
 #include "raftlog.h"
 
 /* A member whose own election timeout is the default still hears two heartbeats within it. */

@@ -2,8 +2,6 @@
 #ifndef RAFTLOG_SILENCE_H
 #define RAFTLOG_SILENCE_H
 
-#include <stdbool.h>
-
 struct rlog;
 
 /* With rlog_config.refuses_forwarded, the other nodes wait this much longer for such a node than for a dead machine. */

@@ -2,7 +2,6 @@
 #ifndef RAFTLOG_LOG_DISK_H
 #define RAFTLOG_LOG_DISK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/uio.h>

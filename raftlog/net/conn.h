@@ -10,7 +10,6 @@
 #define RAFTLOG_CONN_H
 
 #include <netinet/in.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/queue.h>

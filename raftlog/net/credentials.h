@@ -4,7 +4,6 @@
 #define RAFTLOG_NET_CREDENTIALS_H
 
 #include <openssl/types.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include "tls.h"
 

@@ -5,7 +5,6 @@
 #ifndef RAFTLOG_NET_INSIDE_H
 #define RAFTLOG_NET_INSIDE_H
 
-#include <stdbool.h>
 #include <sys/socket.h>
 #include <sys/types.h>
 #include "net/compressor.h"

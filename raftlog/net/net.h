@@ -13,7 +13,6 @@
 #ifndef RAFTLOG_NET_H
 #define RAFTLOG_NET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "base/address.h"
 #include "base/policy_file.h"

@@ -11,7 +11,6 @@
 #define WALREPL_BASE_PHASE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include "guarded.h"
 
 struct wrep;

@@ -7,7 +7,6 @@
 #ifndef WALREPL_DB_SHM_H
 #define WALREPL_DB_SHM_H
 
-#include <stdbool.h>
 #include "sqlite/wal_index.h"
 
 struct wrep_file;

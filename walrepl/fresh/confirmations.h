@@ -21,7 +21,6 @@
 #ifndef WALREPL_FRESH_CONFIRMATIONS_H
 #define WALREPL_FRESH_CONFIRMATIONS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 #include "raftlog.h"

@@ -6,7 +6,6 @@
 #ifndef WALREPL_MAP_H
 #define WALREPL_MAP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

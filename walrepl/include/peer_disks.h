@@ -2,7 +2,6 @@
 #ifndef WALREPL_PEER_DISKS_H
 #define WALREPL_PEER_DISKS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct wrep;

@@ -2,7 +2,6 @@
 #ifndef WALREPL_SEEK_H
 #define WALREPL_SEEK_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct wrep_file;

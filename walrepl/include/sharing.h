@@ -2,7 +2,6 @@
 #ifndef WALREPL_SHARING_H
 #define WALREPL_SHARING_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 
 /* Is that user root or the owner of the file `st`, or does its mode let the user read and write? Supplementary groups are

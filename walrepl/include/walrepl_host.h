@@ -2,7 +2,6 @@
 #ifndef WALREPL_HOST_H
 #define WALREPL_HOST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

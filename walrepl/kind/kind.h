@@ -20,7 +20,6 @@
 #ifndef WALREPL_KIND_KIND_H
 #define WALREPL_KIND_KIND_H
 
-#include <stdbool.h>
 #include "sqlite/formats.h"
 
 /* The kind of a file that is not a side file of a database. Those keep the enum wrep_kind of their name. */

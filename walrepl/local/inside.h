@@ -3,7 +3,6 @@
 #define WALREPL_LOCAL_INSIDE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <sys/queue.h>
 #include "allowance.h"
 #include "guarded.h"

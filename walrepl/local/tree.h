@@ -9,7 +9,6 @@
 #ifndef WALREPL_LOCAL_TREE_H
 #define WALREPL_LOCAL_TREE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "base/path.h"
 

@@ -6,7 +6,6 @@
 #ifndef WALREPL_LOCK_HISTORY_H
 #define WALREPL_LOCK_HISTORY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define WREP_HISTORY_BUCKETS 4093 /* a prime, so the flocks and range leases of a file are apart */

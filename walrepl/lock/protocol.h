@@ -5,7 +5,6 @@
 #ifndef WALREPL_LOCK_PROTOCOL_H
 #define WALREPL_LOCK_PROTOCOL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 #include "delegation/session.h"

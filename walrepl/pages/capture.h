@@ -9,7 +9,6 @@
 #ifndef WALREPL_PAGES_CAPTURE_H
 #define WALREPL_PAGES_CAPTURE_H
 
-#include <stdbool.h>
 #include "pages/extents.h"
 #include "pages/pagesum.h"
 #include "sqlite/formats.h"

@@ -9,7 +9,6 @@
 #ifndef WALREPL_PAGES_EXTENTS_H
 #define WALREPL_PAGES_EXTENTS_H
 
-#include <stdbool.h>
 #include "pages/numbers.h"
 
 #define WREP_EXTENT_BYTES 4096u

@@ -10,7 +10,6 @@
 #define WALREPL_PAGES_PAGESUM_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

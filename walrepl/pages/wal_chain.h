@@ -10,7 +10,6 @@
 #ifndef WALREPL_PAGES_WAL_CHAIN_H
 #define WALREPL_PAGES_WAL_CHAIN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "sqlite/formats.h"

@@ -16,7 +16,6 @@
 #ifndef WALREPL_RECORD_ENTRY_H
 #define WALREPL_RECORD_ENTRY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include "bytes.h"
 #include "raftlog.h"

@@ -5,7 +5,6 @@
 #ifndef WALREPL_REPAIR_SCRUB_RECORD_H
 #define WALREPL_REPAIR_SCRUB_RECORD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct wrep_scrub_record {

@@ -2,7 +2,6 @@
 #ifndef WALREPL_SNAPSHOT_CURRENT_MANIFEST_H
 #define WALREPL_SNAPSHOT_CURRENT_MANIFEST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "base/path.h"

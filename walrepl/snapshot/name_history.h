@@ -5,7 +5,6 @@
 #ifndef WALREPL_SNAPSHOT_NAME_HISTORY_H
 #define WALREPL_SNAPSHOT_NAME_HISTORY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "hash.h"
 #include "record/entry.h"

@@ -6,7 +6,6 @@
 #ifndef WALREPL_SQLITE_BTREE_H
 #define WALREPL_SQLITE_BTREE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* One state of a database. */

@@ -13,7 +13,6 @@
 #ifndef WALREPL_SQLITE_CIPHER_H
 #define WALREPL_SQLITE_CIPHER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "sqlite/formats.h"

@@ -2,7 +2,6 @@
 #ifndef WALREPL_SQLITE_FORMATS_H
 #define WALREPL_SQLITE_FORMATS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "walrepl.h"

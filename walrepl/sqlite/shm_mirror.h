@@ -14,7 +14,6 @@
 #ifndef WALREPL_SQLITE_SHM_MIRROR_H
 #define WALREPL_SQLITE_SHM_MIRROR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include "sqlite/wal_index.h"
 

@@ -18,7 +18,6 @@
 #define COMMANDS_ARCHIVE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include "backup/archive/stamp.h"

@@ -19,7 +19,6 @@
 #ifndef COMMANDS_BACKUP_ARCHIVE_STAMP_H
 #define COMMANDS_BACKUP_ARCHIVE_STAMP_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include "base/origin.h"
 

@@ -8,7 +8,6 @@
 #define COMMANDS_DESTINATION_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <sys/types.h>
 #include "mount/mountinfo.h"
 

@@ -2,7 +2,6 @@
 #include "backup/tree/holes.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>

@@ -3,7 +3,6 @@
 #ifndef COMMANDS_BACKUP_TREE_HOLES_H
 #define COMMANDS_BACKUP_TREE_HOLES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/stat.h>

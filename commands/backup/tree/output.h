@@ -8,7 +8,6 @@
 #define COMMANDS_OUTPUT_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include "mount/mountinfo.h"
 
 struct fsd_output {

@@ -6,7 +6,6 @@
 #include "backup/tree/pax.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>

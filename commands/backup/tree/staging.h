@@ -8,7 +8,6 @@
 #ifndef COMMANDS_STAGING_H
 #define COMMANDS_STAGING_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 #include "backup/tree/top.h"
 

@@ -7,7 +7,6 @@
 #define COMMANDS_BACKUP_TREE_TOP_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <sys/stat.h>
 #include "mount/mountinfo.h"
 

@@ -11,7 +11,6 @@
 #define COMMANDS_WALK_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <sys/stat.h>
 #include <sys/types.h>
 

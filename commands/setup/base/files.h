@@ -6,7 +6,6 @@
 #ifndef COMMANDS_SETUP_BASE_FILES_H
 #define COMMANDS_SETUP_BASE_FILES_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* The content, which lasts as long as the process; NULL with errno set. */

@@ -4,7 +4,6 @@
 #ifndef COMMANDS_SETUP_BASE_INTERRUPT_H
 #define COMMANDS_SETUP_BASE_INTERRUPT_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* From now on, SIGINT and SIGTERM are only noted. */

@@ -4,7 +4,6 @@
 #define COMMANDS_SETUP_BASE_MACHINE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <sys/types.h>
 #include "base/strv.h"
 

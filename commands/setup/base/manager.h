@@ -2,7 +2,6 @@
 #ifndef COMMANDS_SETUP_BASE_MANAGER_H
 #define COMMANDS_SETUP_BASE_MANAGER_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct fsd_manager {

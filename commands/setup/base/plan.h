@@ -7,7 +7,6 @@
 #define COMMANDS_SETUP_BASE_PLAN_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include "base/setup_keys.h"
 
 #define FSD_PLAN_KEY(key, ...) FSD_PLAN_##key,

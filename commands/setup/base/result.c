@@ -2,7 +2,6 @@
 #include "setup/base/result.h"
 
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include "base/escape.h"
 #include "scope.h"

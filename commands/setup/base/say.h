@@ -7,7 +7,6 @@
 #define COMMANDS_SETUP_BASE_SAY_H
 
 #include <stdarg.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include "base/strv.h"
 

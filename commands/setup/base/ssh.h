@@ -12,7 +12,6 @@
 #define COMMANDS_SETUP_BASE_SSH_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct fsd_ssh {

@@ -2,8 +2,6 @@
 #ifndef COMMANDS_SETUP_BASE_WARNINGS_H
 #define COMMANDS_SETUP_BASE_WARNINGS_H
 
-#include <stdbool.h>
-
 /* Adds a warning about `machine`, or with NULL about this one, unless it is there. Both texts are copied. */
 void fsd_warnings_add(const char *machine, const char *text);
 

@@ -3,7 +3,6 @@
 #ifndef COMMANDS_SETUP_DATA_DIRECTORY_H
 #define COMMANDS_SETUP_DATA_DIRECTORY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FSD_DIRECTORY_BLOCK_BYTES 4096U /* what the smallest file takes on a disk */

@@ -6,8 +6,6 @@
 #ifndef COMMANDS_SETUP_DATA_OLD_DATA_H
 #define COMMANDS_SETUP_DATA_OLD_DATA_H
 
-#include <stdbool.h>
-
 /* An unused path in `data` for its content. It lasts as long as the process. */
 const char *fsd_old_data_name(const char *data);
 

@@ -6,8 +6,6 @@
 #ifndef COMMANDS_SETUP_DATA_REMOVAL_H
 #define COMMANDS_SETUP_DATA_REMOVAL_H
 
-#include <stdbool.h>
-
 /* Removes a tree, which may be missing. False after an error message. */
 bool fsd_removal_of_tree(const char *path);
 

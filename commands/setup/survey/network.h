@@ -2,8 +2,6 @@
 #ifndef COMMANDS_SETUP_SURVEY_NETWORK_H
 #define COMMANDS_SETUP_SURVEY_NETWORK_H
 
-#include <stdbool.h>
-
 /* The node's HOST:PORT. `given` is HOST, HOST:PORT, :PORT or NULL. Without a host, it is the one that routes to `members`
  * (HOST:PORT,...), or with NULL the machine's only one; of several, a terminal is asked for one. Without a port, it is the
  * members' port or 7000, or the next free one. Returns NULL after an error message. */

@@ -5,7 +5,6 @@
 #ifndef COMMANDS_SETUP_SURVEY_USES_H
 #define COMMANDS_SETUP_SURVEY_USES_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* In the order of the harm that they can do. */

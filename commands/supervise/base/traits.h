@@ -7,7 +7,6 @@
 
 #include <jansson.h>
 #include <limits.h>
-#include <stdbool.h>
 
 #define FSD_TRAIT_NAME "project-name"
 #define FSD_TRAIT_DIRECTORY "project-dir"

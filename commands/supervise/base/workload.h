@@ -9,7 +9,6 @@
 #define COMMANDS_SUPERVISE_BASE_WORKLOAD_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 #include "base/log.h"

@@ -7,7 +7,6 @@
 #ifndef COMMANDS_SUPERVISE_RUN_SWEEPS_H
 #define COMMANDS_SUPERVISE_RUN_SWEEPS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Begins as all zeros. Times are by rlog_clock_ms(). */

@@ -3,7 +3,6 @@
 #define COMMANDS_SUPERVISE_SYSTEMD_DIGESTS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct fsd_digester {

@@ -12,7 +12,6 @@
 #define FUSEFS_DAEMON_APP_MOVE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FSD_MOVE_LOOK_MS 10 /* a good pause between calls */

@@ -2,7 +2,6 @@
 #ifndef FUSEFS_BASE_APPLICATION_H
 #define FUSEFS_BASE_APPLICATION_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* These enums are on the wire, so their numbers stay. With several applications on one node, the highest number counts. */

@@ -11,7 +11,6 @@
 #ifndef FUSEFS_BASE_CHILD_H
 #define FUSEFS_BASE_CHILD_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

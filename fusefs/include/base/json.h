@@ -7,7 +7,6 @@
 #define FUSEFS_BASE_JSON_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Returns the value at `path`, or NULL. */

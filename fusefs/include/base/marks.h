@@ -11,7 +11,6 @@
 #ifndef FUSEFS_BASE_MARKS_H
 #define FUSEFS_BASE_MARKS_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #define FSD_RUNTIME_DIR "/run/dqlitefs"

@@ -8,7 +8,6 @@
 #define FUSEFS_OPEN_FILES_H
 
 #include <dirent.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

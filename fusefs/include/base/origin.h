@@ -7,7 +7,6 @@
 #define FUSEFS_BASE_ORIGIN_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 struct fsd_origin {

@@ -20,7 +20,6 @@
 #define FUSEFS_BASE_OUTDATED_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FSD_OUTDATED_MARK_LEN 17

@@ -2,7 +2,6 @@
 #ifndef FUSEFS_BASE_REACH_H
 #define FUSEFS_BASE_REACH_H
 
-#include <stdbool.h>
 #include <string.h>
 
 /* On the wire, so the numbers stay. A higher one has come further. */

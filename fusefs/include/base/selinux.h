@@ -2,8 +2,6 @@
 #ifndef FUSEFS_BASE_SELINUX_H
 #define FUSEFS_BASE_SELINUX_H
 
-#include <stdbool.h>
-
 #define FSD_SELINUX_LABEL_SIZE 256
 
 enum fsd_selinux_mode { FSD_SELINUX_OFF, FSD_SELINUX_PERMISSIVE, FSD_SELINUX_ENFORCING };

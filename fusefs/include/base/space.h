@@ -2,7 +2,6 @@
 #ifndef FUSEFS_BASE_SPACE_H
 #define FUSEFS_BASE_SPACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 static inline bool fsd_space_is_low(uint64_t free_bytes, uint64_t size_bytes)

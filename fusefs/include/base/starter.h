@@ -2,8 +2,6 @@
 #ifndef FUSEFS_BASE_STARTER_H
 #define FUSEFS_BASE_STARTER_H
 
-#include <stdbool.h>
-
 enum fsd_starter {
 	FSD_BY_UNIT, /* dqlitefs@.service */
 	FSD_BY_HAND, /* dqlitefs mount */

@@ -12,7 +12,6 @@
 #define FUSEFS_BASE_STRV_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 /* A borrowed list of the arguments up to the first NULL. It lasts until the end of the block. */
 #define FSD_STRV(...) ((const char *const[]){__VA_ARGS__, NULL})

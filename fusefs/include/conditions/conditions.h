@@ -13,7 +13,6 @@
 #define FUSEFS_CONDITIONS_CONDITIONS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 /* The exit codes of `status --check`. */
 enum fsd_health {

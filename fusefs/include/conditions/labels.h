@@ -7,7 +7,6 @@
 #define FUSEFS_CONDITIONS_LABELS_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 /* The name of the machine of the member at `address`, borrowed; or NULL. */
 json_t *fsd_label_name(const json_t *status, const char *address);

@@ -3,7 +3,6 @@
 #define FUSEFS_CONDITIONS_TAKEOVER_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include "placement/rank.h"
 
 /* Returns `member` of `status` for the policy, without its `id`. `status` need not be judged, and needs only

@@ -3,7 +3,6 @@
 #define FUSEFS_CONDITIONS_USES_H
 
 #include <jansson.h>
-#include <stdbool.h>
 
 #define FSD_USES_TOPIC "uses-"	/* followed by a hash, because a node may have several `run` */
 #define FSD_USES_VALID_MS 85000 /* the period of the proofs, and the time limit of one */

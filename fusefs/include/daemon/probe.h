@@ -6,7 +6,6 @@
 #define FUSEFS_DAEMON_PROBE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include "base/log.h"
 
 struct fsd;

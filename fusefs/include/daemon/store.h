@@ -19,7 +19,6 @@
 #define FUSEFS_DAEMON_STORE_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include "whole.h"
 

@@ -11,7 +11,6 @@
 #ifndef FUSEFS_MOUNT_NUMBERS_H
 #define FUSEFS_MOUNT_NUMBERS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

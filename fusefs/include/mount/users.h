@@ -6,7 +6,6 @@
 #ifndef FUSEFS_MOUNT_USERS_H
 #define FUSEFS_MOUNT_USERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/stat.h>
 #include <sys/types.h>

@@ -6,7 +6,6 @@
 #ifndef FUSEFS_PLACEMENT_BACKOFF_H
 #define FUSEFS_PLACEMENT_BACKOFF_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define FSD_CALM_MS 600000 /* without a failure, after which earlier ones no longer count */

@@ -6,7 +6,6 @@
 #ifndef FUSEFS_PLACEMENT_RANK_H
 #define FUSEFS_PLACEMENT_RANK_H
 
-#include <stdbool.h>
 #include "base/application.h"
 
 /* What a node knows of one member, which may be itself. */
