@@ -19,7 +19,6 @@
 #include "client/cli.h"
 #include "client/facts.h"
 #include "client/maintenance.h"
-#include "raftlog.h"
 #include "scope.h"
 
 #define RENEW_MS 1500 /* so after every second round of the announcer */

@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "backup/backup.h"
-#include "base/values.h"
 #include "client/cli.h"
 #include "client/client.h"
 

@@ -16,7 +16,6 @@
 #include "cli/app_exec.h"
 #include "client/client.h"
 #include "client/members.h"
-#include "client/move.h"
 #include "conditions/inquiry.h"
 #include "scope.h"
 #include "setup/base/interrupt.h"

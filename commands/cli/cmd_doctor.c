@@ -11,7 +11,6 @@
 #include "base/values.h"
 #include "cli/command.h"
 #include "client/cli.h"
-#include "client/client.h"
 #include "daemon/probe.h"
 #include "supervise/base/packages.h"
 

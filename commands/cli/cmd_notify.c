@@ -2,7 +2,6 @@
 #include <errno.h>
 #include <string.h>
 #include <unistd.h>
-#include "base/paths.h"
 #include "base/text.h"
 #include "cli/command.h"
 #include "cli/config.h"

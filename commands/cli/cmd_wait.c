@@ -5,7 +5,6 @@
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
-#include "base/paths.h"
 #include "base/process.h"
 #include "cli/command.h"
 #include "client/cli.h"

@@ -8,7 +8,6 @@
 #include "base/addr.h"
 #include "base/text.h"
 #include "client/client.h"
-#include "conditions/inquiry.h"
 #include "conditions/labels.h"
 #include "scope.h"
 

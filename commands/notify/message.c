@@ -5,7 +5,6 @@
 #include "base/instance.h"
 #include "client/client.h"
 #include "client/conditions.h"
-#include "conditions/inquiry.h"
 #include "conditions/labels.h"
 #include "scope.h"
 

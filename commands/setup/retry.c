@@ -5,7 +5,6 @@
 #include <string.h>
 #include "base/paths.h"
 #include "setup/base/files.h"
-#include "setup/data/places.h"
 #include "setup/units/application.h"
 
 bool fsd_retry_save(const struct fsd_job *job, const struct fsd_plan *plan)

@@ -15,7 +15,6 @@
 #include "conditions/inquiry.h"
 #include "scope.h"
 #include "supervise/base/proof.h"
-#include "supervise/base/step.h"
 #include "supervise/containers/engine.h"
 #include "supervise/family.h"
 #include "supervise/systemd/unit.h"

@@ -66,7 +66,6 @@
 #include <time.h>
 #include <unistd.h>
 #include "base/contact.h"
-#include "base/escape.h"
 #include "base/instance.h"
 #include "base/json.h"
 #include "base/log.h"
@@ -102,7 +101,6 @@
 #include "daemon/tokens.h"
 #include "policy.h"
 #include "reads.h"
-#include "tls.h"
 
 #define TRANSFER_TIMEOUT_MS 5000
 #define STOP_WAIT_MS 2000	/* for the application, within one request */

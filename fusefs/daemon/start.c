@@ -26,7 +26,6 @@
 #include "base/mode_values.h"
 #include "base/owners.h"
 #include "base/paths.h"
-#include "base/process.h"
 #include "base/split.h"
 #include "base/stop.h"
 #include "base/systemd.h"

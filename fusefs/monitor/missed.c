@@ -12,7 +12,6 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
-#include "base/json.h"
 #include "base/log.h"
 #include "base/process.h"
 #include "base/values.h"

@@ -5,7 +5,6 @@
 #include "core/inode.h"
 #include "core/request.h"
 #include "core/settle.h"
-#include "ops/lookup.h"
 #include "unnamed.h"
 
 static int start_link(struct fsd_pend *pend, const char *path)

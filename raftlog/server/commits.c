@@ -16,7 +16,6 @@
 #include "server/inside.h"
 
 #include <assert.h>
-#include "base/configuration.h"
 
 #define PAIR_VOTERS_MAX 3 /* two voters are a majority of so many */
 

@@ -16,7 +16,6 @@
 #include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
-#include "base/configuration.h"
 #include "log/log.h"
 
 /* ---- the origin ---- */

@@ -17,7 +17,6 @@
 #include "sqlite/wal_index.h"
 #include "txn/abort.h"
 #include "txn/sender.h"
-#include "txn/txn.h"
 #include "txn/waits.h"
 
 #define RETRY_MS 10

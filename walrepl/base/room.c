@@ -6,7 +6,6 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include "base/io.h"
-#include "base/phase.h"
 #include "base/report.h"
 #include "base/wrep.h"
 #include "peer_disks.h"

@@ -6,7 +6,6 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "db/links.h"
-#include "db/namesakes.h"
 #include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
@@ -21,7 +20,6 @@
 #include "local/undecided.h"
 #include "names/names.h"
 #include "scope.h"
-#include "sqlite/names.h"
 #include "txn/proposal.h"
 #include "txn/waits.h"
 

@@ -11,7 +11,6 @@
 #include "local/orphan.h"
 #include "txn/sender.h"
 #include "txn/side_files.h"
-#include "txn/txn.h"
 #include "txn/waits.h"
 
 enum fate { STAYS, IS_ORPHANED, IS_REMOVED };

@@ -7,7 +7,6 @@
 #include "base/report.h"
 #include "db/files.h"
 #include "db/naming.h"
-#include "db/permission.h"
 #include "db/sync.h"
 #include "file/file.h"
 #include "kind/kind.h"

@@ -12,7 +12,6 @@
 #include "base/work.h"
 #include "db/files.h"
 #include "db/links.h"
-#include "db/naming.h"
 #include "db/previous.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
@@ -29,7 +28,6 @@
 #include "txn/proposal.h"
 #include "txn/sender.h"
 #include "txn/streaming.h"
-#include "txn/waits.h"
 
 static const struct wrep_content_ops *ops_of(const struct wrep_db *db) REQUIRES(db->lock)
 {

@@ -14,7 +14,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include "db/directory.h"
-#include "db/naming.h"
 #include "db/table.h"
 #include "durable.h"
 #include "local/links.h"

@@ -5,7 +5,6 @@
 #include "base/phase.h"
 #include "bytes.h"
 #include "db/namesakes.h"
-#include "db/naming.h"
 #include "db/table.h"
 #include "db/users.h"
 #include "requests.h"

@@ -12,13 +12,11 @@
 #include <unistd.h>
 #include "base/io.h"
 #include "base/report.h"
-#include "db/naming.h"
 #include "durable.h"
 #include "local/inside.h"
 #include "local/tree.h"
 #include "locals.h"
 #include "scope.h"
-#include "sqlite/names.h"
 #include "unnamed.h"
 
 #define SUFFIX_SIZE 12

@@ -1,8 +1,6 @@
 /* Which locks hold across the cluster, and which within this node only. */
 #include "base/report.h"
 #include "db/files.h"
-#include "db/naming.h"
-#include "db/users.h"
 #include "file/file.h"
 #include "local/local.h"
 #include "local/undecided.h"

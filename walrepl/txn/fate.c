@@ -4,7 +4,6 @@
 #include "base/io.h"
 #include "base/work.h"
 #include "db/attach.h"
-#include "db/files.h"
 #include "db/table.h"
 #include "pages/overlay.h"
 #include "sqlite/formats.h"

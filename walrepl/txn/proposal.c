@@ -15,11 +15,9 @@
 #include "base/wrep.h"
 #include "db/db.h"
 #include "db/directory.h"
-#include "db/naming.h"
 #include "db/table.h"
 #include "fresh/watcher.h"
 #include "record/entry.h"
-#include "sqlite/names.h"
 #include "txn/inside.h"
 #include "txn/sender.h"
 

@@ -8,7 +8,6 @@
 #include <unistd.h>
 #include "backup/copy/entries.h"
 #include "backup/importable.h"
-#include "backup/tree/acl.h"
 #include "backup/tree/hard_links.h"
 #include "backup/tree/sink.h"
 #include "backup/tree/walk.h"

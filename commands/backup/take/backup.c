@@ -13,7 +13,6 @@
 #include "backup/tree/sink.h"
 #include "backup/tree/tar.h"
 #include "backup/tree/top.h"
-#include "base/escape.h"
 #include "base/instance.h"
 #include "base/values.h"
 #include "client/cli.h"

@@ -10,7 +10,6 @@
 #include "base/json.h"
 #include "base/strv.h"
 #include "cli/drill/drill.h"
-#include "client/conditions.h"
 #include "client/tours.h"
 #include "scope.h"
 

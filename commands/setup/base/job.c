@@ -10,7 +10,6 @@
 #include "scope.h"
 #include "setup/base/files.h"
 #include "setup/base/interrupt.h"
-#include "setup/base/machine.h"
 #include "setup/base/result.h"
 #include "setup/base/warnings.h"
 

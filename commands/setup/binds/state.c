@@ -16,7 +16,6 @@
 #include "setup/data/places.h"
 #include "setup/units/application.h"
 #include "supervise/base/state.h"
-#include "supervise/base/step.h"
 
 enum fate { UNDECIDED, REPLICATED, LEFT };
 

@@ -7,7 +7,6 @@
 #include <sys/statvfs.h>
 #include "base/selinux.h"
 #include "mount/syscalls.h"
-#include "setup/base/files.h"
 #include "setup/data/places.h"
 
 /* The option that sets the label among the plan's `key`, or NULL. */

@@ -11,7 +11,6 @@
 #include "scope.h"
 #include "setup/base/files.h"
 #include "setup/data/places.h"
-#include "supervise/base/step.h"
 #include "supervise/systemd/accounts.h"
 #include "supervise/systemd/unit.h"
 

@@ -3,7 +3,6 @@
 
 #include <string.h>
 #include "base/paths.h"
-#include "client/units.h"
 #include "scope.h"
 
 bool fsd_places_is_common(const struct fsd_job *job)

@@ -5,8 +5,6 @@
 #include "base/json.h"
 #include "base/open_files.h"
 #include "setup/base/files.h"
-#include "setup/data/places.h"
-#include "supervise/base/step.h"
 #include "supervise/containers/engine.h"
 
 struct search {

@@ -7,7 +7,6 @@
 #include <unistd.h>
 #include "base/identity.h"
 #include "base/parse.h"
-#include "base/paths.h"
 #include "client/cli.h"
 #include "daemon/data_disk.h"
 #include "setup/data/hardening.h"

@@ -13,7 +13,6 @@
 #include "client/cli.h"
 #include "copies.h"
 #include "scope.h"
-#include "setup/base/files.h"
 #include "setup/data/access_lists.h"
 #include "setup/data/directory.h"
 #include "setup/data/places.h"

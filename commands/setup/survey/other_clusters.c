@@ -7,7 +7,6 @@
 #include "base/addr.h"
 #include "base/instance.h"
 #include "base/paths.h"
-#include "setup/data/places.h"
 #include "setup/units/application.h"
 
 static struct fsd_plan *others;

@@ -11,7 +11,6 @@
 #include "setup/binds/bound.h"
 #include "setup/data/places.h"
 #include "setup/survey/shared_units.h"
-#include "supervise/base/step.h"
 
 #define SETTING "session.save_path"
 

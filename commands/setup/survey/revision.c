@@ -7,7 +7,6 @@
 #include <unistd.h>
 #include "client/client.h"
 #include "daemon/app/shared_options.h"
-#include "raftlog.h"
 
 #define LEADER_MS 15000
 #define LOOK_US 100000

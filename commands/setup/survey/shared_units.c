@@ -8,9 +8,7 @@
 #include "setup/data/places.h"
 #include "setup/data/processes.h"
 #include "setup/survey/ties.h"
-#include "supervise/base/step.h"
 #include "supervise/systemd/unit.h"
-#include "supervise/workload.h"
 
 #define PROPERTIES "FragmentPath," FSD_TIES_PROPERTIES
 

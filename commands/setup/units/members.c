@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <stdio.h>
 #include "setup/base/machine.h"
-#include "setup/data/places.h"
 #include "setup/units/application.h"
 #include "setup/units/services.h"
 #include "supervise/workload.h"

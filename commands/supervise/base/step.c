@@ -8,7 +8,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include "base/child.h"
-#include "base/escape.h"
 #include "base/systemd.h"
 #include "base/text.h"
 #include "durable.h"

@@ -5,7 +5,6 @@
 #include <sys/stat.h>
 #include "base/json.h"
 #include "scope.h"
-#include "supervise/base/step.h"
 #include "supervise/containers/binds.h"
 #include "supervise/containers/compose.h"
 #include "supervise/containers/docker_cache.h"

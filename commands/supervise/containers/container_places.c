@@ -5,7 +5,6 @@
 #include "base/json.h"
 #include "mount/mountinfo.h"
 #include "supervise/base/state.h"
-#include "supervise/base/step.h"
 #include "supervise/containers/engine.h"
 #include "supervise/containers/volumes.h"
 

@@ -13,7 +13,6 @@
 #include <time.h>
 #include "base/json.h"
 #include "base/values.h"
-#include "raftlog.h"
 #include "scope.h"
 #include "supervise/base/packages.h"
 #include "supervise/base/proof.h"

@@ -7,7 +7,6 @@
 #include "scope.h"
 #include "supervise/base/proof.h"
 #include "supervise/base/step.h"
-#include "supervise/containers/engine.h"
 
 static bool is_foreign(const char *host)
 {

@@ -7,7 +7,6 @@
 #include "base/text.h"
 #include "scope.h"
 #include "supervise/base/step.h"
-#include "supervise/containers/engine.h"
 
 #define ROOT "volume_root" /* in the workload's answers, or else in its memory */
 

@@ -5,7 +5,6 @@
 #include <sys/stat.h>
 #include "base/log.h"
 #include "base/values.h"
-#include "raftlog.h"
 
 #define CONFIG_MS 1000
 

@@ -21,7 +21,6 @@
 #include "supervise/base/proof.h"
 #include "supervise/base/state.h"
 #include "supervise/base/step.h"
-#include "supervise/group.h"
 #include "supervise/last_lines.h"
 #include "supervise/run/replaced.h"
 #include "supervise/run/schemas.h"

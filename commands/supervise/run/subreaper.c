@@ -9,7 +9,6 @@
 #include <unistd.h>
 #include "base/open_files.h"
 #include "client/cli.h"
-#include "raftlog.h"
 
 #define EXIT_SIGNAL 128
 #define LOOK_NS 100000000L

@@ -7,7 +7,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/param.h>
-#include "base/escape.h"
 #include "client/client.h"
 #include "client/units.h"
 #include "supervise/base/release.h"

@@ -7,7 +7,6 @@
 #include <fts.h>
 #include <stdio.h>
 #include <string.h>
-#include "base/paths.h"
 #include "base/values.h"
 #include "client/layout.h"
 #include "client/units.h"

@@ -9,7 +9,6 @@
 #include "client/client.h"
 #include "conditions/inquiry.h"
 #include "scope.h"
-#include "supervise/base/step.h"
 #include "supervise/systemd/unit_state.h"
 
 #define STAMPS "/var/lib/systemd/timers"

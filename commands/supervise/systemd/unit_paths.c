@@ -10,7 +10,6 @@
 #include "base/paths.h"
 #include "scope.h"
 #include "supervise/base/proof.h"
-#include "supervise/base/step.h"
 #include "supervise/systemd/unit.h"
 #include "supervise/systemd/unit_state.h"
 

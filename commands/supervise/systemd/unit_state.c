@@ -6,7 +6,6 @@
 #include <string.h>
 #include <xxhash.h>
 #include "base/json.h"
-#include "supervise/base/step.h"
 
 #define EXIT_SIGNAL 128
 

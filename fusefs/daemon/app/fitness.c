@@ -11,7 +11,6 @@
 #include "daemon/facts.h"
 #include "daemon/notes.h"
 #include "guarded.h"
-#include "mount/mount.h"
 #include "scope.h"
 
 #define RENEW_MS 4000

@@ -7,7 +7,6 @@
 #include <string.h>
 #include <sys/param.h>
 #include <unistd.h>
-#include "base/escape.h"
 #include "base/instance.h"
 #include "base/log.h"
 #include "base/text.h"

@@ -15,7 +15,6 @@
 #include "daemon/facts.h"
 #include "daemon/machine_names.h"
 #include "daemon/settings.h"
-#include "guarded.h"
 #include "scope.h"
 
 #define NAME "options" /* of the topic and of the setting */
