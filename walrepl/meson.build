@@ -179,6 +179,7 @@ walrepl_sources = files(
   'lock/fcntl_calls.c',
   'lock/fcntl_expected.c',
   'lock/fcntl_files.c',
+  'lock/fcntl_index.c',
   'lock/fcntl_lease.c',
   'lock/fcntl_notes.c',
   'lock/fcntl_state.c',

@@ -278,6 +278,71 @@ static void invalid_under_writer_who_rolls_back_harmless(void **state)
 	live_writer(false);
 }
 
+static void assert_same_head(int fd, int other_fd)
+{
+	struct wrep_wal_index_head head, other;
+
+	assert_int_equal(wrep_wal_index_read(fd, &head), 0);
+	assert_int_equal(wrep_wal_index_read(other_fd, &other), 0);
+	assert_memory_equal(&head, &other, sizeof(head));
+}
+
+/* A file that has the first `len` bytes of the wal-index. */
+static int copy_of_index(const struct fixture *f, size_t len)
+{
+	const int fd = open(f->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+	struct wrep_wal_index_head head;
+
+	assert_int_equal(wrep_wal_index_read(f->shm, &head), 0);
+	assert_int_equal(pwrite(fd, &head, len, 0), len);
+	return fd;
+}
+
+static void begun_index_is_what_sqlite_recovers_from_an_empty_wal(void **)
+{
+	struct fixture f;
+
+	start(&f);
+	const int emptied = copy_of_index(&f, 3), in_use = copy_of_index(&f, 136);
+
+	wrep_wal_index_begin(in_use);
+	assert_same_head(in_use, f.shm);
+	exec(f.db, "PRAGMA wal_checkpoint(TRUNCATE)");
+	assert_int_equal(wrep_wal_index_spoil(f.shm), 1);
+	assert_int_equal(ask(f.other, "SELECT count(*) FROM t"), 1);
+	wrep_wal_index_begin(emptied);
+	assert_same_head(emptied, f.shm);
+	assert_int_equal(lseek(emptied, 0, SEEK_END), 32768);
+	close(emptied);
+	close(in_use);
+	stop(&f);
+}
+
+static void mark_moves_as_a_reader_would_move_it(void **)
+{
+	struct fixture f;
+
+	start(&f);
+	exec(f.db, "INSERT INTO t(x) VALUES (2)");
+	const int moved = copy_of_index(&f, 136);
+
+	assert_int_equal(ask(f.other, "SELECT count(*) FROM t"), 2);
+	wrep_wal_index_move_mark(moved, 1);
+	assert_same_head(moved, f.shm);
+	wrep_wal_index_move_mark(moved, 2); /* one mark is enough */
+	assert_same_head(moved, f.shm);
+
+	exec(f.db, "INSERT INTO t(x) VALUES (3)");
+	assert_int_equal(wrep_wal_index_spoil(f.shm), 1);
+	const int spoiled = copy_of_index(&f, 136);
+
+	wrep_wal_index_move_mark(spoiled, 1);
+	assert_same_head(spoiled, f.shm);
+	close(moved);
+	close(spoiled);
+	stop(&f);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -289,6 +354,8 @@ int main(void)
 		cmocka_unit_test(index_missing_or_being_written_is_left_alone),
 		cmocka_unit_test(invalid_under_writer_who_commits_harmless),
 		cmocka_unit_test(invalid_under_writer_who_rolls_back_harmless),
+		cmocka_unit_test(begun_index_is_what_sqlite_recovers_from_an_empty_wal),
+		cmocka_unit_test(mark_moves_as_a_reader_would_move_it),
 	};
 
 	return cmocka_run_group_tests_name("walrepl_wal_index", tests, NULL, NULL);

@@ -29,6 +29,7 @@
 #include "fresh/stale.h"
 #include "lock/bars.h"
 #include "lock/fcntl_expected.h"
+#include "lock/fcntl_index.h"
 #include "lock/fcntl_state.h"
 #include "scope.h"
 #include "sqlite/wal_index.h"
@@ -45,7 +46,6 @@
 #define CHAIN_MAX 10	/* owners in a deadlock, as in Linux */
 
 #define SHM_LAST_READER (WREP_SHM_READERS + WREP_SHM_READERS_COUNT - 1)
-#define SHM_DEAD_MAN (SHM_LAST_READER + 1)
 
 enum intent { RETRY, PASS, WRITE, ALONE };
 
@@ -67,7 +67,8 @@ struct attempt {
 static bool asks_if_alone(const struct wrep_lock_holder *own, const struct wrep_lock_request *r)
 {
 	return r->command == WREP_LOCK_TEST && r->file->kind == WREP_SHM &&
-	       r->lock.bytes.first == SHM_DEAD_MAN && r->lock.bytes.last == SHM_DEAD_MAN &&
+	       r->lock.bytes.first == WREP_SHM_DEAD_MAN &&
+	       r->lock.bytes.last == WREP_SHM_DEAD_MAN &&
 	       wrep_lock_table_meets(own, F_WRLCK, r->lock.bytes);
 }
 
@@ -193,7 +194,7 @@ static enum intent intent_of_shm(const struct attempt *a)
 	if (r->command == WREP_LOCK_WAIT && wrep_lock_covers(&r->lock, WREP_SHM_WRITE))
 		return WRITE;
 	if (r->lock.type == F_RDLCK)
-		return first == WREP_WAL_RECOVER_BYTE || first == SHM_DEAD_MAN ? PASS : RETRY;
+		return first == WREP_WAL_RECOVER_BYTE || first == WREP_SHM_DEAD_MAN ? PASS : RETRY;
 	if (first == WREP_WAL_CHECKPOINT_BYTE)
 		return PASS;
 	LOCK_SCOPE(all->lock);
@@ -788,6 +789,8 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 				: decide(&a);
 	if (!rc && r->command != WREP_LOCK_TEST && !r->is_dry) {
 		note_reader(&a);
+		if (a.is_shm && a.db)
+			wrep_index_tend(a.db, r);
 		wrep_locks_tell_exclusive(w, r->number, &r->lock);
 	}
 	if (rc != WREP_AGAIN && r->wait.has_wished && a.db)

@@ -39,6 +39,7 @@
 #include "sqlite/wal_index.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
@@ -48,6 +49,9 @@
 #include "walrepl.h"
 #include "whole.h"
 
+#define VERSION 3007000u
+#define REGION_BYTES 32768
+#define NOT_USED UINT32_MAX /* as a read mark */
 #define RESTARTS_MAX 255u /* few, so that a random salt does not pass for a restart */
 
 struct shm_header {
@@ -111,13 +115,13 @@ _Static_assert(offsetof(struct shm_head, h[1].is_init) == WREP_WAL_INDEX_INIT_BY
 
 void wrep_wal_index_veil(struct wrep_wal_index_head *head, enum wrep_veil veil)
 {
-	const uint32_t beyond = UINT32_C(1) << 31, not_used = UINT32_MAX;
+	const uint32_t beyond = UINT32_C(1) << 31;
 	struct shm_head index;
 
 	memcpy(&index, head->bytes, sizeof(index));
 	index.h[1].unused = veil != WREP_VEIL_NONE;
 	for (size_t i = 1; i < WREP_SHM_READERS_COUNT; i++)
-		if (index.marks[i] != not_used)
+		if (index.marks[i] != NOT_USED)
 			index.marks[i] =
 				(index.marks[i] & ~beyond) | (veil == WREP_VEIL_ALL ? beyond : 0);
 	memcpy(head->bytes, &index, sizeof(index));
@@ -236,6 +240,35 @@ int wrep_wal_index_clear_marks(int shm_fd)
 	memset(not_used, 0xff, sizeof(not_used));
 	return rlog_write_all(shm_fd, not_used, sizeof(not_used),
 			      offsetof(struct shm_head, marks[1]));
+}
+
+void wrep_wal_index_move_mark(int shm_fd, unsigned mark)
+{
+	struct wrep_wal_index_head head;
+	struct shm_head index;
+
+	if (wrep_wal_index_read(shm_fd, &head) || !parse(&head, &index) ||
+	    index.h[0].version != VERSION || index.backfill == index.h[0].max_frame)
+		return;
+	for (size_t i = 1; i < WREP_SHM_READERS_COUNT; i++)
+		if (index.marks[i] == index.h[0].max_frame)
+			return;
+	(void)rlog_write_all(shm_fd, &index.h[0].max_frame, sizeof(uint32_t),
+			     offsetof(struct shm_head, marks) + mark * sizeof(uint32_t));
+}
+
+void wrep_wal_index_begin(int shm_fd)
+{
+	struct shm_head index = {.h[0] = {.version = VERSION, .is_init = 1},
+				 .marks = {0, NOT_USED, NOT_USED, NOT_USED, NOT_USED}};
+	struct stat st;
+
+	header_checksum(&index.h[0], index.h[0].checksum);
+	index.h[1] = index.h[0];
+	/* SQLite maps the region as soon as the file is that long, so a full disk must show here. */
+	if (!fstat(shm_fd, &st) && st.st_size < (off_t)sizeof(index.h) &&
+	    !fallocate(shm_fd, 0, 0, REGION_BYTES))
+		(void)rlog_write_all(shm_fd, &index, sizeof(index), 0);
 }
 
 int wrep_wal_index_spoil(int shm_fd)

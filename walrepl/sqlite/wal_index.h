@@ -43,6 +43,13 @@ bool wrep_wal_index_lags(const struct wrep_wal_index_head *head, uint32_t frames
 #define WREP_SHM_WRITE 120u
 #define WREP_SHM_READERS 123u
 #define WREP_SHM_READERS_COUNT 5u
+#define WREP_SHM_DEAD_MAN 128u /* every attached connection shares it */
+
+/* Sets that read mark to the last frame, unless a reader would set none. Hold its lock. An error leaves it to the reader. */
+void wrep_wal_index_move_mark(int shm_fd, unsigned mark);
+
+/* Gives an emptied -shm the wal-index of an empty -wal. Hold the locks of a recovery. An error leaves it to SQLite. */
+void wrep_wal_index_begin(int shm_fd);
 
 /* Makes all read marks unused. Hold locks that keep them from changing. 0 or -errno. */
 int wrep_wal_index_clear_marks(int shm_fd);
