@@ -567,6 +567,13 @@ static void follow_retry(const struct fsd_pend *args, struct call *call)
 	}
 }
 
+/* Can the request go on without a record? A lock call has nothing to catch up with, and begins every transaction. */
+static bool passes_at_once(struct fsd *fs, const struct call *call)
+{
+	return call->op == SETLK && call->subject != ABOUT_NOTHING_SHARED && !fs->removed &&
+	       wrep_is_fresh(fs->wrep);
+}
+
 static void admit(fuse_req_t req, struct fsd_pend *args, struct call *call,
 		  const struct fuse_file_info *fi)
 {
@@ -574,18 +581,20 @@ static void admit(fuse_req_t req, struct fsd_pend *args, struct call *call,
 	struct fsd_caller *caller = fsd_caller_of(tid);
 	struct fsd *fs = fsd_of(req);
 	char path[FSD_PATH_SIZE];
+	bool passes = false;
 
 	call->has_fi = fi;
 	if (fi)
 		call->fi = *fi;
 	if (fsd_enter_as(fs, req, false)) {
 		call->subject = subject_of(fs, args, call, path);
+		passes = passes_at_once(fs, call);
 		fsd_leave(fs);
 	}
 	call->thread = caller ? &caller->wait : NULL;
 	if (caller)
 		follow_retry(args, call);
-	if (call->subject == ABOUT_NOTHING_SHARED || is_own_thread(tid)) {
+	if (passes || call->subject == ABOUT_NOTHING_SHARED || is_own_thread(tid)) {
 		handle(req, args, call);
 		return;
 	}

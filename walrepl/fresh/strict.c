@@ -3,6 +3,7 @@
 
 #include <sys/param.h>
 #include "base/io.h"
+#include "base/phase.h"
 #include "db/db.h"
 #include "delegation/delegation.h"
 #include "fresh/inside.h"
@@ -25,6 +26,11 @@ unsigned wrep_readable_ms(struct wrep *w)
 	const uint64_t end_ms = wrep_stale_now(w) ? 0 : wrep_stale_lease_end_ms(w);
 
 	return end_ms > needed_ms ? (unsigned)MIN(end_ms - needed_ms, session_ms / 2) : 0;
+}
+
+bool wrep_is_fresh(struct wrep *w)
+{
+	return !wrep_closing(w) && !wrep_stale_now(w);
 }
 
 bool wrep_lock_begins_read(const struct wrep_file *f, uint64_t start)

@@ -11,6 +11,8 @@
 int wrep_wait_fresh(struct wrep *w, struct wrep_op *op);
 /* The same for F_SETLK, whose caller may hold a mutex. It also ends, with -EAGAIN, as soon as no leader is to be expected. */
 int wrep_wait_fresh_to_lock(struct wrep *w, struct wrep_op *op);
+/* Would those two return 0? It begins no wait. */
+bool wrep_is_fresh(struct wrep *w);
 
 /* For so long the kernel may answer from its cache, whatever becomes of the daemon. A leader therefore ends the lease of a member
  * whose process has ended only after this time. */
