@@ -209,8 +209,10 @@ void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_
 	if (size->state == UNKNOWN)
 		return;
 	/* During a cached write that extends the file, the kernel accepts no attributes. But until the write returns, reads end at
-	 * the previous size, which only SQLite's locks hide. */
-	const bool is_safe = is_cached && !wrep_file_is_ordinary(inode->file);
+	 * the previous size, which only SQLite's locks hide. A -journal that bypasses the cache has no page to cut. */
+	const bool is_safe = is_cached ? !wrep_file_is_ordinary(inode->file)
+				       : wrep_file_kind(inode->file) == WREP_JOURNAL &&
+						 !fsd_cache_has_pages(inode);
 	LOCK_SCOPE(lock);
 
 	if (end <= size->bytes)

@@ -156,6 +156,8 @@ void fsd_op_read(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off, struct 
 	}
 	fsd_handle_note_use(handle);
 	if (!fi->lock_owner) { /* only a read that bypasses the cache has one */
+		if (handle->io == FSD_IO_UNCACHED) /* it has been mapped */
+			fsd_cache_open(handle->inode);
 		fsd_size_read(handle->inode, (uint64_t)off, size);
 		fsd_pages_read(handle->inode, (uint64_t)off, size, fuse_req_ctx(req)->pid);
 	}

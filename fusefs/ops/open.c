@@ -29,7 +29,8 @@
 /* SQLite reads what it writes. A program that only writes needs no cache, and without one nobody sees what is refused
  * (after_write.c). A program that appends should have none either: the kernel would put the bytes at an outdated offset.
  * With O_DIRECT on a cached handle, the kernel would truncate the file to an outdated size after a failed write.
- * With strict reads, every read of a regular file has to reach the daemon (strict.c). */
+ * With strict reads, every read of a regular file has to reach the daemon (strict.c).
+ * A -journal is rarely read, and the cache would split the write of each page in two. */
 static bool bypasses_cache(struct fsd *fs, const struct fsd_handle *handle)
 {
 	struct wrep_file *file = handle->inode->file;
@@ -38,7 +39,8 @@ static bool bypasses_cache(struct fsd *fs, const struct fsd_handle *handle)
 	if (handle->opener != FSD_BY_APPLICATION)
 		return false;
 	if (fsd_cache_maps_direct() &&
-	    ((fs->strict_reads && wrep_file_may_be_regular(file, flags)) ||
+	    (wrep_file_kind(file) == WREP_JOURNAL ||
+	     (fs->strict_reads && wrep_file_may_be_regular(file, flags)) ||
 	     (fsd_cache_size_is_frozen(handle->inode) && wrep_file_is_regular(file))))
 		return true;
 	if ((flags & O_ACCMODE) == O_RDONLY)
@@ -61,6 +63,7 @@ static int choose_io(struct fsd_pend *pend, struct fuse_file_info *fi)
 		if (bypasses_cache(pend->fs, handle))
 			handle->io = FSD_IO_UNCACHED;
 		if ((handle->wrep.flags & O_ACCMODE) != O_WRONLY &&
+		    (handle->io == FSD_IO_CACHED || wrep_file_kind(inode->file) != WREP_JOURNAL) &&
 		    !fsd_cache_open(inode)) /* the applier must not wait for a locked page */
 			handle->drops_cache = handle->opener == FSD_BY_APPLICATION;
 		return 0;

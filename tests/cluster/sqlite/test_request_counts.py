@@ -1,5 +1,6 @@
-"""The daemon spares SQLite the requests of its routine work on the wal-index."""
+"""The daemon spares SQLite its routine work on the wal-index, and the kernel splits no write to a -journal."""
 
+import mmap
 import os
 import sqlite3
 from contextlib import closing
@@ -82,3 +83,23 @@ def test_first_connection_recovers_no_empty_wal(shared_node, db):
         return requests.count("SETLK")
 
     until("a first read makes at most nine lock calls", lambda: lock_calls() <= 9)
+
+
+@pytest.mark.parametrize("mode", ["delete", "truncate", "persist"])
+def test_each_write_to_a_journal_is_one_request(shared_node, db, connect, mode):
+    """SQLite writes each page with three calls to the -journal, and one to the database."""
+    writer = counter(connect(shared_node.path(db)), mode)
+    writer.execute(f"CREATE TABLE wide AS SELECT 0 AS n, zeroblob(3000) FROM ({ROWS})")
+    assert 400 <= requests_of(lambda: writer.execute("UPDATE wide SET n = 1")).count("WRITE") <= 420
+    writer.executescript("BEGIN; UPDATE wide SET n = 2; ROLLBACK")
+    assert writer.execute("SELECT sum(n) FROM wide").fetchall() == [(100,)]
+
+
+def test_mapping_of_a_journal_follows_its_writes(shared_node, db, connect):
+    writer = counter(connect(shared_node.path(db)), "persist")
+    writer.execute("UPDATE t SET n = n + 1")
+    with open(f"{shared_node.path(db)}-journal", "rb", buffering=0) as journal:
+        with mmap.mmap(journal.fileno(), 0, prot=mmap.PROT_READ) as mapping:
+            before = mapping[:]
+            writer.execute("UPDATE t SET n = n + 1")
+            assert before != mapping[:] == os.pread(journal.fileno(), len(before), 0)

@@ -26,7 +26,7 @@ def test_stat_of_a_resized_side_file_discards_no_page(node, mode, name):
     """)
     resize(LONG)
     program.do("pages = mmap.mmap(fd, 0, mmap.MAP_PRIVATE); pages[-1] = 7")
-    program.do("first = ctypes.byref(ctypes.c_char.from_buffer(pages)); pread(fd, 1, 0)")
+    program.do("first = ctypes.byref(ctypes.c_char.from_buffer(pages)); pages[0]")
     resize(SHORT)
     resize(LONG)
     assert program.value("pages[-1]") == 7

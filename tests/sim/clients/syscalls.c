@@ -34,8 +34,9 @@ int file_opened(struct open_file *f, struct inode *inode, int rv, struct open_fi
 	f->inode = inode;
 	f->handle.closes_unseen =
 		!f->is_own && wrep_close_must_be_unseen(inode->file, f->handle.flags);
-	f->reads_directly =
-		sim_has_strict_reads() && !f->is_own && wrep_file_is_regular(inode->file);
+	f->reads_directly = !f->is_own && !inode->mount->caches_appends &&
+			    (wrep_file_kind(inode->file) == WREP_JOURNAL ||
+			     (sim_has_strict_reads() && wrep_file_is_regular(inode->file)));
 	if (f->is_own)
 		TAILQ_INSERT_TAIL(&inode->mount->own_files, f, link);
 	*out = f;
