@@ -200,7 +200,7 @@ void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid)
 	fsd_settle_heard(fs, inode);
 }
 
-void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_cached)
+void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_safe)
 {
 	struct fsd_size *size = &inode->cache.size;
 
@@ -208,11 +208,6 @@ void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_
 		size->padded_from = 0;
 	if (size->state == UNKNOWN)
 		return;
-	/* During a cached write that extends the file, the kernel accepts no attributes. But until the write returns, reads end at
-	 * the previous size, which only SQLite's locks hide. A -journal that bypasses the cache has no page to cut. */
-	const bool is_safe = is_cached ? !wrep_file_is_ordinary(inode->file)
-				       : wrep_file_kind(inode->file) == WREP_JOURNAL &&
-						 !fsd_cache_has_pages(inode);
 	LOCK_SCOPE(lock);
 
 	if (end <= size->bytes)

@@ -84,8 +84,9 @@ void fsd_size_heard_handle(struct fsd_handle *handle);
 void fsd_size_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req);
 /* Notes that thread `tid` has begun another system call, so its last change of the size is complete. */
 void fsd_size_heard_thread(struct fsd *fs, struct fsd_inode *inode, pid_t tid);
-/* Notes that a write(2) by thread `tid` is about to succeed. For the kernel it ends at byte `end`. */
-void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_cached);
+/* Notes that a write(2) by thread `tid` is about to succeed. For the kernel it ends at byte `end`. `is_safe`: a reply with
+ * that size does no harm before the call has returned. */
+void fsd_size_written(struct fsd_inode *inode, pid_t tid, uint64_t end, bool is_safe);
 /* Notes that the kernel reads `len` bytes at `off` into its cache. */
 void fsd_size_read(struct fsd_inode *inode, uint64_t off, size_t len);
 /* Notes that a read into the cache ends early, at byte `end`. The kernel may lower its size to that. */

@@ -235,6 +235,15 @@ static bool end_write_back(struct fsd_pend *pend)
 	return was_counted && fsd_cache_write_back_end(pend->handle->inode);
 }
 
+/* During a cached write that extends the file, the kernel accepts no attributes. But until the write returns, reads end at the
+ * previous size, which only SQLite's locks hide. A -journal that bypasses the cache has no page to cut. */
+static bool grows_safely(const struct fsd_pend *pend, struct fsd_inode *inode)
+{
+	if (pend->write.cached)
+		return !wrep_file_is_ordinary(inode->file);
+	return wrep_file_kind(inode->file) == WREP_JOURNAL && !fsd_cache_has_pages(inode);
+}
+
 static void note_size(const struct fsd_pend *pend, struct fsd_inode *inode, int result)
 {
 	/* An append to a file that has shrunk leaves the kernel with too large a size. */
@@ -243,7 +252,7 @@ static void note_size(const struct fsd_pend *pend, struct fsd_inode *inode, int 
 	if (result || overshoots)
 		fsd_size_doubt(inode);
 	else
-		fsd_size_written(inode, pend->tid, pend->off + pend->size, pend->write.cached);
+		fsd_size_written(inode, pend->tid, pend->off + pend->size, grows_safely(pend, inode));
 	if (overshoots)
 		fsd_size_changing(inode);
 }
