@@ -2,8 +2,8 @@
 
     python3 -B tests/bench/links.py [--mbit N] [--rows N] [--commits N] -- VARIANT...
 
-A variant is a quoted list of mount options, such as '' or '--compress=off'. The word `secret` stands for a shared
-secret, and a first word that begins with / names another program. Each variant is a cluster of its own. The clusters
+A variant is a quoted list of mount options, such as '' or '--compress=off'. It uses TLS unless it has
+'--insecure'. A first word that begins with / names another program. Each variant is a cluster of its own. The clusters
 share three network namespaces and take turns. Rows hold 100 characters of the manual's text.
 """
 
@@ -58,8 +58,8 @@ def counters(cluster):
 def start(workspace, network, number, variant):
     words = variant.split()
     program = words.pop(0) if words and words[0].startswith("/") else PROGRAM
-    security = f"--secret={workspace.base}/secret" if "secret" in words else "--insecure"
-    options = ["--no-protect", security, *(word for word in words if word != "secret")]
+    security = [] if "--insecure" in words else [f"--secret={workspace.base}/secret"]
+    options = ["--no-protect", *security, *words]
     cluster = Cluster(workspace, 3, options, network.hosts, network.prefixes(), f"v{number}n")
     for node, host in zip(cluster.nodes, network.hosts):
         node.address = f"{host}:{7001 + number}"

@@ -4,6 +4,7 @@ Programs run on the leader unless a column says otherwise. Each part has nodes o
 """
 
 import os
+import statistics
 import subprocess
 import time
 from collections.abc import Callable
@@ -23,7 +24,7 @@ from places import DEFAULT, DISK, FLOOR, SINGLE, build, system_sqlite
 from site_load import requests_per_second, start_sites
 from spread import assert_none_refused
 from stage import BASELINE, Stage, by_turns, figures_of, folder, leaders_of, succeed
-from turns import Place, place_of
+from turns import Place, place_of, spent_by
 from unchanged import CACHED_AFTER_S
 from usual import SLOWER_AT_MOST
 
@@ -127,7 +128,7 @@ def requests(stage: Stage) -> None:
 
     time.sleep(CACHED_AFTER_S)
     for journal, targets in (("WAL", (7, 2, 50)), ("DELETE", (40, 4, 21))):
-        with closing(create(path := top / f"{journal}.db", journal)) as db:
+        with closing(create(path := top / f"{journal.lower()}.db", journal)) as db:
             found = {"commit": fewest_requests(lambda: db.execute("REPLACE INTO t VALUES(1, randomblob(100))"))}
             found["select"] = fewest_requests(lambda: db.execute(read).fetchall())
         found["connection"] = fewest_requests(visit)
@@ -253,27 +254,26 @@ def write_database(stage: Stage, top: Path, size: float) -> Path:
     return top
 
 
-def synced_seconds(stage: Stage, *command: object) -> float:
-    """Of a command, with the time that its writes need to reach the disk."""
-    stage.sync()
-    return seconds_of(*command) + seconds_of("sync", "--file-system", stage.disk)
-
-
 def commands(stage: Stage) -> None:
     """Each against the usual tool for the same files on the disk. `import` ends when a majority has its files."""
-    mount, numbers = stage.three_nodes().wait_follows().mnt, count()
+    cluster = stage.three_nodes()
+    mount, numbers = cluster.wait_follows().mnt, count()
     megabytes, many = stage.scaled(2, 100), stage.scaled(20, 2000)
     inputs = {f"{megabytes} MB": stage.disk / "large", f"{many:,} files": stage.disk / "many"}
     write_database(stage, stage.disk / "large" / "app", megabytes * 1e6)
     write_tree(stage.disk / "many" / "app", many)
 
     def fresh(command: list) -> float:
-        """Removes nothing from the disk, because ext4 can be slow to reuse inodes."""
-        if command[1] == "import":
+        """In ms, once the nodes are idle. None stands for a new path, because ext4 can be slow to reuse inodes."""
+        is_import = command[1] == "import"
+        if is_import:
             succeed("rm", "-rf", mount / "app")
-            stage.sync()
-            return 1000 * seconds_of(*command)
-        return 1000 * synced_seconds(stage, *(word or stage.disk / f"copy{next(numbers)}" for word in command))
+        cluster.wait_caught_up()
+        for node in cluster.nodes:
+            spent_by(node.process.pid)
+        stage.sync()
+        seconds = seconds_of(*(word or stage.disk / f"copy{next(numbers)}" for word in command))
+        return 1000 * (seconds if is_import else seconds + seconds_of("sync", "--file-system", stage.disk))
 
     for _ in stage.runs:
         for (size, source), most in zip(inputs.items(), (4, None)):
@@ -293,13 +293,14 @@ def large_import(stage: Stage) -> None:
     mount, mib = stage.one_node(), stage.scaled(1, 150)
     small, large = (write_database(stage, stage.disk / str(size), size << 20) for size in (mib, 10 * mib))
 
-    def import_seconds(source: Path) -> dict[str, float]:
+    def import_seconds(source: Path) -> float:
         succeed("rm", "-f", mount / "large.db")
         stage.sync()
-        return {"time": seconds_of(PROGRAM, "import", source, mount)}
+        return seconds_of(PROGRAM, "import", source, mount)
 
     for _ in stage.runs:
-        run = figures_of("import", {"small": import_seconds(small), "large": import_seconds(large)})
+        usual = statistics.median(import_seconds(small) for _ in range(3))
+        run = figures_of("import", {"small": {"time": usual}, "large": {"time": import_seconds(large)}})
         words = f"import of ten times {mib} MiB into one node, against {mib} MiB"
         stage.sheet.compare(words, run.get("large", "time"), run.get("small", "time"), "s", at_most=11)
 
