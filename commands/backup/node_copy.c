@@ -94,6 +94,11 @@ static int add_holes(void *bytes, struct fsd_entry *e)
 	return strcmp(e->path, FSD_STATE_DIR) ? 0 : FSD_WALK_SKIP;
 }
 
+static uint64_t needed_inodes(const struct fsd_node_copy *copy)
+{
+	return SPARE_INODES + 2 * copy->files; /* a second file may have the hashes */
+}
+
 static bool has_room(int dir_fd, uint64_t bytes, uint64_t inodes)
 {
 	struct statvfs fs;
@@ -127,8 +132,7 @@ static uint64_t with_output(const struct fsd_node_copy *copy, int dir_fd, uint64
  * The data directory precedes the system's temporary one, because it may be on an encrypted disk. Other programs need that temporary
  * one, so the copy takes at most half of its room. Memory comes last, and only by the operator's choice.
  */
-static int open_place(const struct fsd_node_copy *copy, int data_fd, uint64_t bytes,
-		      const char **shown)
+static int open_place(struct fsd_node_copy *copy, int data_fd, uint64_t bytes, const char **shown)
 {
 	const char *temporary = fsd_temporary_directory();
 	const bool is_chosen = getenv("TMPDIR") && *getenv("TMPDIR");
@@ -142,6 +146,7 @@ static int open_place(const struct fsd_node_copy *copy, int data_fd, uint64_t by
 		const char *shown;
 		uint64_t bytes;
 	} places[] = {
+		{copy->prefers_spare ? copy->spare_fd : -1, "the destination", bytes},
 		{is_disk && is_chosen ? temporary_fd : -1, temporary, bytes},
 		{state_fd, copy->mount->source, with_output(copy, state_fd, bytes)},
 		{is_disk ? temporary_fd : -1, temporary, 2 * bytes},
@@ -154,7 +159,8 @@ static int open_place(const struct fsd_node_copy *copy, int data_fd, uint64_t by
 	fsd_staging_sweep(copy->spare_fd, true);
 	for (size_t i = 0; i < sizeof(places) / sizeof(places[0]); i++) {
 		*shown = places[i].shown;
-		if (has_room(places[i].fd, places[i].bytes + SPARE_BYTES, copy->inodes))
+		copy->is_in_spare = places[i].fd == copy->spare_fd;
+		if (has_room(places[i].fd, places[i].bytes + SPARE_BYTES, needed_inodes(copy)))
 			return openat(places[i].fd, ".", FSD_OPEN_DIRECTORY);
 	}
 	return -1;
@@ -179,7 +185,7 @@ static int begin_staging(struct fsd_node_copy *copy, int data_fd)
 	fsd_complain("a temporary copy needs %" PRIu64 " MiB and %" PRIu64
 		     " inodes: set TMPDIR to a "
 		     "directory with that much room, beyond any reserve for commits",
-		     (bytes + SPARE_BYTES) >> 20, copy->inodes);
+		     (bytes + SPARE_BYTES) >> 20, needed_inodes(copy));
 	return -ENOSPC;
 }
 
@@ -543,10 +549,9 @@ int fsd_node_copy_make(struct fsd_node_copy *copy)
 	fsd_raise_descriptor_limit(); /* a skipped file may take one while the log is applied */
 	fsd_owners_of_status(status, &copy->owners);
 	copy->bytes = wanted_bytes(copy, status);
-	copy->inodes = SPARE_INODES;
-	if (!copy->wanted) /* a second file may have the hashes */
-		copy->inodes += 2 * (fsd_number_at(status, "files.count") +
-				     json_array_size(json_object_get(status, "databases")));
+	if (!copy->wanted)
+		copy->files = fsd_number_at(status, "files.count") +
+			      json_array_size(json_object_get(status, "databases"));
 	/* The node refuses while it catches up, renames a database, or serves too many others. */
 	do {
 		rv = attempt(copy, data_fd, skips, !copy->is_stale && rlog_clock_ms() < until_ms);

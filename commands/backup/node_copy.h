@@ -18,7 +18,8 @@ struct fsd_node_copy {
 	char **wanted; /* paths, then NULL: any other file may be missing. NULL: all files */
 	uint64_t rate; /* in bytes a second; 0: no limit */
 	int spare_fd;  /* a directory of the command's output, in case no other has room; or -1 */
-	bool is_stale; /* the node: a refusal will last */
+	bool prefers_spare; /* the output can take the files over from there */
+	bool is_stale;	    /* the node: a refusal will last */
 	struct fsd_progress *progress;
 
 	/* The result. */
@@ -26,12 +27,13 @@ struct fsd_node_copy {
 	uint64_t index;	 /* of the Raft log */
 	time_t taken;	 /* when that was the node's last entry */
 	uint64_t bytes;	 /* of all files, roughly */
+	uint64_t files;	 /* roughly; 0 with `wanted` */
 	json_t *damaged; /* the set of wanted paths that the copy lacks; each got an error message */
 	bool has_torn_database, is_half_restored;
+	bool is_in_spare;
 	struct fsd_owners owners; /* of the node */
 
 	/* private */
-	uint64_t inodes; /* that the copy may need */
 	struct fsd_staging staging;
 };
 

@@ -13,6 +13,7 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "base/wrep.h"
+#include "copies.h"
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/files.h"

@@ -17,9 +17,6 @@ int wrep_db_sync(struct wrep_db *db, const struct wrep_synced *s);
 /* Starts writing a small file to the disk, and does not wait. Call it for several files before syncing the first: the disk
  * then gets them together, and the file system commits one transaction for all. Large files are left to the sync. */
 void wrep_sync_start(int fd);
-/* Is syncfs() of `dir_fd` as safe as a sync of each file? It needs Linux 5.17, which reports all errors, and a local file system
- * that implements it. On FUSE, for example, it succeeds without reaching the disk. */
-bool wrep_syncfs_is_trusted(int dir_fd);
 /* Lets the next trim sync all idle files with one call, if there are many. [any thread] */
 void wrep_unsynced_expect_bulk(struct wrep *w);
 /* Syncs and closes some of the idle files, if wrep_unsynced_many(). [snapshotter] */

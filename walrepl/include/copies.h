@@ -71,6 +71,10 @@ int wrep_check_database(const char *path, char problem[WREP_PROBLEM_SIZE]);
 int wrep_copy_database(const char *from, const char *to, wrep_progress_fn *progress, void *ctx,
 		       char problem[WREP_PROBLEM_SIZE]);
 
+/* Is syncfs() of `dir_fd` as safe as a sync of each file? It needs Linux 5.17, which reports all errors, and a local file system
+ * that implements it. On FUSE, for example, it succeeds without reaching the disk. */
+bool wrep_syncfs_is_trusted(int dir_fd);
+
 /* Hashes the definitions of a database's tables, indexes, views and triggers, and its user_version. VACUUM, ANALYZE and a restore
  * keep that hash, unlike the schema cookie. An empty database has 0. Returns 0, or -errno, also for an encrypted database. */
 int wrep_hash_schema(const char *path, uint64_t *out);

@@ -55,6 +55,7 @@
 #include "base/work.h"
 #include "base/wrep.h"
 #include "bytes.h"
+#include "copies.h"
 #include "db/announce.h"
 #include "db/attach.h"
 #include "db/db.h"

@@ -210,10 +210,16 @@ static const char *enter(struct fsd_copy *c, const struct fsd_entry *e)
 	return NULL;
 }
 
-/* Syncs a copied directory. Outside of a mount, new directories and links are not durable before this. */
+/* Syncs a copied directory. Outside of a mount, its new names are not durable before this. The top comes last. */
 static void sync_directory(struct fsd_copy *c, int fd, const char *path)
 {
-	if (!c->own_data && fsync(fd) && errno != EINVAL)
+	const bool is_top = fd == c->to_fds[0];
+	struct stat st;
+
+	if (c->own_data ||
+	    (c->shares_syncs && !is_top && !fstat(fd, &st) && st.st_dev == c->to_device))
+		return;
+	if ((c->shares_syncs && is_top && syncfs(fd)) || (fsync(fd) && errno != EINVAL))
 		fsd_copy_leave_out(c, path, "%s", strerror(errno));
 }
 

@@ -1,5 +1,6 @@
 /* The steps of `export`: open and lock the destination, spare an earlier copy that may be better, get a temporary copy of the node's
- * files (node_copy.h), and copy all entries from there. Setup has stopped the application, so it reads the mount itself. */
+ * files (node_copy.h), and copy all entries from there. If that copy lies in the destination, its files only get their final names.
+ * Setup has stopped the application, so it reads the mount itself. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -22,10 +23,13 @@
 #include "client/cli.h"
 #include "client/client.h"
 #include "client/health.h"
+#include "copies.h"
 #include "mount/mountinfo.h"
 #include "scope.h"
 
 #define LOCAL_FILES FSD_STATE_DIR "/local" /* walrepl/local/local.h */
+#define MANY_FILES \
+	64 /* fewer are synced one by one, because syncfs() also writes other programs' data */
 
 /* Adds a local file to the temporary copy, unless a replicated file hides it, or its directory is newer than the copy. */
 static int add_local_file(void *copy, struct fsd_entry *e)
@@ -81,7 +85,7 @@ static int adapt(void *copy, struct fsd_entry *e)
 	return fsd_hard_links_note(&c->firsts, e->path, &st);
 }
 
-/* Makes the temporary copy look like the mount. 0, or -errno after an error message. */
+/* Makes the temporary copy look like the mount, and syncs it if many of its files will stay. 0, or -errno after an error message. */
 static int complete_copy(struct fsd_copy *c, struct fsd_node_copy *copy)
 {
 	int rv = add_local_files(copy);
@@ -89,6 +93,12 @@ static int complete_copy(struct fsd_copy *c, struct fsd_node_copy *copy)
 	if (!rv && (c->top.is_known || copy->owners.users.count || copy->owners.groups.count))
 		rv = fsd_walk(&(struct fsd_walk){adapt, .ctx = c, .root = c->from}, copy->fd);
 	json_decref(TAKE_POINTER(c->firsts));
+	c->shares_syncs = copy->prefers_spare && copy->is_in_spare && copy->files >= MANY_FILES;
+	/* On ext4 without a journal, syncfs() writes metadata after its flush of the disk's cache. */
+	if (!rv && c->shares_syncs && (syncfs(copy->spare_fd) || fsync(copy->spare_fd))) {
+		rv = -errno;
+		fsd_complain("cannot write to %s: %s", c->to, strerror(-rv));
+	}
 	return rv;
 }
 
@@ -130,6 +140,7 @@ static int export_moment(struct fsd_copy *c, struct fsd_node_copy *copy, int fro
 		code = fsd_copy_all(c, copy->fd, to_fd);
 	c->copy = NULL;
 	fsd_node_copy_end(copy);
+	fsync(to_fd); /* or a power cut could bring the temporary copy back */
 	return code;
 }
 
@@ -140,8 +151,11 @@ static int export_all(struct fsd_copy *c, int from_fd, int to_fd)
 	const struct fsd_staleness staleness = fsd_staleness_ask(c->data);
 	const bool is_half_restored = fsd_restore_is_unfinished(c->from, c->data);
 	const bool is_used = fsd_each_name(to_fd, fsd_copy_is_any_name, NULL);
-	struct fsd_node_copy copy = {c->mount, .spare_fd = to_fd, .is_stale = staleness.is_stale,
-				     .progress = &c->progress};
+	/* The copy has all folders, and the destination's disk must get only what is exported. */
+	struct fsd_node_copy copy = {c->mount, .spare_fd = to_fd,
+				     .prefers_spare =
+					     !c->folder[0] && wrep_syncfs_is_trusted(to_fd),
+				     .is_stale = staleness.is_stale, .progress = &c->progress};
 	int code;
 
 	if (refuses_half_restored(c, is_half_restored, is_used) ||

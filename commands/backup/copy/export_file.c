@@ -158,24 +158,19 @@ static int needs_sqlite(const struct fsd_copy *c, const struct fsd_entry *e)
 	return is_regular < 0 ? is_regular : !is_regular;
 }
 
-enum content { REGULAR, DATABASE, DAMAGED_DATABASE };
-
-/* Writes the exported copy of a file. 0; -ESTALE: its name has changed, or its handle was revoked; -errno. */
-static int write_copy(struct fsd_copy *c, struct fsd_entry *e, enum content content,
-		      char problem[WREP_PROBLEM_SIZE])
+/* Writes and syncs the draft of a file, and sets `*size`. Returns as write_copy(). */
+static int write_draft(struct fsd_copy *c, struct fsd_entry *e, bool is_database, off_t *size,
+		       char problem[WREP_PROBLEM_SIZE])
 {
-	const bool is_database = content == DATABASE;
-	const int dir_fd = c->place.dir_fd;
-	struct stat copied = {0}, source = e->st;
-	int fd, rv;
+	const int fd = openat(c->place.dir_fd, FSD_EXPORT_DRAFT,
+			      O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
+	struct stat source = e->st;
+	int rv;
 
-	if (is_database)
-		take_time_of_wal(e, &source.st_mtim);
-	unlinkat(dir_fd, FSD_EXPORT_DRAFT, 0);
-	fd = openat(dir_fd, FSD_EXPORT_DRAFT, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW,
-		    0600);
 	if (fd < 0)
 		return -errno;
+	if (is_database)
+		take_time_of_wal(e, &source.st_mtim);
 	rv = is_database ? fsd_room_admit(fd, size_with_wal(e)) : 0;
 	if (!rv)
 		rv = is_database ? copy_database(c, e, problem)
@@ -184,14 +179,48 @@ static int write_copy(struct fsd_copy *c, struct fsd_entry *e, enum content cont
 		rv = copy_trailer(e, fd);
 	if (!rv)
 		rv = fsd_sink_metadata(fd, &source);
-	if (!rv && fstat(fd, &copied))
+	*size = lseek(fd, 0, SEEK_END);
+	return rlog_sync_and_close(fd, rv);
+}
+
+/* Is the file the whole database, and can SQLite open it? */
+static bool stands_alone(const struct fsd_entry *e)
+{
+	char path[FSD_NAME_PATH_SIZE], problem[WREP_PROBLEM_SIZE];
+	struct wrep_view *view;
+
+	if (has_side_file(e) || fsd_file_is_torn(e->dir_fd, e->name) ||
+	    wrep_view_open(&view, fsd_name_path(e->dir_fd, e->name, path), problem))
+		return false;
+	wrep_view_close(view);
+	return true;
+}
+
+/* Exports a file: its draft is durable before it gets the name. A file of a temporary copy in the destination is its own draft. One
+ * from elsewhere would bring the access control list and the security label of its place along. 0; -ESTALE: its name has changed, or
+ * its handle was revoked; -errno. */
+static int write_copy(struct fsd_copy *c, struct fsd_entry *e, bool is_database,
+		      char problem[WREP_PROBLEM_SIZE])
+{
+	const int dir_fd = c->place.dir_fd;
+	off_t size = e->st.st_size;
+	int rv;
+
+	unlinkat(dir_fd, FSD_EXPORT_DRAFT, 0);
+	if (c->copy && c->copy->is_in_spare && (!is_database || stands_alone(e)) &&
+	    !linkat(e->dir_fd, e->name, dir_fd, FSD_EXPORT_DRAFT, 0))
+		rv = !c->shares_syncs && fsync(e->fd) ? -errno : 0;
+	else
+		rv = write_draft(c, e, is_database, &size, problem);
+	if (!rv && renameat(dir_fd, FSD_EXPORT_DRAFT, dir_fd, e->name))
 		rv = -errno;
-	rv = rlog_draft_finish(dir_fd, FSD_EXPORT_DRAFT, e->name, fd, rv);
-	if (!rv) {
-		*(is_database ? &c->databases : &c->files) += 1;
-		c->bytes += (uint64_t)copied.st_size;
+	if (rv) {
+		unlinkat(dir_fd, FSD_EXPORT_DRAFT, 0);
+		return rv;
 	}
-	return rv;
+	*(is_database ? &c->databases : &c->files) += 1;
+	c->bytes += (uint64_t)size;
+	return 0;
 }
 
 static const char *await_repair(struct fsd_copy *c, const struct fsd_entry *e)
@@ -211,11 +240,11 @@ int fsd_copy_export_file(struct fsd_copy *c, struct fsd_entry *e)
 		rv = need;
 	if (!rv && may_replace(c, e, is_database)) {
 		fsd_remove_on_signal(c->place.dir_fd, FSD_EXPORT_DRAFT);
-		rv = write_copy(c, e, is_database ? DATABASE : REGULAR, problem);
+		rv = write_copy(c, e, is_database, problem);
 		/* SQLite reports a damaged page as any other I/O error, and its repair may be over already. */
 		if (rv == -EIO && is_database && !c->copy) {
 			problem[0] = '\0';
-			rv = await_repair(c, e) ? -EBADMSG : write_copy(c, e, DATABASE, problem);
+			rv = await_repair(c, e) ? -EBADMSG : write_copy(c, e, true, problem);
 		}
 		/* Setup has stopped the application, so without a -wal the bytes are all there is. */
 		if (rv == -EUCLEAN && c->part.is_for_setup &&
@@ -223,7 +252,7 @@ int fsd_copy_export_file(struct fsd_copy *c, struct fsd_entry *e)
 			fsd_complain("%s is copied unchanged, but SQLite reports a problem: %s",
 				     e->path, problem);
 			problem[0] = '\0';
-			rv = write_copy(c, e, DAMAGED_DATABASE, problem);
+			rv = write_copy(c, e, false, problem);
 		}
 		fsd_remove_on_signal(-1, NULL);
 	}

@@ -36,6 +36,7 @@ struct fsd_copy {
 	fsd_visit_fn *damaged;		  /* of an export; as in struct fsd_walk */
 	struct fsd_repairs repairs;	  /* for that */
 	const struct fsd_node_copy *copy; /* that an export reads; NULL if it reads the mount */
+	bool shares_syncs; /* syncfs() has made that copy durable, and will do so for the new names */
 	struct fsd_sink place;
 	json_t *firsts; /* hard_links.h */
 	struct fsd_batch

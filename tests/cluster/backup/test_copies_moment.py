@@ -220,10 +220,17 @@ def test_temporary_copy_is_not_synced(node, workspace):
 @pytest.mark.parametrize("command", ["backup", "export"])
 @pytest.mark.parametrize("temporary", ["", "/dev/shm"], ids=["unset", "memory"])
 def test_temporary_copy_stays_on_the_disk_of_the_data(node, workspace, monkeypatch, command, temporary):
-    """That disk may be the only encrypted one."""
+    """That disk may be the only encrypted one, and the output has only one folder."""
     monkeypatch.setenv("TMPDIR", temporary)
     node.path("secret").write_text("text")
-    made = [line for line in calls(workspace, command, node.mnt, workspace.base / "out") if "/tree/secret>" in line]
+    view = workspace.base / "view"
+    view.mkdir()
+    node.path("folder").mkdir()
+    assert run(["mount", "--bind", node.path("folder"), view]).code == 0
+    try:
+        made = [line for line in calls(workspace, command, view, workspace.base / "out") if "/tree/secret>" in line]
+    finally:
+        run(["umount", view])
     assert made and all(f"<{node.data}/.dqlitefs/" in line for line in made)
 
 

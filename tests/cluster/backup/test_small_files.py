@@ -166,18 +166,47 @@ def cut_power_of_ext4(image, point):
     assert run(["mount", "-o", "loop", f"{image}.after", point], 60).code == 0
 
 
-def test_imported_files_that_share_a_sync_survive_a_power_cut(workspace, tmp_path, tmp_path_factory):
+def mount_ext4(folder):
+    """Returns the image and the mount point of a new file system whose syncfs() is trusted."""
     if tuple(map(int, os.uname().release.split("-")[0].split(".")[:2])) < (5, 17):
         pytest.skip("syncfs() is not trusted here")
-    source, hold, syncs = make_albums(tmp_path / "source", 160), tmp_path / "hold", tmp_path / "syncs"
-    (source / "held.bin").write_text("the first file")
-    hold.touch()
-    node = Node(workspace, "n1", options=["--log-size", "16M"])
-    image, point = node.dir / "disk.img", node.dir / "disk"
+    image, point = folder / "disk.img", folder / "disk"
     point.mkdir()
     assert run(["mkfs.ext4", "-q", "-b", "4096", image, "200M"], 60).code == 0
     if run(["mount", "-o", "loop", image, point], 60).code:
         pytest.skip("no loop device")
+    return image, point
+
+
+@pytest.mark.parametrize("albums", [2, 50])
+def test_export_syncs_before_the_first_name_and_after_the_last(node, workspace, tmp_path, albums):
+    source, trace = make_albums(tmp_path / "source", albums), tmp_path / "trace"
+    make_database(source / "a.db", ["x"])
+    succeeds("import", source, node.mnt)
+    image, point = mount_ext4(workspace.base)
+    strace = ["strace", "-yo", trace, "--trace=fsync,fdatasync,syncfs,renameat,renameat2,pwrite64"]
+    result = run([*strace, PROGRAM, "export", node.mnt, point / "out"], 90)
+    assert result.code == 0, result
+    cut_power_of_ext4(image, point)
+    assert describe(point / "out") == describe(source)
+    lines = trace.read_text().splitlines()
+    assert not [line for line in lines if line.startswith("pwrite64") and ".dqlitefs-export" in line], "a second copy"
+    calls = [line.split("(")[0] for line in lines if "sync" in line.split("(")[0] or '".dqlitefs-export"' in line]
+    names = [i for i, call in enumerate(calls) if call.startswith("rename")]
+    assert len(names) == 4 * albums + 1
+    if albums == 2:
+        assert "syncfs" not in calls and all(calls[i - 1] == "fsync" for i in names)
+    else:
+        assert "syncfs" in calls[: names[0]] and "syncfs" in calls[names[-1] :] and len(calls) - len(names) < albums
+    assert run(["umount", point], 60).code == 0
+
+
+def test_imported_files_that_share_a_sync_survive_a_power_cut(workspace, tmp_path, tmp_path_factory):
+    source, hold, syncs = make_albums(tmp_path / "source", 160), tmp_path / "hold", tmp_path / "syncs"
+    (source / "held.bin").write_text("the first file")
+    hold.touch()
+    node = Node(workspace, "n1", options=["--log-size", "16M"])
+    image, point = mount_ext4(node.dir)
     node.data = point / "data"
     node.data.mkdir()
     library = preloaded(tmp_path_factory, "held_sync")
