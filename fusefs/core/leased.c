@@ -19,12 +19,13 @@
 #define LEASED_MS 40  /* the time to send an answer, and also its timeout */
 #define JIFFIES_MS 20 /* the kernel rounds a timeout up */
 #define ANSWERS 512
+#define SERIES 64
 
 static_assert(2 * LEASED_MS + JIFFIES_MS < WREP_CACHE_MS);
 
-enum { FREE, VOID, DROPPING, FIRST_TICKET };
+enum { FREE, VOID, DROPPING, CANCELLED, FIRST_TICKET };
 
-/* A GETATTR, from its arrival until its timer has fired. */
+/* A GETATTR, from its arrival until its timer has fired or is cancelled. */
 static struct answer {
 	_Atomic uint64_t state; /* its ticket while the kernel may take it */
 	_Atomic fuse_ino_t number;
@@ -36,13 +37,21 @@ static _Atomic uint64_t next_ticket = FIRST_TICKET;
 /* The thread's request and its record, for as long as that has no timer; else NULL. */
 static thread_local fuse_req_t own_req;
 static thread_local struct answer *own_answer;
+static thread_local uint64_t own_ticket;
+
+/* The thread's answers to one caller about one directory, or about any files. A new series may overwrite another. */
+static thread_local struct series {
+	pid_t caller;
+	fuse_ino_t directory; /* 0: files */
+	uint64_t last_ticket;
+} own_series[SERIES];
 
 static void on_timer(int, siginfo_t *info, void *)
 {
 	struct answer *answer = info->si_value.sival_ptr;
 	const int error = errno;
 
-	if (info->si_code != SI_TIMER)
+	if (info->si_code != SI_TIMER || answer->state == CANCELLED)
 		return;
 	if (atomic_exchange(&answer->state, DROPPING) != VOID)
 		fsd_forget_attributes(answer->device, answer->number);
@@ -70,6 +79,7 @@ void fsd_leased_begin(fuse_req_t req, fuse_ino_t number)
 	answer->state = ticket;
 	own_req = req;
 	own_answer = answer;
+	own_ticket = ticket;
 }
 
 void fsd_leased_end(void)
@@ -79,7 +89,22 @@ void fsd_leased_end(void)
 	own_req = NULL;
 }
 
-double fsd_leased_timeout(struct fsd *fs, fuse_req_t req)
+/* Makes the present answer the last of its series, and cancels the timer of the one before. A signal that is pending by then is
+ * handled before timer_delete() returns, because it is this thread's. */
+static void continue_series(pid_t caller, fuse_ino_t directory)
+{
+	struct series *series = &own_series[((uint64_t)caller + directory) % SERIES];
+	struct answer *last = &answers[series->last_ticket % ANSWERS];
+
+	if (caller && series->caller == caller && series->directory == directory &&
+	    atomic_compare_exchange_strong(&last->state, &series->last_ticket, CANCELLED)) {
+		timer_delete(last->timer);
+		last->state = FREE;
+	}
+	*series = (struct series){caller, directory, own_ticket};
+}
+
+double fsd_leased_timeout(struct fsd *fs, fuse_req_t req, bool is_directory)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
 	const uint64_t due_ms = rlog_clock_ms() + LEASED_MS;
@@ -105,6 +130,7 @@ double fsd_leased_timeout(struct fsd *fs, fuse_req_t req)
 		return 0;
 	}
 	own_req = NULL;
+	continue_series(fuse_req_ctx(req)->pid, is_directory ? own_answer->number : 0);
 	/* The signal of a timer that is set too late does not come at once. */
 	return rlog_clock_ms() < due_ms ? LEASED_MS / 1000.0 : 0;
 }
