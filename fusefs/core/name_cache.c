@@ -40,6 +40,7 @@
 #include "core/inode.h"
 #include "core/name_cache_state.h"
 #include "core/own_change.h"
+#include "links.h"
 #include "mount/clone.h"
 #include "scope.h"
 
@@ -283,6 +284,12 @@ static bool is_journal(const struct fsd_inode *inode)
 	return inode->file && wrep_file_kind(inode->file) == WREP_JOURNAL;
 }
 
+/* With strict reads, the kernel keeps the name of a database only here, because a stale node must bar the paths to it. */
+static bool is_kept_as_database(const struct fsd *fs, struct wrep_file *file)
+{
+	return fs->strict_reads && wrep_file_is_database(file) && !wrep_file_has_links(file);
+}
+
 /* May the kernel keep the name? SQLite takes an empty -journal, which journal_mode=TRUNCATE leaves, for a missing one. */
 static bool may_keep(struct fsd *fs, const struct fsd_look *look, const char *name,
 		     struct fsd_inode *inode)
@@ -292,7 +299,8 @@ static bool may_keep(struct fsd *fs, const struct fsd_look *look, const char *na
 	if (is_journal(inode))
 		return absence_of(fs, look, name) == WREP_ABSENT_BESIDE_DATABASE &&
 		       !fsd_inode_attr(inode, &st) && !st.st_size;
-	return look->is_cached && (inode->dir || wrep_file_is_watchable(inode->file));
+	return look->is_cached && (inode->dir || wrep_file_is_watchable(inode->file) ||
+				   is_kept_as_database(fs, inode->file));
 }
 
 static struct retry *retry_of(fuse_ino_t parent, const char *text) REQUIRES(fsd_names.lock)

@@ -106,7 +106,7 @@ void fsd_name_cache_leads_to(struct fsd *fs, fuse_ino_t parent, const char *name
 
 enum fsd_cover {
 	FSD_NOT_KEPT, /* a path has led to the file by a lookup */
-	FSD_COVERED,  /* no other node changes the file without a recall */
+	FSD_COVERED, /* no other node changes the file without a recall, except by a commit to a database */
 	FSD_IN_DOUBT, /* a path may have led to it by a recalled name, so the request has to catch up */
 };
 enum fsd_cover fsd_name_cache_cover(const struct fsd_inode *inode);

@@ -9,7 +9,7 @@
  * for a database that is no longer called so, and the kernel looks the name up again.
  *
  * That cannot work for a renamed directory or regular file, which stays valid, nor for a missing name. The kernel keeps those only
- * in a directory that this node watches (core/name_cache.h).
+ * in a directory that this node watches (core/name_cache.h). With strict reads, the same holds for the names of databases.
  *
  * With fresh reads, a lookup in any other directory first catches up with the cluster (reads.h). A lookup that finds a directory need not, because
  * other nodes announce its rename beforehand, and their other changes to it return only when this node shows them. SQLite's
@@ -506,7 +506,7 @@ bool fsd_is_directory(struct fsd *fs, const char *path)
 	return true;
 }
 
-/* Can the file change without a recall of its directory? */
+/* Can the file change without a recall of its directory? With strict reads, no lookup waits for the content of a database. */
 static bool escapes_watch(struct fsd *fs, const char *path)
 {
 	struct wrep_file *file;
@@ -514,7 +514,7 @@ static bool escapes_watch(struct fsd *fs, const char *path)
 
 	if (wrep_lookup(fs->wrep, path, &file))
 		return false;
-	is = wrep_file_is_database(file) || wrep_file_has_links(file);
+	is = (!fs->strict_reads && wrep_file_is_database(file)) || wrep_file_has_links(file);
 	wrep_file_unref(file);
 	return is;
 }
