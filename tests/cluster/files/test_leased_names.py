@@ -1,5 +1,6 @@
 """With strict reads the kernel answers from its cache only under the read lease, whatever becomes of the daemon."""
 
+import ctypes
 import errno
 import os
 import signal
@@ -12,12 +13,14 @@ from contextlib import closing, contextmanager
 import pytest
 
 from freshness import fresh_nodes
-from harness import Cluster, Node, Workspace, until
+from fuse_requests import recorded
+from harness import Cluster, Node, Workspace, sql, until
 from name_cache import requests, wait_cached
 from preloads import preloaded
 from sight import UNSEEN
 
 OPTIONS = ["--name-cache=0", "--election-timeout=1000"]
+AT_EMPTY_PATH, AT_STATX_FORCE_SYNC, STATX_MODE = 0x1000, 0x2000, 2
 
 
 @pytest.fixture(scope="module", params=["all", "single"])
@@ -56,6 +59,33 @@ def test_stat_asks_nothing_at_any_depth(leasing, db):
             wait_cached(node.path(f"{name}.missing").exists)
 
 
+def test_database_is_found_without_a_request(leasing, db):
+    nodes = fresh_nodes(leasing)
+    sql(nodes[0], db, "CREATE TABLE t AS SELECT 1")
+    for node in nodes[:2]:
+        wait_cached(node.path(db).stat)
+
+
+def test_walk_through_many_files_asks_for_their_directories_only_now_and_then(leasing, db):
+    leader = fresh_nodes(leasing)[0]
+    directory = leader.path(f"{db}.d" + "/a" * 9)
+    directory.mkdir(parents=True)
+    paths = [str(directory / str(number)) for number in range(1000)]
+    for path in paths:
+        os.close(os.open(path, os.O_CREAT | os.O_WRONLY))
+
+    def is_cheap():
+        began = time.monotonic()
+        with recorded() as made:
+            for path in paths * 3:
+                os.stat(path)
+        renewals = 2 + (time.monotonic() - began) / 0.02  # attributes last twice as long
+        assert len(made) <= 3 * len(paths) + renewals * 11
+        return True
+
+    until("the kernel keeps the eleven directories", is_cheap)
+
+
 def test_select_with_a_rollback_journal_asks_only_for_its_locks(leasing, db):
     nodes = fresh_nodes(leasing)
     nodes[0].path(f"{db}.d").mkdir()
@@ -73,10 +103,12 @@ def test_paused_daemon_leaves_nothing_old_in_the_kernel(leasing, db, role):
     leader.path(f"{db}.d/moved").mkdir(parents=True)
     for name in ("removed", "grown"):
         leader.path(f"{db}.d/{name}").write_text("old")
+    sql(leader, db, "CREATE TABLE t AS SELECT 1")
     with opened(paused.path(f"{db}.d")) as directory, opened(paused.path(f"{db}.d/grown")) as grown:
         looks = [
             lambda: exists(paused.path(f"{db}.new")),
             lambda: exists(paused.path(f"{db}.d/moved")),
+            lambda: exists(paused.path(db)),
             lambda: exists("new", directory),
             lambda: exists("removed", directory),
             lambda: os.fstat(grown).st_size,
@@ -90,6 +122,7 @@ def test_paused_daemon_leaves_nothing_old_in_the_kernel(leasing, db, role):
                 writer = until("another leads", lambda: [n for n in others if n.status()["role"] == "leader"])[0]
                 until("it writes", lambda: creates(writer.path(f"{db}.new")))
                 writer.path(f"{db}.d/moved").rename(writer.path(f"{db}.d/other"))
+                writer.path(db).unlink()
                 writer.path(f"{db}.d/new").touch()
                 writer.path(f"{db}.d/removed").unlink()
                 writer.path(f"{db}.d/grown").write_text("longer")
@@ -97,7 +130,7 @@ def test_paused_daemon_leaves_nothing_old_in_the_kernel(leasing, db, role):
                 assert not wait(results, 0.2).done
             finally:
                 paused.resume()
-            assert [result.result() for result in results] == [True, False, True, False, 6]
+            assert [result.result() for result in results] == [True, False, False, True, False, 6]
 
 
 def creates(path):
@@ -109,16 +142,22 @@ def creates(path):
     return True
 
 
+def ask_for_attributes(fd):
+    result = ctypes.create_string_buffer(256)
+    assert ctypes.CDLL(None).statx(fd, b"", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_MODE, result) == 0
+
+
 @contextmanager
-def watching(directory, name):
-    """Looks for the name without a pause. Yields a list with the time at which the last call began that missed it."""
+def watching(is_changed, prepare):
+    """Looks for a change without a pause. Yields a list with the time at which the last look began that missed it."""
     missed, ends = [], threading.Event()
 
     def look():
         while not ends.is_set():
+            prepare()
             began = time.monotonic()
             try:
-                if exists(name, directory):
+                if is_changed():
                     return
             except OSError as error:
                 assert error.errno in (errno.ENOTCONN, errno.ECONNABORTED)
@@ -134,20 +173,31 @@ def watching(directory, name):
         looking.result()
 
 
-def test_answer_that_is_sent_after_the_lease_has_ended_is_not_kept(workspace, tmp_path, tmp_path_factory):
+@pytest.mark.parametrize("in_series", [False, True], ids=["alone", "in_series"])
+@pytest.mark.parametrize("name", ["new", "gone.db"])
+def test_answer_that_is_sent_after_the_lease_has_ended_is_not_kept(
+    workspace, tmp_path, tmp_path_factory, name, in_series
+):
+    """In a series, each answer cancels the timer of the one before."""
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={tmp_path}"]
     cluster = Cluster(workspace, options=[*OPTIONS, "--fuse-uring=off"], prefixes=[[], prefix, []]).start()
     writer, reader, _ = cluster.nodes
     cluster.have_lead(writer)
     fresh_nodes(cluster)
     writer.path("directory").mkdir()
+    sql(writer, "directory/gone.db", "CREATE TABLE t AS SELECT 1")
     with opened(reader.path("directory")) as directory:
-        wait_cached(lambda: exists("new", directory))
-        with watching(directory, "new") as missed:
+
+        def is_changed():
+            return exists(name, directory) == (name == "new")
+
+        wait_cached(is_changed)
+        with watching(is_changed, lambda: in_series and ask_for_attributes(directory)) as missed:
             try:
                 (tmp_path / "leased").touch()
                 until("it stops before the answer", lambda: set(reader.thread_states()) == {"T"})
                 writer.path("directory/new").touch()
+                writer.path("directory/gone.db").unlink()
                 acknowledged = time.monotonic()
                 reader.process.send_signal(signal.SIGCONT)
                 until("the answer is sent", (tmp_path / "sent").exists)
@@ -156,7 +206,7 @@ def test_answer_that_is_sent_after_the_lease_has_ended_is_not_kept(workspace, tm
             finally:
                 reader.resume()
             assert all(began < acknowledged for began in missed)
-        assert exists("new", directory)
+        assert is_changed()
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
