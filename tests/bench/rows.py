@@ -119,7 +119,7 @@ def fewest_requests(work: Callable[[], object]) -> float:
 
 
 def requests(stage: Stage) -> None:
-    """Counts, which need no quiet machine."""
+    """Counts, which need no quiet machine. Of three databases each, because a node does not always cache the name."""
     top, read = folder(stage.three_nodes().wait_follows(), "app"), "SELECT b FROM t WHERE a = 1"
 
     def visit() -> None:
@@ -127,8 +127,8 @@ def requests(stage: Stage) -> None:
             db.execute(read).fetchall()
 
     time.sleep(CACHED_AFTER_S)
-    for journal, targets in (("WAL", (7, 2, 50)), ("DELETE", (40, 4, 21))):
-        with closing(create(path := top / f"{journal.lower()}.db", journal)) as db:
+    for number, (journal, targets) in enumerate(3 * [("WAL", (7, 2, 50)), ("DELETE", (40, 4, 21))]):
+        with closing(create(path := top / f"{number}.db", journal)) as db:
             found = {"commit": fewest_requests(lambda: db.execute("REPLACE INTO t VALUES(1, randomblob(100))"))}
             found["select"] = fewest_requests(lambda: db.execute(read).fetchall())
         found["connection"] = fewest_requests(visit)
