@@ -4,6 +4,7 @@ import ctypes
 import json
 import os
 import socket
+import struct
 from contextlib import ExitStack, contextmanager, suppress
 
 from harness import PATIENCE, read_proc, until
@@ -11,6 +12,7 @@ from processes import thread_stopped
 
 SYS_PIDFD_GETFD = 438
 CONDITION_WAITS = ["0x89", "0x189"]  # FUTEX_WAIT_BITSET_PRIVATE, on either clock; a mutex uses FUTEX_WAIT
+QUEUE_LISTS = 8  # the lists of works that follow the condition `wake` in struct wrep_queue
 
 
 def ask(node, **request):
@@ -24,17 +26,32 @@ def ask(node, **request):
         return control.makefile("rb")
 
 
+def waits_at_empty_queue(tid):
+    """Does this stopped thread wait for the condition of an empty work queue? The applier also waits for other
+    conditions, amid a work. If it stops there, it keeps its locks, and a broadcast of that condition can hang."""
+    call = read_proc(tid, "syscall").decode().split()
+    if len(call) < 3 or call[2] not in CONDITION_WAITS:
+        return False
+    start = int(call[1], 16) & ~7
+    with open(f"/proc/{tid}/mem", "rb", buffering=0) as memory:
+        words = os.pread(memory.fileno(), 64 + 16 * QUEUE_LISTS, start)
+    # The head of an empty TAILQ is a null pointer, followed by its own address.
+    return any(
+        b"".join(struct.pack("PP", 0, head + 16 * i) for i in range(QUEUE_LISTS)) in words
+        for head in range(start, start + 64, 8)
+    )
+
+
 @contextmanager
 def standstill(node):
-    """The node's applier stands still between two works, where it holds no lock. Raft goes on."""
+    """The node's applier stands still after all its works, where it holds no lock. Raft goes on."""
     pid = node.process.pid
     if read_proc(pid, "comm") == b"unshare\n":  # the daemon has a PID namespace of its own
         pid = int(read_proc(pid, f"task/{pid}/children"))
 
     def stop_if_idle():
         tid = stack.enter_context(thread_stopped(pid, "applier"))
-        call = read_proc(tid, "syscall").decode().split()
-        return call[2] in CONDITION_WAITS or stack.close()
+        return waits_at_empty_queue(tid) or stack.close()
 
     with ExitStack() as stack:
         until("the applier is idle", stop_if_idle)

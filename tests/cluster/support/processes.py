@@ -70,8 +70,8 @@ def thread_stopped(pid, name):
     """One thread of the daemon stands still, as in a deadlock. Yields its ID."""
     libc = ctypes.CDLL(None, use_errno=True)
 
-    def ptrace(request):
-        assert libc.ptrace(request, tid, None, None) == 0, os.strerror(ctypes.get_errno())
+    def ptrace(request, data=0):
+        assert libc.ptrace(request, tid, None, ctypes.c_long(data)) == 0, os.strerror(ctypes.get_errno())
 
     def is_it(task):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
@@ -80,11 +80,12 @@ def thread_stopped(pid, name):
     [tid] = [int(task.name) for task in Path(f"/proc/{pid}/task").iterdir() if is_it(task)]
     ptrace(PTRACE_SEIZE)
     ptrace(PTRACE_INTERRUPT)
-    os.waitpid(tid, WAIT_ALL)
+    _, status = os.waitpid(tid, WAIT_ALL)
+    intercepted = 0 if status >> 16 else os.WSTOPSIG(status)  # a signal has stopped it first, and must not get lost
     try:
         yield tid
     finally:
-        ptrace(PTRACE_DETACH)
+        ptrace(PTRACE_DETACH, intercepted)
 
 
 @contextlib.contextmanager
