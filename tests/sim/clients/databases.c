@@ -473,7 +473,10 @@ static void databases_begin(void)
 
 	database_count = (unsigned)sim_setting("database-count", sim_between(1, DATABASES_MAX));
 	attach_odds = (unsigned)sim_setting("attach-odds", sim_below(4));
-	exclusive_odds = (unsigned)sim_setting("exclusive-odds", sim_one_in(3) ? 4 : 0);
+	/* Without strict reads, an exclusive writer's second commit revokes the readers on other nodes (docs/reference/sqlite.md). */
+	exclusive_odds = (unsigned)
+		sim_setting("exclusive-odds",
+			    sim_one_in(3) && (!sim_is_gentle() || sim_has_strict_reads()) ? 4 : 0);
 	has_renames = sim_setting("renames", sim_is_everyday());
 	is_brisk = sim_one_in(2) || sim_is_gentle();
 	for (unsigned i = 0; i < database_count; i++) {
