@@ -71,10 +71,11 @@ def test_calls_under_a_timer_outlast_a_pause(three):
     opened = "fd = os.open('f', os.O_RDWR | os.O_CREAT)"
     for db in "closed.db", "open.db":
         sql(three.leader(), db, "CREATE TABLE t(a)")
+    three.leader().path("written").write_text("old")
     calls = {
         "libc.mkdir(b'd', 0o755)": "",
         "libc.creat(b'f', 0o644)": "",
-        "libc.write(fd, b'x', 1)": opened,
+        "libc.write(fd, b'x', 1)": "fd = os.open('../written', os.O_RDWR)",
         "libc.rename(b'f', b'g')": opened,
         "libc.unlink(b'f')": opened,
         "libc.open(b'../closed.db', os.O_RDWR)": "",
@@ -84,6 +85,7 @@ def test_calls_under_a_timer_outlast_a_pause(three):
         call: prepare(node, f"os.mkdir('{i}'); os.chdir('{i}'); {preparation}", call)
         for i, (call, preparation) in enumerate(calls.items())
     }
+    sql(three.leader(), "open.db", "INSERT INTO t VALUES(1)", busy_ms=20000)  # takes the delegation
     with standstill(node):
         for program in programs.values():
             let_call(program)
