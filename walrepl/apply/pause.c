@@ -25,7 +25,6 @@
 #include "db/db.h"
 #include "db/files.h"
 #include "guarded.h"
-#include "requests.h"
 #include "walrepl.h"
 
 #define TRY_NS (3 * RLOG_NS_PER_MS)
@@ -234,7 +233,6 @@ void wrep_resume_writers(struct wrep *w)
 	pthread_mutex_lock(&w->lock);
 	w->leadership.writers_paused = false;
 	pthread_mutex_unlock(&w->lock);
-	wrep_waits_look(w); /* not left to the applier, which may wait for a page that a waiting write has locked */
 	wrep_review_writers(w);
 }
 
