@@ -17,6 +17,7 @@ FIRST_EVERYDAY_SEED = 2**32  # see sim/seeds.h
 SEEDS = 1000  # at most: a run ends at its first finding
 NAMED = ["ack-before-majority", "lost-journal", "apply-out-of-order", "reader-not-awaited", "veil-not-drawn"]
 NAMED += ["tiebreaker-keeps-lead", "settings-not-in-snapshot", "refill-unnoticed", "touch-drops-pages"]
+NAMED += ["dormant-reader-serves"]
 
 
 def options(settings):
@@ -36,6 +37,7 @@ SETTINGS = {
     "refill-unnoticed": options(f"{BYSTANDERS} modes=1 drop-odds=10"),  # WAL
     "touch-drops-pages": options(f"{BYSTANDERS} modes=14 drop-odds=0 write-pause-ms=20"),  # rollback journals
     "reader-not-awaited": options(f"{ONE_DATABASE} modes=1 watchers=1 faults=0"),
+    "dormant-reader-serves": options(f"{SMALL} single=0 faults=0 pollers=1 naps=1 feed-wal=1"),
     "writer-not-parked": options("nodes=3 gentle=1 sick=0 seconds=4 others=0 single=0 relay=1 faults=0"),
     "stale-node-serves": options(f"{OUTAGES} single=0"),
     "veil-not-drawn": options(f"{OUTAGES} single=1"),

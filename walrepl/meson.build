@@ -138,6 +138,7 @@ walrepl_sources = files(
   'file/xattr.c',
   'fresh/arrival.c',
   'fresh/confirmations.c',
+  'fresh/dormant.c',
   'fresh/fresh.c',
   'fresh/gate.c',
   'fresh/in_doubt.c',

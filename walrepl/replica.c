@@ -38,6 +38,7 @@
 #include "feed.h"
 #include "file/pair.h"
 #include "file/unqueried.h"
+#include "fresh/dormant.h"
 #include "fresh/fresh.h"
 #include "local/abandoned.h"
 #include "local/local.h"
@@ -175,6 +176,8 @@ static void on_delegation(struct wrep *w, uint64_t id)
 {
 	wrep_handover_look(w, id);
 	wrep_opens_answered(w, id);
+	if (wrep_dormant_answered(w, id))
+		wrep_waits_look(w);
 }
 
 static void on_tick(void *ctx)

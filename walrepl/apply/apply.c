@@ -44,10 +44,12 @@
 #include "db/spool.h"
 #include "db/table.h"
 #include "db/users.h"
+#include "fresh/dormant.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "pages/capture.h"
 #include "record/entry.h"
+#include "requests.h"
 #include "scope.h"
 #include "snapshot/wal_hold.h"
 #include "sqlite/conn.h"
@@ -989,7 +991,7 @@ int wrep_apply_keep(struct wrep *w, struct wrep_db *db, struct wrep_spool *spool
 void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_gathered *g,
 		  struct wrep_spool *spool, uint64_t index)
 {
-	bool lags, drops;
+	bool lags, drops, wakes;
 
 	assert(wrep_is_applier(db->w));
 	wrep_previous_spoil(db);
@@ -1005,7 +1007,10 @@ void wrep_applied(struct wrep_db *db, uint64_t base_version, const struct wrep_g
 	drops = db->local.has_unchecked_reads && wrep_held_is_known(db);
 	db->local.has_unchecked_reads &= !drops;
 	wrep_reader_review(db);
+	wakes = wrep_dormant_applied(db);
 	pthread_mutex_unlock(&db->lock);
+	if (wakes)
+		wrep_waits_look(db->w);
 	if (drops) /* no commit may build on those pages */
 		wrep_db_invalidate(db, WREP_DB, 0, 0);
 	wrep_reader_unbar(db, false);
@@ -1520,8 +1525,9 @@ void wrep_apply_queue(struct wrep_db *db, uint64_t index, struct rlog_buf *buf,
 	t->spool = spool;
 	t->changes_nothing = changes_nothing;
 	pthread_mutex_lock(&db->lock);
-	t->work.can_wait =
-		!spool && !e.plain && !db->opens && !db->extra->question.node && !db->local.damaged;
+	t->work.can_wait = !spool && !e.plain &&
+			   (!db->opens || db->extra->dormancy.state == WREP_DORMANT) &&
+			   !db->extra->question.node && !db->local.damaged;
 	pthread_mutex_unlock(&db->lock);
 	wrep_work_is_about(&t->work, db->id);
 	if (spool)

@@ -268,7 +268,7 @@ struct wrep_db_names {
 	unsigned renames_pending; /* RENAME entries that are delivered and not applied */
 	bool removal_applied;	  /* the applier has reached the entry that removes it */
 	bool is_replaced : 1;	  /* it is a regular file, and a rename removes it */
-	bool is_completed : 1; /* a removed regular file gets its last commits, while there is space */
+	bool is_completed : 1; /* a removed regular or dormant file gets its last commits, if they fit */
 	bool is_removal_late : 1; /* another node has removed it while this one was stale ... */
 	bool has_late_writes : 1; /* ... and perhaps before a writer here had opened it */
 	bool was_database;	  /* so some kernel may still keep its name */

@@ -159,6 +159,13 @@ struct wrep_extra {
 	struct wrep_question question;
 	uint64_t locked_ms;  /* when an application's lock last kept a transaction out; 0: never */
 	uint64_t shut_until; /* the version at which it opens again: see reader.h */
+	struct wrep_dormancy { /* dormant.h */
+		enum { WREP_AWAKE, WREP_DORMANT, WREP_WAKING } state;
+		unsigned entering;    /* lock calls that may begin a read at any moment */
+		unsigned unread;      /* questions since the last of those */
+		uint64_t read_ms;     /* the last of those while another node could write */
+		uint64_t due_version; /* WAKING: what the files must show; 0: not known yet */
+	} dormancy;
 
 	/* ---- changed by db/ fresh/ ---- */
 	enum {

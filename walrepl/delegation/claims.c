@@ -206,6 +206,7 @@ struct wrep_claim {
 	unsigned opening; /* opens that have begun */
 	unsigned open;	  /* more than 1 only while a snapshot transfer replaces the file */
 	unsigned use;	  /* WREP_USE_* of all opens since the file was last unused */
+	bool is_dormant;
 	uint64_t unused_ms, granted_ms;
 	uint64_t closing_until_ms;
 	uint64_t first_commit_until_ms; /* its creator's first commit is expected by then; 0: not */
@@ -220,14 +221,16 @@ struct wrep_claim {
 	bool is_behind; /* it was revoked or forfeited, and the applier has not come to `index` since */
 	/* When the next renewal is due; 0: the leader awaits none. */
 	uint64_t renew_ms, blocked_ms;
-	uint64_t renewed_ms; /* the time of the recall, or of the last renewal */
-	bool is_unrenewed;   /* it is in `unrenewed` */
-	bool owes_report;    /* the leader waits for a confirmation */
-	int reader_count;    /* -1: not known */
+	uint64_t renewed_ms;   /* the time of the recall, or of the last renewal */
+	bool is_unrenewed;     /* it is in `unrenewed` */
+	bool owes_report;      /* the leader waits for a confirmation */
+	int reader_count;      /* -1: not known */
+	uint8_t dormant_count; /* the last of the readers */
 	uint64_t *readers;
 	uint64_t readers_until_ms; /* they count until then, unless a verdict comes; 0: for ever */
 	/* The last report. A verdict that has not seen `holds_seq` says nothing about the delegation. */
 	uint8_t reported;
+	bool was_dormant;
 	uint64_t holds_seq;
 };
 
@@ -320,7 +323,8 @@ static void report(struct wrep_claims *c, struct wrep_claim *claim, uint8_t rene
 	struct wrep_message m = {.kind = WREP_MSG_REPORT,
 				 .flags = flags | renewal,
 				 .id = claim->id,
-				 .index = c->delivering};
+				 .index = c->delivering,
+				 .dormant = claim->is_dormant};
 	const uint64_t seq = wrep_session_send(c->session, &m);
 
 	if ((m.flags ^ claim->reported) & WREP_REPORT_HOLDS)
@@ -330,6 +334,7 @@ static void report(struct wrep_claims *c, struct wrep_claim *claim, uint8_t rene
 	if (renewal)
 		claim->renewed_ms = c->now_ms;
 	claim->reported = flags;
+	claim->was_dormant = claim->is_dormant;
 	claim->owes_report = false;
 }
 
@@ -359,7 +364,7 @@ static void settle(struct wrep_claims *c, struct wrep_claim *claim)
 	assert(claim->reader_count <= 0 || claim->readers);
 	if (claim->first_commit_until_ms <= c->now_ms)
 		claim->first_commit_until_ms = 0;
-	if (flags_of(c, claim) != claim->reported ||
+	if (flags_of(c, claim) != claim->reported || claim->is_dormant != claim->was_dormant ||
 	    (claim->owes_report && claim->closing_until_ms <= c->now_ms &&
 	     !claim->first_commit_until_ms))
 		report(c, claim, 0);
@@ -392,12 +397,17 @@ static bool is_reachable(const struct wrep_claims *c)
 	return s->heard_ms ? c->now_ms < s->heard_ms + c->timeout_ms : s->leader != 0;
 }
 
-/* Adds `use` to the claim. A new use of a database makes the open wait for the leader, unless this node holds it unrecalled. */
+/* Adds `use` to the claim. A new use of a database makes the open wait for the leader, unless this node holds it unrecalled.
+ * For a dormant reader, any use is new. */
 static void add_use(struct wrep_claims *c, struct wrep_claim *claim, unsigned use)
 {
-	const unsigned news = use & ~claim->use & (c->may_hold ? ~0u : ~WREP_USE_WRITABLE);
+	const unsigned wakes = claim->is_dormant ? WREP_USE_DATABASE : 0;
+	const unsigned news =
+		wakes | (use & ~claim->use & (c->may_hold ? ~0u : ~WREP_USE_WRITABLE));
 
+	use |= wakes;
 	claim->use |= use;
+	claim->is_dormant = false;
 	if (news && (use & WREP_USE_DATABASE) && is_reachable(c) && !c->is_sole_writer &&
 	    (c->is_fresh || (c->may_hold && (use & WREP_USE_WRITABLE))) &&
 	    (claim->state != WREP_CLAIM_HELD || claim->is_recalled)) {
@@ -421,6 +431,7 @@ static void settle_use(struct wrep_claims *c, struct wrep_claim *claim)
 {
 	if (!is_used(claim)) {
 		claim->use = 0;
+		claim->is_dormant = false;
 		claim->unused_ms = c->now_ms;
 		claim->open_until_ms = 0;
 		turn_forget_sqlite(&claim->turn);
@@ -442,6 +453,18 @@ bool wrep_claims_open_waits(const struct wrep_claims *c, uint64_t id)
 	const struct wrep_claim *claim = find(c, id);
 
 	return claim && claim->open_until_ms;
+}
+
+bool wrep_claims_doze(struct wrep_claims *c, uint64_t id)
+{
+	struct wrep_claim *claim = find(c, id);
+
+	if (!claim || !claim->open || claim->opening || claim->open_until_ms ||
+	    claim->state != WREP_CLAIM_NONE)
+		return false;
+	claim->is_dormant = true;
+	settle(c, claim);
+	return true;
 }
 
 void wrep_claims_opened(struct wrep_claims *c, uint64_t id, unsigned use, bool is_first)
@@ -555,6 +578,13 @@ int wrep_claims_readers(const struct wrep_claims *c, uint64_t id, uint64_t out[R
 	return claim ? claim->reader_count : -1;
 }
 
+unsigned wrep_claims_dormant_readers(const struct wrep_claims *c, uint64_t id)
+{
+	const struct wrep_claim *claim = find(c, id);
+
+	return claim ? claim->dormant_count : 0;
+}
+
 /* ---- the leader, and time ------------------------------------------------------------------------ */
 
 static void set_readers(struct wrep_claim *claim, const struct wrep_message *m)
@@ -565,6 +595,7 @@ static void set_readers(struct wrep_claim *claim, const struct wrep_message *m)
 	claim->readers_until_ms = 0;
 	claim->readers = bytes ? malloc(bytes) : NULL;
 	claim->reader_count = bytes && !claim->readers ? -1 : (int)m->reader_count;
+	claim->dormant_count = (uint8_t)lesser(m->dormant, m->reader_count);
 	if (claim->readers)
 		memcpy(claim->readers, m->readers, bytes);
 }
@@ -581,6 +612,7 @@ static void take_grant(struct wrep_claims *c, struct wrep_claim *claim,
 		claim->granted_ms = c->now_ms;
 		/* The leader needs no report of its own grant. */
 		claim->reported = (claim->reported | WREP_REPORT_HOLDS) & ~WREP_REPORT_WANTS;
+		add_use(c, claim, 0); /* a dormant reader wakes while it catches up */
 	}
 	if (claim->state ==
 	    WREP_CLAIM_GRANTED) /* a new leader may lack the entry that the last one named */

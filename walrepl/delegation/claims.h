@@ -85,6 +85,8 @@ void wrep_claims_use(struct wrep_claims *c, uint64_t id, unsigned use);
 void wrep_claims_unuse(struct wrep_claims *c, uint64_t id);
 /* Does an open that has begun still wait for the leader's answer, or for entries that the answer names? */
 bool wrep_claims_open_waits(const struct wrep_claims *c, uint64_t id);
+/* Makes this node a dormant reader (fresh/dormant.h), until the next use or grant. False: it is opening or holds the file. */
+bool wrep_claims_doze(struct wrep_claims *c, uint64_t id);
 /* Notes an open that has succeeded. Each that `is_first` of its file is paired with wrep_claims_closed(), at the last close. */
 void wrep_claims_opened(struct wrep_claims *c, uint64_t id, unsigned use, bool is_first);
 /* Notes a close of a descriptor of the file's only open. The kernel reports the last close only after close(2) has
@@ -103,8 +105,10 @@ bool wrep_claims_committed(struct wrep_claims *c, uint64_t id);
 void wrep_claims_doubt(struct wrep_claims *c, uint64_t id, bool begins);
 
 enum wrep_claim_state wrep_claims_state(const struct wrep_claims *c, uint64_t id);
-/* Stores the nodes that this node's commits wait for, and returns their number; -1: it does not know them. */
+/* Stores the other nodes that read the file, and returns their number; -1: it does not know them. */
 int wrep_claims_readers(const struct wrep_claims *c, uint64_t id, uint64_t out[RLOG_MEMBERS_MAX]);
+/* So many of those, the last, are dormant. This node's commits wait for the others. */
+unsigned wrep_claims_dormant_readers(const struct wrep_claims *c, uint64_t id);
 
 /* ---- the leader, and time ------------------------------------------------------------------------ */
 

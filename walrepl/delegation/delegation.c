@@ -763,6 +763,17 @@ bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id)
 	return waits;
 }
 
+bool wrep_delegation_doze(struct wrep *w, uint64_t id)
+{
+	struct wrep_delegations *d = w->delegations;
+	bool dozes;
+
+	enter(w, d);
+	dozes = wrep_claims_doze(&d->claims, id);
+	leave(d);
+	return dozes;
+}
+
 void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_first)
 {
 	struct wrep_delegations *d = w->delegations;
@@ -848,8 +859,8 @@ enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id)
 	return state;
 }
 
-unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
-				    uint64_t out[RLOG_MEMBERS_MAX])
+static unsigned readers_of(const struct wrep *w, uint64_t id, bool only_awake,
+			   uint64_t out[RLOG_MEMBERS_MAX])
 {
 	struct wrep_delegations *d = w->delegations;
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -858,6 +869,8 @@ unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
 
 	pthread_mutex_lock(&d->lock);
 	known = d->view.term ? wrep_claims_readers(&d->claims, id, out) : 0;
+	if (known > 0 && only_awake)
+		known -= (int)wrep_claims_dormant_readers(&d->claims, id);
 	pthread_mutex_unlock(&d->lock);
 	if (known >= 0)
 		return (unsigned)known;
@@ -865,6 +878,18 @@ unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
 		if (members[i].connected && members[i].id != w->node_id)
 			out[count++] = members[i].id;
 	return count;
+}
+
+unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
+				    uint64_t out[RLOG_MEMBERS_MAX])
+{
+	return readers_of(w, id, false, out);
+}
+
+unsigned wrep_delegation_awake_readers(const struct wrep *w, uint64_t id,
+				       uint64_t out[RLOG_MEMBERS_MAX])
+{
+	return readers_of(w, id, true, out);
 }
 
 struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is_writing)

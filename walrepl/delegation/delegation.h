@@ -45,6 +45,7 @@ bool wrep_delegation_is_vacant(const struct wrep *w, uint64_t id);
 void wrep_delegation_use(struct wrep *w, uint64_t id, unsigned use);
 void wrep_delegation_unuse(struct wrep *w, uint64_t id);
 bool wrep_delegation_open_waits(const struct wrep *w, uint64_t id);
+bool wrep_delegation_doze(struct wrep *w, uint64_t id);
 void wrep_delegation_opened(struct wrep *w, uint64_t id, unsigned use, bool is_first);
 void wrep_delegation_closing(struct wrep *w, uint64_t id);
 void wrep_delegation_closed(struct wrep *w, uint64_t id);
@@ -57,6 +58,9 @@ enum wrep_claim_state wrep_delegation_state(const struct wrep *w, uint64_t id);
 /* Stores the file's readers, and returns their number. If they are unknown: all members that this node is connected to. */
 unsigned wrep_delegation_readers_of(const struct wrep *w, uint64_t id,
 				    uint64_t out[RLOG_MEMBERS_MAX]);
+/* The same without the dormant ones. */
+unsigned wrep_delegation_awake_readers(const struct wrep *w, uint64_t id,
+				       uint64_t out[RLOG_MEMBERS_MAX]);
 struct wrep_claim_step wrep_delegation_step(struct wrep *w, uint64_t id, bool is_writing);
 void wrep_delegation_blocked(struct wrep *w, uint64_t id);
 void wrep_delegation_release(struct wrep *w, uint64_t id);

@@ -25,7 +25,8 @@ void wrep_message_encode(const struct wrep_message *m, struct rlog_note *out)
 	rlog_put64(p + 28, m->id);
 	rlog_put64(p + 36, m->index);
 	rlog_put64(p + 44, m->node);
-	rlog_put16(p + 52, 0);
+	p[52] = 0;
+	p[53] = m->dormant;
 	rlog_put16(p + 54, m->trip_ms);
 	for (size_t i = 0; i < m->reader_count; i++)
 		rlog_put64(p + HEADER_BYTES + 8 * i, m->readers[i]);
@@ -50,6 +51,7 @@ bool wrep_message_decode(const struct rlog_note *note, struct wrep_message *out)
 	out->id = rlog_get64(p + 28);
 	out->index = rlog_get64(p + 36);
 	out->node = rlog_get64(p + 44);
+	out->dormant = p[53];
 	out->trip_ms = rlog_get16(p + 54);
 	for (size_t i = 0; i < out->reader_count; i++)
 		out->readers[i] = rlog_get64(p + HEADER_BYTES + 8 * i);

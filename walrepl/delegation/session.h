@@ -17,8 +17,8 @@
 
 /* The messages between a node and the leader about delegations and leases. They travel as notes of raftlog.
  *
- *	0     1      2      4        12   20   28  36     44    52       54       56
- *	kind  flags  count  session  seq  ack  id  index  node  unused   trip_ms  readers: count x 8 bytes
+ *	0     1      2      4        12   20   28  36     44    52      53       54       56
+ *	kind  flags  count  session  seq  ack  id  index  node  unused  dormant  trip_ms  readers: count x 8 bytes
  *
  * All numbers are little-endian. Pure.
  */
@@ -71,6 +71,8 @@ struct wrep_message {
 	uint64_t id, index, node;
 	/* From a node: its round trip to the leader. In a recall: the longer one of holder and successor. */
 	uint16_t trip_ms;
+	/* In a report: 1 if the node is a dormant reader (fresh/dormant.h). In a verdict: so many of `readers`, the last, are. */
+	uint8_t dormant;
 	unsigned reader_count;
 	uint64_t readers[RLOG_MEMBERS_MAX];
 };

@@ -24,11 +24,12 @@ struct wrep_table_entry {
 	uint64_t creator_until_ms; /* 0: it does not wait for its creator */
 	/* Masks of slots, as reported. */
 	uint32_t open, fresh, writable, opening, wants;
+	uint32_t dormant;  /* readers that no commit waits for; they are not among `fresh` */
 	uint32_t informed; /* of `wants`: those that were told who the holder is */
 	int8_t holder, last_holder;
 	/* What the holder was told; 0 flags: nothing yet. */
 	uint8_t told_flags;
-	uint32_t told_readers;
+	uint32_t told_readers, told_dormant;
 	uint64_t grant_seq;
 	/* The readers that it knows for certain, and those that it will know once it has seen `confirm_seq`. */
 	uint32_t confirmed, confirming;
@@ -134,7 +135,7 @@ static void set_holder(struct wrep_table *t, struct wrep_table_entry *e, int slo
 	if (slot != NOBODY)
 		e->late = 0;
 	e->wants &= ~bit(slot);
-	e->informed = e->told_readers = e->confirmed = e->confirming = 0;
+	e->informed = e->told_readers = e->told_dormant = e->confirmed = e->confirming = 0;
 	e->told_flags = 0;
 	e->grant_seq = e->confirm_seq = 0;
 }
@@ -192,8 +193,11 @@ static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry
 	assert(!(flags & WREP_VERDICT_GRANTED) || slot == e->holder);
 	if (e->holder != NOBODY)
 		m.flags |= WREP_VERDICT_TIMED | (e->is_renewed ? WREP_VERDICT_RENEWED : 0);
-	if (slot == e->holder)
+	if (slot == e->holder) {
 		m.reader_count = nodes_of(t, e->told_readers, m.readers);
+		m.dormant = (uint8_t)nodes_of(t, e->told_dormant, m.readers + m.reader_count);
+		m.reader_count += m.dormant;
+	}
 	if (flags & WREP_VERDICT_RECALLED)
 		m.trip_ms = handover_trip_ms(t, e);
 	return wrep_sessions_send(t->sessions, (unsigned)slot, &m);
@@ -202,7 +206,7 @@ static uint64_t send_verdict(struct wrep_table *t, const struct wrep_table_entry
 /* Sends the holder a verdict, if anything changed. `is_new`: this is the grant, which names the readers before any write. */
 static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool is_new)
 {
-	const uint32_t own = bit(e->holder), readers = e->fresh & ~own;
+	const uint32_t own = bit(e->holder), readers = e->fresh & ~own, dormant = e->dormant & ~own;
 	const int next = successor(e);
 	const uint8_t flags = WREP_VERDICT_GRANTED | (e->open & ~own ? WREP_VERDICT_SHARED : 0) |
 			      (next != NOBODY ? WREP_VERDICT_RECALLED : 0);
@@ -214,7 +218,8 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 	e->confirming &= readers;
 	if (!e->confirm_seq && readers != e->confirmed)
 		once |= WREP_VERDICT_CONFIRM;
-	if (!once && flags == e->told_flags && readers == e->told_readers)
+	if (!once && flags == e->told_flags && readers == e->told_readers &&
+	    dormant == e->told_dormant)
 		return;
 	t->recalls += (flags & ~e->told_flags & WREP_VERDICT_RECALLED) != 0;
 	/* A withdrawn recall keeps its time, or writers that wait only briefly would never get their turn. */
@@ -222,6 +227,7 @@ static void tell_holder(struct wrep_table *t, struct wrep_table_entry *e, bool i
 		start_timing(t, e);
 	e->told_flags = flags;
 	e->told_readers = readers;
+	e->told_dormant = dormant;
 	e->opening &= ~own;
 	seq = send_verdict(t, e, e->holder, flags | once);
 	if (is_new)
@@ -324,7 +330,8 @@ void wrep_table_report(struct wrep_table *t, unsigned member, const struct wrep_
 		send_verdict(t, e, slot, 0); /* it has lost it */
 	}
 	set_bit(&e->open, slot, m->flags & WREP_REPORT_OPEN);
-	set_bit(&e->fresh, slot, m->flags & WREP_REPORT_FRESH);
+	set_bit(&e->fresh, slot, (m->flags & WREP_REPORT_FRESH) && !m->dormant);
+	set_bit(&e->dormant, slot, (m->flags & WREP_REPORT_FRESH) && m->dormant);
 	set_bit(&e->opening, slot, m->flags & WREP_REPORT_OPENING);
 	set_bit(&e->writable, slot, may_hold && (m->flags & WREP_REPORT_WRITABLE));
 	set_bit(&e->wants, slot, may_hold && slot != e->holder && (m->flags & WREP_REPORT_WANTS));
@@ -385,6 +392,7 @@ void wrep_table_forget(struct wrep_table *t, uint32_t slots)
 			set_holder(t, e, NOBODY);
 		e->open &= ~slots;
 		e->fresh &= ~slots;
+		e->dormant &= ~slots;
 		e->writable &= ~slots;
 		e->opening &= ~slots;
 		e->wants &= ~slots;

@@ -7,7 +7,6 @@
 #include "base/io.h"
 #include "base/report.h"
 #include "db/links.h"
-#include "db/permission.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
 #include "fresh/confirmations.h"
@@ -103,7 +102,7 @@ static bool is_among(uint64_t id, const uint64_t *ids, unsigned count)
 	return count;
 }
 
-/* Fills `notice` with the database's readers on other nodes, or with all members if they are unknown. False: there are none. */
+/* Fills `notice` with the database's awake readers on other nodes, or with all members if they are unknown. False: there are none. */
 static bool find_readers(struct wrep_db *db, struct wrep_notice *notice) REQUIRES(db->lock)
 {
 	struct rlog_contact members[RLOG_MEMBERS_MAX];
@@ -114,7 +113,7 @@ static bool find_readers(struct wrep_db *db, struct wrep_notice *notice) REQUIRE
 	if (wrep_db_is_plain(db))
 		return false;
 	notice->is_guess = !knows_readers(db->w, db->id);
-	id_count = wrep_delegation_readers(db, ids);
+	id_count = wrep_delegation_awake_readers(db->w, db->id, ids);
 	if (!id_count && !notice->is_guess)
 		return false;
 	member_count = rlog_contacts(db->w->log, members);
@@ -299,7 +298,7 @@ static bool may_read(void *ctx, uint64_t subject, uint64_t node)
 	uint64_t ids[RLOG_MEMBERS_MAX];
 
 	return !knows_readers(w, subject) ||
-	       is_among(node, ids, wrep_delegation_readers_of(w, subject, ids));
+	       is_among(node, ids, wrep_delegation_awake_readers(w, subject, ids));
 }
 
 static void log_change(void *ctx, uint64_t node, bool is_late)

@@ -65,6 +65,8 @@ struct wrep_fresh {
 	uint64_t veils_due_ms;
 	_Atomic uint64_t veiled_gaps; /* `gaps` when the veils were last seen to without a lease */
 
+	_Atomic uint64_t waking_steps; /* see wrep_dormant_steps() */
+
 	_Atomic unsigned request_arrivals; /* those that applications wait for */
 	_Atomic unsigned name_questions;   /* that this node has yet to answer */
 };

@@ -17,6 +17,7 @@
 #include "delegation/delegation.h"
 #include "fresh/arrival.h"
 #include "fresh/confirmations.h"
+#include "fresh/dormant.h"
 #include "fresh/inside.h"
 #include "fresh/pool.h"
 #include "fresh/stale.h"
@@ -329,6 +330,8 @@ bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_no
 		remember(db, from, note->version);
 	else
 		tell(w, from, WREP_FRESH_SHOWN, db->id, shown_version(db));
+	if (may_shut(w))
+		wrep_dormant_consider(db);
 	may_bar = wrep_db_is_fenced(db) && !db->local.wal_mode;
 	pthread_mutex_unlock(&db->lock);
 	if (is_owed && is_delivered)

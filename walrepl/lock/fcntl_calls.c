@@ -25,6 +25,7 @@
 #include "db/shm.h"
 #include "db/table.h"
 #include "delegation/delegation.h"
+#include "fresh/dormant.h"
 #include "fresh/reader.h"
 #include "fresh/stale.h"
 #include "lock/bars.h"
@@ -34,6 +35,7 @@
 #include "scope.h"
 #include "sqlite/wal_index.h"
 #include "strict_reads.h"
+#include "txn/sender.h"
 #include "txn/waits.h"
 
 #define ASK_MS 5	/* between the attempts of a call that waits for the daemon */
@@ -56,8 +58,9 @@ struct attempt {
 	struct wrep_op *op;
 	struct wrep_db *db; /* NULL: the file is local */
 	bool is_shm;
-	bool skips_pending; /* see strict_read_skips_pending() */
-	uint64_t seen;	    /* r->wait.changes, before it looked at anything */
+	bool skips_pending;		 /* see strict_read_skips_pending() */
+	const _Atomic uint64_t *changes; /* what ends its wait */
+	uint64_t seen;			 /* their count, before it looked at anything */
 };
 
 /* ---- the table ----------------------------------------------------------------------------------- */
@@ -136,7 +139,7 @@ static int wait_for_change(const struct attempt *a, unsigned within_ms)
 			return -EINTR;
 	}
 	r->wait.was_parked = true;
-	return wrep_wait_change(a->op, &r->wait.changes, a->seen, within_ms);
+	return wrep_wait_change(a->op, a->changes, a->seen, within_ms);
 }
 
 /* Would the request close a circle of owners that wait for each other? */
@@ -742,6 +745,34 @@ static int decide(const struct attempt *a)
 	return rc ? rc : confirm_strict_read(a);
 }
 
+/* As decide(), but a read begins only once this node is no dormant reader of the database. SQLite repeats a refused call. */
+static int decide_awake(const struct attempt *a)
+{
+	const struct wrep_lock_request *r = a->r;
+	struct attempt waking = *a;
+	bool blocks_applier;
+	int rc;
+
+	if (!a->db || r->owner.is_daemon || r->command == WREP_LOCK_TEST ||
+	    r->lock.type != F_RDLCK ||
+	    !(a->skips_pending || wrep_lock_begins_read(r->file, r->lock.bytes.first)))
+		return decide(a);
+	waking.changes = wrep_dormant_steps(a->w);
+	waking.seen = *waking.changes;
+	rc = wrep_dormant_enter(a->db) ? decide(a) : WREP_PENDING;
+	wrep_dormant_leave(a->db);
+	if (rc != WREP_PENDING)
+		return rc;
+	pthread_mutex_lock(&a->w->locks->lock);
+	blocks_applier = blocks_applier_anywhere(a);
+	pthread_mutex_unlock(&a->w->locks->lock);
+	if (r->command == WREP_LOCK_TRY &&
+	    (blocks_applier || holds_up_applier(a) || wrep_stale_now(a->w) ||
+	     gives_up(a, wrep_commit_timeout_ms(a->w))))
+		return -EAGAIN;
+	return wait_for_change(&waking, SIGNALS_MS);
+}
+
 /* Tells the file's write delegation whether SQLite will sleep and try again. It does so after a lock, too, if its snapshot
  * is outdated. */
 static void end_wish(const struct attempt *a, int result)
@@ -777,6 +808,7 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 				  .is_shm = f->kind == WREP_SHM,
 				  .skips_pending =
 					  f->kind == WREP_DB && strict_read_skips_pending(w, r),
+				  .changes = &r->wait.changes,
 				  .seen = r->wait.changes};
 	int rc = a.skips_pending ? wrep_wait_fresh_to_lock(w, op) : 0;
 
@@ -786,7 +818,7 @@ static int make_attempt(struct wrep *w, struct wrep_lock_request *r, struct wrep
 		return r->command == WREP_LOCK_WAIT ? wait_for_change(&a, SIGNALS_MS) : -EAGAIN;
 	rc = awaits_commits(&a) ? wait_for_change(&a, 1)
 	     : awaits_turn(&a)	? wait_for_change(&a, ASK_MS)
-				: decide(&a);
+				: decide_awake(&a);
 	if (!rc && r->command != WREP_LOCK_TEST && !r->is_dry) {
 		note_reader(&a);
 		if (a.is_shm && a.db)

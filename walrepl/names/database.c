@@ -587,7 +587,8 @@ void wrep_db_unlinked(struct wrep_db *db, bool is_own)
 	wrep_db_end(db, WREP_REMOVED);
 	if (is_late)
 		wrep_txn_removed_late(db);
-	db->names.is_completed = wrep_is_ready(db->w) && wrep_db_may_linger(db);
+	db->names.is_completed = wrep_is_ready(db->w) &&
+				 (wrep_db_may_linger(db) || (db->opens && db->extra->dormancy.state));
 	wrep_db_check(db);
 	dead = wrep_version_take_parts(&db->state);
 	wrep_streaming_forget(db);

@@ -1,13 +1,15 @@
 """What an idle connection on another node costs a writer, and what it reads afterwards."""
 
-from contextlib import suppress
+import sqlite3
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 
-from freshness import fresh_nodes
+from freshness import fresh_nodes, reads
 from fuse_requests import recorded
-from harness import Cluster, Connection, Workspace, until
+from harness import Cluster, Connection, SqlError, Workspace, until
+from processes import paused
 
 VALUE = "SELECT n FROM t"
 RAISE = "UPDATE t SET n = n + 1"
@@ -55,3 +57,68 @@ def test_applier_sends_its_daemon_no_lock_request(nodes, journal):
             return not {"SETLK", "SETLKW", "GETLK"} & set(requests)
 
         until("a commit is applied without a lock request", applies_without_locks)
+
+
+def commit_until_unawaited(node, writer):
+    def waits_for_nobody():
+        before = reads(node)["waits"]
+        for _ in range(20):
+            writer.execute(RAISE)
+        return reads(node)["waits"] == before
+
+    until("commits wait for no reader", waits_for_nobody)
+
+
+@pytest.mark.parametrize("here, there", [(0, 1), (1, 0), (1, 2)], ids=["leader", "to-leader", "followers"])
+def test_commit_waits_for_no_idle_connection_which_still_sees_it(nodes, here, there):
+    name = f"idle-{here}-{there}.db"
+    with create(nodes[here], name) as writer, Connection(nodes[there], name) as reader:
+        assert reader.value(VALUE) == 0
+        for _ in range(2):
+            commit_until_unawaited(nodes[here], writer)
+            last = writer.value(VALUE)
+            writer.execute(RAISE)
+            assert reader.value(VALUE) == last + 1
+
+
+def test_pool_that_shares_a_read_mark_after_a_pause_sees_each_commit(nodes):
+    """The second connection begins without a lock call if it finds no free mark."""
+    path = nodes[1].path("pool.db")
+    with create(nodes[0], "pool.db") as writer:
+        with closing(sqlite3.connect(path, isolation_level=None)) as long, closing(sqlite3.connect(path)) as short:
+            assert long.execute(VALUE).fetchall() == short.execute(VALUE).fetchall() == [(0,)]
+            commit_until_unawaited(nodes[0], writer)
+            long.execute("BEGIN")
+            [(first,)] = long.execute(VALUE)
+            for count in range(1, 20):
+                writer.execute(RAISE)
+                assert short.execute(VALUE).fetchall() == [(first + count,)]
+
+
+def test_idle_connection_reads_beside_a_paused_writer(nodes):
+    with create(nodes[1], "paused.db") as writer, Connection(nodes[2], "paused.db") as reader:
+        assert reader.value(VALUE) == 0
+        commit_until_unawaited(nodes[1], writer)
+        last = writer.value(VALUE)
+        with paused(nodes[1]):
+            assert reader.value(VALUE) == last
+
+
+def test_idle_connection_keeps_another_node_in_wal_mode(nodes):
+    with create(nodes[0], "stays.db") as writer, Connection(nodes[1], "stays.db") as reader:
+        assert reader.value(VALUE) == 0
+        commit_until_unawaited(nodes[0], writer)
+        with pytest.raises(SqlError, match="locked"):
+            writer.execute("PRAGMA journal_mode=DELETE")
+
+
+def test_idle_connection_gets_the_last_commits_of_a_removed_database(nodes):
+    path = nodes[0].path("removed.db")
+    with create(nodes[0], "removed.db") as writer, Connection(nodes[1], "removed.db") as reader:
+        assert reader.value(VALUE) == 0
+        commit_until_unawaited(nodes[0], writer)
+        last = writer.value(VALUE)
+        for _ in range(20):
+            writer.execute(RAISE)
+        path.unlink()
+        assert reader.value(VALUE) == last + 20

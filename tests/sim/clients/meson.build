@@ -53,6 +53,7 @@ world_wraps += [
   'wrep_conn_veil',
   'wrep_db_new',
   'wrep_delegation_open_waits',
+  'wrep_dormant_enter',
   'wrep_exclusive_released',
   'wrep_file_sync',
   'wrep_file_write',

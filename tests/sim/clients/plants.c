@@ -5,6 +5,7 @@
 #include "db/shm.h"
 #include "db/users.h"
 #include "delegation/delegation.h"
+#include "fresh/dormant.h"
 #include "fresh/gate.h"
 #include "fresh/watcher.h"
 #include "lock/fcntl_state.h"
@@ -37,6 +38,7 @@ const struct sim_plant clients_plants[] = {
 	{"flock-on-one-node", "flock excludes only the programs of its node"},
 	{"reader-not-awaited", "a commit returns before the other nodes show it"},
 	{"reader-not-registered", "an open returns before the holder knows of the new reader"},
+	{"dormant-reader-serves", "a read begins before its dormant node has woken"},
 	{"lookup-not-caught-up", "a lookup does not ask the leader what is committed"},
 	{"watch-not-recalled",
 	 "a change is submitted while other nodes keep the names of its directory"},
@@ -239,6 +241,15 @@ WRAP(wrep_delegation_open_waits);
 bool __wrap_wrep_delegation_open_waits(const struct wrep *w, uint64_t id)
 {
 	return !sim_planted("reader-not-registered") && __real_wrep_delegation_open_waits(w, id);
+}
+
+WRAP(wrep_dormant_enter);
+bool __wrap_wrep_dormant_enter(struct wrep_db *db)
+{
+	if (__real_wrep_dormant_enter(db))
+		return true;
+	sim_count("lock attempts that met a dormant reader");
+	return sim_planted("dormant-reader-serves");
 }
 
 WRAP(rlog_sync);

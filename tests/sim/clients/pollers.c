@@ -9,6 +9,8 @@
 #include "world/node.h"
 
 static struct database feed;
+static bool
+	has_naps; /* the readers pause until their nodes are dormant, and the writer is faster */
 
 static struct connection connection_to_feed(bool only_reads)
 {
@@ -29,7 +31,7 @@ static void feeder_main(void *arg)
 	}
 	for (int rc = connection_open(&c); !rc && !workloads_are_ending();) {
 		rc = connection_write(&c);
-		process_sleep(sim_below(400 * SIM_MS));
+		process_sleep(sim_below((has_naps ? 60 : 400) * SIM_MS));
 	}
 	connection_close(&c);
 }
@@ -41,7 +43,7 @@ static void poll_feed(uint64_t linger_ns)
 
 	c.linger_ns = linger_ns;
 	while ((!rc || rc == SQLITE_BUSY) && c.db && !workloads_are_ending()) {
-		process_sleep(sim_below(300 * SIM_MS));
+		process_sleep(sim_below((has_naps && sim_one_in(2) ? 1500 : 300) * SIM_MS));
 		rc = connection_read(&c, false);
 	}
 	connection_close(&c);
@@ -49,7 +51,7 @@ static void poll_feed(uint64_t linger_ns)
 
 static void reporter_thread(void *arg)
 {
-	poll_feed(3 * SIM_S);
+	poll_feed(has_naps ? 200 * SIM_MS : 3 * SIM_S);
 }
 
 /* With `--set pools=1`, another thread of the process has long read transactions. */
@@ -78,6 +80,7 @@ static void pollers_begin(void)
 {
 	database_init(&feed, "feed.db");
 	feed.modes = 1u << (sim_setting("feed-wal", sim_one_in(2)) ? JOURNAL_WAL : JOURNAL_DELETE);
+	has_naps = sim_setting("naps", sim_one_in(2));
 	role_start(&(struct program){.name = "feeder", .run = feeder_main}, 100 * SIM_MS, 100);
 	role_start_on_each_node(&(struct program){.name = "poller", .run = poller_main},
 				100 * SIM_MS);
