@@ -441,7 +441,8 @@ static int open_log(struct wrep *w, char errmsg[RLOG_ERRMSG_SIZE])
 	};
 	log.ctx = w;
 	log.refuses_forwarded = !w->config.follow_writer;
-	log.segment_bytes = segment_bytes(w);
+	if (!log.segment_bytes)
+		log.segment_bytes = segment_bytes(w);
 	return rlog_open(&w->log, &log, errmsg);
 }
 

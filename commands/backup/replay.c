@@ -20,6 +20,8 @@
 #include "whole.h"
 
 #define LOOK_NS 100000000L /* at the progress */
+#define SEGMENT_BYTES \
+	(256U << 10) /* the node fills a spare one with zeros, and appends only a barrier */
 #define NODE_ID 1U
 #define CLUSTER_ID 1U
 #define ADDRESS "127.0.0.1:1" /* nobody is told */
@@ -200,7 +202,8 @@ static int start(struct node *n)
 			.id = NODE_ID,
 			.cluster_id = CLUSTER_ID,
 			.address = ADDRESS,
-			.listen_fd = n->listen_fd},
+			.listen_fd = n->listen_fd,
+			.segment_bytes = SEGMENT_BYTES},
 		.host = host,
 		.host_ctx = n,
 	};

@@ -15,6 +15,8 @@
 #include "log/snapshot.h"
 
 #define FLUSH_BYTES (4u << 20)
+#define FIRST_SEGMENT_BYTES \
+	(256u << 10) /* it is filled with zeros first, and often gets no entry */
 
 struct rlog_composing {
 	struct rlog_disk *disk;
@@ -53,8 +55,11 @@ static int make_log(struct rlog_composing *c, const struct rlog_compose_options 
 						 .node_id = opt->id,
 						 .format_needed = RLOG_FORMAT_LEVEL};
 	const struct rlog_log_begin begin = {opt->index + 1, opt->term, opt->id};
-	int rv = rlog_log_create_at(c->disk, &options, &begin, errmsg);
+	struct rlog_log_options first = options;
+	int rv;
 
+	first.segment_bytes = FIRST_SEGMENT_BYTES;
+	rv = rlog_log_create_at(c->disk, &first, &begin, errmsg);
 	if (!rv) {
 		rv = store_snapshot(c->disk, opt);
 		if (rv)

@@ -145,6 +145,15 @@ def calls(workspace, *words):
     return trace.read_text().splitlines()
 
 
+def test_small_backup_writes_little(node, workspace):
+    sql(node, "a.db", "CREATE TABLE t(x)")
+    trace, backup = workspace.base / "trace", workspace.base / "a.tar"
+    result = run(["strace", "-fo", trace, "--trace=pwritev2", PROGRAM, "backup", node.mnt, backup], 60)
+    assert result.code == 0, result
+    results = [line.rpartition(" = ")[2] for line in trace.read_text().splitlines()]
+    assert 0 < sum(int(count) for count in results if count.isdigit()) < 1 << 20
+
+
 def test_named_database_costs_no_call_for_another_file(workspace):
     node = Node(workspace, "n1", options=["--xattrs"]).start()
     until("it leads", lambda: node.status()["leads"])
