@@ -156,6 +156,8 @@ static void leave(bool dead)
 	struct pollfd gone = {.fd = daemon_fd, .events = POLLIN};
 	int rv;
 
+	if (dead && all_files.daemon)
+		fsd_raise_threads(all_files.daemon);
 	restore_uring();
 	rv = end_connection();
 	if (dead && daemon_fd >= 0)

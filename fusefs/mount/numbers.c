@@ -9,6 +9,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fuse.h>
+#include <sched.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -357,21 +359,26 @@ static void bypass_descriptor(int dir, const struct dirent64 *entry, const void 
 		fcntl(copy, F_SETFL, b->request->is_undone ? flags & ~O_DIRECT : flags | O_DIRECT);
 }
 
+/* Visits the entries of /proc/PID/fd or /proc/PID/task. `name` begins with the slash. */
+static void visit_process(pid_t pid, const char *name, entry_visitor *visit, const void *arg)
+{
+	char path[sizeof("/proc/2147483647/task")], digits[12] = {};
+	char *first = digits + sizeof(digits) - 1;
+
+	for (; pid; pid /= 10) /* printf(3) is not safe here */
+		*--first = (char)('0' + pid % 10);
+	stpcpy(stpcpy(stpcpy(path, "/proc/"), first), name);
+	visit_entries(AT_FDCWD, path, visit, arg);
+}
+
 static void bypass_process(const struct fsd_bypass *request, pid_t pid)
 {
-	char path[sizeof("/proc/2147483647/fd")], digits[12] = {},
-						  *first = digits + sizeof(digits) - 1;
-
 	if (pid <= 0 || pid == request->daemon || pid == getpid())
 		return;
 	AUTO_CLOSE const int pidfd = (int)syscall(SYS_pidfd_open, pid, 0);
 
-	for (; pid; pid /= 10) /* printf(3) is not safe here */
-		*--first = (char)('0' + pid % 10);
-	memcpy(stpcpy(stpcpy(path, "/proc/"), first), "/fd", sizeof("/fd"));
 	if (pidfd >= 0)
-		visit_entries(AT_FDCWD, path, bypass_descriptor,
-			      &(struct bypassing){request, pidfd});
+		visit_process(pid, "/fd", bypass_descriptor, &(struct bypassing){request, pidfd});
 }
 
 static void bypass_entry(int proc, const struct dirent64 *entry, const void *request)
@@ -387,4 +394,17 @@ void fsd_bypass_cache(const struct fsd_bypass *request)
 		visit_entries(AT_FDCWD, "/proc", bypass_entry, request);
 	while (request->number && read(request->processes_fd, &pid, sizeof(pid)) == sizeof(pid))
 		bypass_process(request, pid);
+}
+
+static void raise_thread(int dir, const struct dirent64 *entry, const void *daemon)
+{
+	const pid_t tid = (pid_t)strtol(entry->d_name, NULL, 10);
+
+	if (!tgkill(*(const pid_t *)daemon, tid, 0) && sched_getscheduler(tid) == SCHED_IDLE)
+		sched_setscheduler(tid, SCHED_OTHER, &(struct sched_param){});
+}
+
+void fsd_raise_threads(pid_t daemon)
+{
+	visit_process(daemon, "/task", raise_thread, &daemon);
 }

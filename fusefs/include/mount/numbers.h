@@ -118,4 +118,9 @@ struct fsd_bypass {
  * Safe to call in the fork of a process with threads. */
 void fsd_bypass_cache(const struct fsd_bypass *request);
 
+/* Gives the dying daemon's SCHED_IDLE threads the normal policy. A FUSE queue's thread can be killed while it replies as one
+ * (fusefs/libfuse/0009-*.patch). Beside busy programs it would then keep the port and the data directory for seconds.
+ * Safe to call in the fork of a process with threads. */
+void fsd_raise_threads(pid_t daemon);
+
 #endif

@@ -199,6 +199,16 @@ def test_guard_goes_with_an_orderly_umount(node):
     assert not Path(f"/proc/{guard}").exists()
 
 
+def test_guard_raises_the_idle_threads_of_a_killed_daemon(node):
+    """The main thread stands in for a queue's: its policy can be read until the daemon is reaped."""
+    guard, daemon = guard_of(node), node.process.pid
+    os.sched_setscheduler(daemon, os.SCHED_IDLE, os.sched_param(0))
+    os.kill(daemon, signal.SIGKILL)
+    until("the guard is gone", lambda: gone(guard), ENDS_WITHIN)
+    assert os.sched_getscheduler(daemon) == os.SCHED_OTHER
+    check_ended(node)
+
+
 def test_guard_that_was_killed_is_missed_but_not_needed(node, db):
     os.kill(guard_of(node), signal.SIGKILL)
     until("the log says so", lambda: "guard process died" in node.log_text())
