@@ -26,7 +26,7 @@ static const uint64_t kept =
 	BIT(CAP_LINUX_IMMUTABLE) |
 	/* readlink() in /proc/PID/fd: who holds a database; kill(PID, 0): whether it lives; --revoked=terminate */
 	BIT(CAP_SYS_PTRACE) | BIT(CAP_KILL) |
-	/* setpriority() of the threads that keep the cluster together */
+	/* setpriority() of the threads that keep the cluster together; a FUSE queue's return from SCHED_IDLE */
 	BIT(CAP_SYS_NICE) |
 	/* io_uring_setup() and mmap() of perf's rings, whatever RLIMIT_MEMLOCK says */
 	BIT(CAP_IPC_LOCK) |
