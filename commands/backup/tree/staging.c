@@ -47,6 +47,16 @@ static int remove_result(void *staging, const char *name)
 	return 0;
 }
 
+/* Removes a private directory. Its tree goes first, because the longest paths in it leave no room for a prefix. 0 or -errno. */
+static int remove_private(int dir_fd, const char *name)
+{
+	AUTO_CLOSE const int fd = openat(dir_fd, name, FSD_OPEN_DIRECTORY);
+
+	if (fd >= 0)
+		fsd_tree_remove(fd, TREE);
+	return fsd_tree_remove(dir_fd, name);
+}
+
 /* The beginning of this machine's temporary directories. On NFS, the lock of a directory is not seen by other machines. */
 static const char *own_prefix(void)
 {
@@ -76,7 +86,7 @@ static int remove_abandoned(void *arg, const char *name)
 
 	if (!fstat(fd, &st) && st.st_uid == geteuid() && (st.st_mode & ACCESSPERMS) == 0700 &&
 	    !faccessat(fd, TREE, F_OK, AT_SYMLINK_NOFOLLOW) && !flock(fd, LOCK_EX | LOCK_NB))
-		fsd_tree_remove(sweep->dir_fd, name);
+		remove_private(sweep->dir_fd, name);
 	return 0;
 }
 
@@ -102,7 +112,7 @@ static _Noreturn void wait_and_remove(struct fsd_staging *s, int fd)
 		;
 	if (is_moving)
 		fsd_each_name(s->parent_fd, remove_result, s);
-	fsd_tree_remove(s->parent_fd, s->name);
+	remove_private(s->parent_fd, s->name);
 	_exit(0);
 }
 
@@ -213,7 +223,7 @@ static int claim(struct fsd_staging *s, const char *dir)
 		return -ENOTEMPTY;
 	if (!rv && has(s, s->name)) {
 		fsd_complain("removing what an interrupted restore left in %s", dir);
-		rv = fsd_tree_remove(s->parent_fd, s->name);
+		rv = remove_private(s->parent_fd, s->name);
 	}
 	if (rv)
 		fsd_complain("cannot use the directory %s: %s", dir, strerror(-rv));
