@@ -9,11 +9,11 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager
+from pathlib import Path
 
 import pytest
 
 from freshness import fresh_nodes
-from fuse_requests import recorded
 from harness import Cluster, Node, Workspace, sql, until
 from name_cache import requests, wait_cached
 from preloads import preloaded
@@ -66,24 +66,19 @@ def test_database_is_found_without_a_request(leasing, db):
         wait_cached(node.path(db).stat)
 
 
-def test_walk_through_many_files_asks_for_their_directories_only_now_and_then(leasing, db):
+def test_answers_about_files_do_not_use_up_the_timers(leasing, db):
+    """Without a timer the kernel keeps no directory, so a walk through many files would ask for each one again."""
     leader = fresh_nodes(leasing)[0]
-    directory = leader.path(f"{db}.d" + "/a" * 9)
-    directory.mkdir(parents=True)
-    paths = [str(directory / str(number)) for number in range(1000)]
-    for path in paths:
-        os.close(os.open(path, os.O_CREAT | os.O_WRONLY))
-
-    def is_cheap():
-        began = time.monotonic()
-        with recorded() as made:
-            for path in paths * 3:
-                os.stat(path)
-        renewals = 2 + (time.monotonic() - began) / 0.02  # attributes last twice as long
-        assert len(made) <= 3 * len(paths) + renewals * 11
-        return True
-
-    until("the kernel keeps the eleven directories", is_cheap)
+    timers, path = Path(f"/proc/{leader.process.pid}/timers"), leader.path(f"{db}.file")
+    if not timers.exists():
+        pytest.skip("this kernel does not list a process's timers")
+    path.write_text("content")
+    with opened(path) as fd:
+        wait_cached(path.stat)
+        for _ in range(500):
+            ask_for_attributes(fd)
+        count = timers.read_text().count("signal:")
+    assert count <= 2 * len(list(leader.thread_states()))  # for the file and the top directory
 
 
 def test_select_with_a_rollback_journal_asks_only_for_its_locks(leasing, db):
