@@ -411,7 +411,8 @@ static int catch_up(struct fsd_pend *pend)
 	if (call->op == LOOKUP || call->op == READDIR || call->op == SETLK ||
 	    call->subject == ABOUT_DIRECTORY || !(inode = fsd_inode_find(pend->fs, pend->ino)))
 		return 0;
-	if (fsd_name_cache_cover(inode) != FSD_COVERED)
+	/* No watch covers a commit to a database. */
+	if (call->subject == ABOUT_DATABASE || fsd_name_cache_cover(inode) != FSD_COVERED)
 		rv = call->op == OPEN ? wrep_catch_up_file(inode->file, &pend->op)
 				      : wrep_catch_up_open_file(inode->file, &pend->op);
 	fsd_inode_unref(pend->fs, inode);

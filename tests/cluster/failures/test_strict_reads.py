@@ -25,6 +25,7 @@ from harness import (
     sql,
     until,
 )
+from name_cache import wait_cached
 from preloads import preloaded
 
 VALUE = "SELECT n FROM t"
@@ -128,6 +129,17 @@ def test_node_that_is_cut_off_serves_no_read_until_it_is_back(cluster):
         fresh_nodes(cluster)
         scene.begin()
         scene.expect("new")
+
+
+def test_copy_of_a_database_with_a_cached_name_misses_no_commit(cluster, db):
+    """No commit waits for a node that has not opened the database, so the open begins under the read lease."""
+    leader, _, there = cluster.nodes
+    sql(leader, db, "CREATE TABLE t AS SELECT 0 AS n")
+    wait_cached(there.path(db).stat)
+    with cut_off(cluster, there):
+        sql(leader, db, "UPDATE t SET n = 1", busy_ms=20000)
+        with pytest.raises(TimeoutError):
+            there.path(db).read_bytes()
 
 
 def test_calls_that_outlast_an_outage_find_what_was_changed_meanwhile(cluster):
