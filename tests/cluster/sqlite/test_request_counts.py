@@ -54,11 +54,10 @@ def test_read_after_a_commit_of_another_node_moves_no_read_mark(shared_cluster, 
 @pytest.mark.parametrize("readers", [1, 4])
 def test_read_mark_in_use_keeps_its_snapshot(shared_node, db, connect, readers):
     """A mark that moved would let the checkpoint overwrite pages that its reader has yet to read."""
-    writer = counter(connect(shared_node.path(db), timeout=0.1), "wal")
+    writer = counter(connect(shared_node.path(db)), "wal")
     writer.execute(f"CREATE TABLE wide AS SELECT 0 AS n, zeroblob(3000) FROM ({ROWS})")
     writer.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
     connections = [Connection(shared_node, db, busy_ms=20000) for _ in range(readers)]
-    writer.execute("PRAGMA busy_timeout=20000")
     for number, reader in enumerate(connections, 1):
         writer.execute("UPDATE t SET n = n + 1")
         reader.execute("BEGIN")
