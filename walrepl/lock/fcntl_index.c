@@ -1,7 +1,7 @@
 /* See fcntl_index.h. */
 #include "lock/fcntl_index.h"
 
-#include "db/sides.h"
+#include <sys/stat.h>
 #include "lock/fcntl_state.h"
 #include "scope.h"
 #include "sqlite/wal_index.h"
@@ -51,12 +51,13 @@ void wrep_index_tend(struct wrep_db *db, const struct wrep_lock_request *r)
 	if (!(attaches || has_written) || db->w->config.cached_shm)
 		return;
 	LOCK_SCOPE(db->lock);
-	const struct wrep_file *shm = db->files[WREP_SHM];
+	const struct wrep_file *shm = db->files[WREP_SHM], *wal = db->files[WREP_WAL];
+	struct stat st;
 
 	if (shm != r->file)
 		return;
 	if (has_written)
 		move_mark(db->w->locks, r->number, shm->fd);
-	else if (db->files[WREP_WAL] && wrep_sides_wal_is_empty(db))
+	else if (wal && !fstat(wal->fd, &st) && !st.st_size) /* it may have lost its name */
 		recover(db->w->locks, r->number, shm->fd);
 }
