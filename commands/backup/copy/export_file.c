@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 #include "backup/copy/entries.h"
+#include "backup/tree/acl.h"
 #include "backup/tree/hard_links.h"
 #include "backup/tree/output.h"
 #include "backup/tree/room.h"
@@ -196,9 +197,9 @@ static bool stands_alone(const struct fsd_entry *e)
 	return true;
 }
 
-/* Exports a file: its draft is durable before it gets the name. A file of a temporary copy in the destination is its own draft. One
- * from elsewhere would bring the access control list and the security label of its place along. 0; -ESTALE: its name has changed, or
- * its handle was revoked; -errno. */
+/* Exports a file: its draft is durable before it gets the name. A file of a temporary copy in the destination is its own draft,
+ * unless it would bring another access control list or security label along. 0; -ESTALE: its name has changed, or its handle was
+ * revoked; -errno. */
 static int write_copy(struct fsd_copy *c, struct fsd_entry *e, bool is_database,
 		      char problem[WREP_PROBLEM_SIZE])
 {
@@ -207,7 +208,8 @@ static int write_copy(struct fsd_copy *c, struct fsd_entry *e, bool is_database,
 	int rv;
 
 	unlinkat(dir_fd, FSD_EXPORT_DRAFT, 0);
-	if (c->copy && c->copy->is_in_spare && (!is_database || stands_alone(e)) &&
+	if (c->copy && c->copy->is_in_spare && fsd_acl_passes_on_the_same(e->dir_fd, dir_fd) &&
+	    (!is_database || stands_alone(e)) &&
 	    !linkat(e->dir_fd, e->name, dir_fd, FSD_EXPORT_DRAFT, 0))
 		rv = !c->shares_syncs && fsync(e->fd) ? -errno : 0;
 	else

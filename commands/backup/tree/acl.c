@@ -8,6 +8,7 @@
 #include <linux/posix_acl_xattr.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 #include <sys/xattr.h>
 
 #define ALL 7U /* read, write and execute */
@@ -92,6 +93,24 @@ bool fsd_acl_is_inherited(const struct fsd_entry *e)
 
 	return S_ISDIR(e->st.st_mode) && lgetxattr(fsd_name_path(e->dir_fd, e->name, path),
 						   "system.posix_acl_default", NULL, 0) > 0;
+}
+
+static bool has_same_attribute(int fd, int other_fd, const char *name)
+{
+	char value[1024], other[sizeof(value)];
+	const ssize_t len = fgetxattr(fd, name, value, sizeof(value));
+	const int error = errno;
+
+	if (fgetxattr(other_fd, name, other, sizeof(other)) != len)
+		return false;
+	return len < 0 ? error == errno && (error == ENODATA || error == EOPNOTSUPP)
+		       : !memcmp(value, other, (size_t)len);
+}
+
+bool fsd_acl_passes_on_the_same(int dir_fd, int other_fd)
+{
+	return has_same_attribute(dir_fd, other_fd, "system.posix_acl_default") &&
+	       has_same_attribute(dir_fd, other_fd, "security.selinux");
 }
 
 static bool is_member(const struct fsd_acl_user *user, gid_t group)

@@ -16,6 +16,9 @@ int fsd_acl_narrow(const struct fsd_entry *e, struct stat *st);
 /* Does the directory pass a list on to its new files? */
 bool fsd_acl_is_inherited(const struct fsd_entry *e);
 
+/* Would a new file get the same list and the same security label in both directories? False if that cannot be read. */
+bool fsd_acl_passes_on_the_same(int dir_fd, int other_fd);
+
 struct fsd_acl_user {
 	uid_t uid;
 	const gid_t *groups; /* with the primary one */

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from access_lists import set_list
 from attached import TURNS, both, make
 from backups import unpack
 from copies import dqlitefs, fails, succeeds
@@ -241,6 +242,28 @@ def test_temporary_copy_stays_on_the_disk_of_the_data(node, workspace, monkeypat
     finally:
         run(["umount", view])
     assert made and all(f"<{node.data}/.dqlitefs/" in line for line in made)
+
+
+def test_exported_file_inherits_the_access_list_of_its_own_directory(node, workspace):
+    """The temporary copy lies at the top of the destination, whose list admits another user."""
+    out, folders = workspace.base / "out", (".", "closed", "other", "new")
+    for folder in folders[:3]:
+        (out / folder).mkdir()
+    set_list(out, "u::7,u:33:6,g::4,m::6,o::0", "default")
+    set_list(out / "other", "u::7,u:34:6,g::4,m::6,o::0", "default")
+    for folder in folders:
+        node.path(folder).mkdir(exist_ok=True)
+        node.path(f"{folder}/file").write_text("text")
+        node.path(f"{folder}/file").chmod(0o640)
+    succeeds("export", node.mnt, out)
+
+    def attributes(path):
+        return {name: os.getxattr(path, name) for name in os.listxattr(path)}
+
+    for folder in folders:
+        (out / folder / "made").touch()
+        (out / folder / "made").chmod(0o640)
+        assert attributes(out / folder / "file") == attributes(out / folder / "made"), folder
 
 
 def test_next_backup_removes_an_abandoned_copy_but_none_in_use(node, workspace, monkeypatch):
