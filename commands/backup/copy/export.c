@@ -25,6 +25,7 @@
 #include "client/health.h"
 #include "copies.h"
 #include "mount/mountinfo.h"
+#include "raftlog.h"
 #include "scope.h"
 
 #define LOCAL_FILES FSD_STATE_DIR "/local" /* walrepl/local/local.h */
@@ -144,6 +145,14 @@ static int export_moment(struct fsd_copy *c, struct fsd_node_copy *copy, int fro
 	return code;
 }
 
+/* That copy has a Raft log. It also has all folders, and the destination's disk must get only those that are exported. */
+static bool suits_temporary_copy(const struct fsd_copy *c, int to_fd)
+{
+	char errmsg[RLOG_ERRMSG_SIZE];
+
+	return !c->folder[0] && wrep_syncfs_is_trusted(to_fd) && !rlog_sectors_check(to_fd, errmsg);
+}
+
 /* Exports the mount, and returns the command's exit code. Keeps an earlier copy, if an unfinished restore or import may need
  * it. */
 static int export_all(struct fsd_copy *c, int from_fd, int to_fd)
@@ -151,10 +160,8 @@ static int export_all(struct fsd_copy *c, int from_fd, int to_fd)
 	const struct fsd_staleness staleness = fsd_staleness_ask(c->data);
 	const bool is_half_restored = fsd_restore_is_unfinished(c->from, c->data);
 	const bool is_used = fsd_each_name(to_fd, fsd_copy_is_any_name, NULL);
-	/* The copy has all folders, and the destination's disk must get only what is exported. */
 	struct fsd_node_copy copy = {c->mount, .spare_fd = to_fd,
-				     .prefers_spare =
-					     !c->folder[0] && wrep_syncfs_is_trusted(to_fd),
+				     .prefers_spare = suits_temporary_copy(c, to_fd),
 				     .is_stale = staleness.is_stale, .progress = &c->progress};
 	int code;
 

@@ -1,7 +1,8 @@
 """Disks whose sectors are not 512 bytes, as loop devices."""
 
 import pytest
-from harness import Node, run, sql, until
+from copies import succeeds
+from harness import Node, run, sql, sql_file, until
 
 
 @pytest.fixture
@@ -47,3 +48,11 @@ def test_disk_with_larger_sectors_is_refused_by_name_before_joining(workspace, n
     assert result.code == 1 and f"sectors of {sector_bytes} bytes" in result.err, result
     assert not second.data.exists()
     assert len(node.status()["members"]) == 1
+
+
+def test_disk_with_larger_sectors_takes_an_export(node, disk):
+    """The temporary copy has a Raft log, so it must lie elsewhere."""
+    sql(node, "a.db", "CREATE TABLE t(a); INSERT INTO t VALUES(7)")
+    out = disk(8192) / "out"
+    succeeds("export", node.mnt, out)
+    assert sql_file(out / "a.db", "SELECT a FROM t") == "7"
