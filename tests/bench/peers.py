@@ -1,4 +1,4 @@
-"""What somebody may use instead, where Debian has it: etcd, dqlite and GlusterFS, three nodes of each, with their defaults.
+"""The alternatives that Debian has: etcd, dqlite and GlusterFS, three nodes of each, with their defaults.
 
 Their packages are unpacked into build/peers and nothing is installed, so that no service starts and this project's own
 libraries stay as they are. Programs of the same name in the path are taken where build/peers has none.
@@ -55,6 +55,7 @@ def spawn(workspace, name, command, env=None):
             stdout=log,
             stderr=log,
             env=dict(os.environ, **(env or {})),
+            start_new_session=True,  # a scheduling group of its own, like a node
         )
     workspace.children.append(process)
 
