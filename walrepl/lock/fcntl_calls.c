@@ -745,7 +745,22 @@ static int decide(const struct attempt *a)
 	return rc ? rc : confirm_strict_read(a);
 }
 
-/* As decide(), but a read begins only once this node is no dormant reader of the database. SQLite repeats a refused call. */
+/* Does the call begin a read, or a checkpoint? That takes no read mark, and a program may copy the database file after it. */
+static bool needs_all_commits(const struct attempt *a)
+{
+	const struct wrep_lock_request *r = a->r;
+	const struct wrep_bytes bytes = r->lock.bytes;
+
+	if (!a->db || r->owner.is_daemon || r->command == WREP_LOCK_TEST)
+		return false;
+	if (r->lock.type == F_RDLCK)
+		return a->skips_pending || wrep_lock_begins_read(r->file, bytes.first);
+	return a->is_shm && r->lock.type == F_WRLCK && bytes.first == WREP_WAL_CHECKPOINT_BYTE &&
+	       bytes.last == WREP_WAL_CHECKPOINT_BYTE;
+}
+
+/* As decide(), but such a call first waits until this node is no dormant reader of the database. A stale node refuses only a
+ * lock of the -shm at once: SQLite asks again for a read mark, but not for SHARED without a busy timeout. */
 static int decide_awake(const struct attempt *a)
 {
 	const struct wrep_lock_request *r = a->r;
@@ -753,9 +768,7 @@ static int decide_awake(const struct attempt *a)
 	bool blocks_applier;
 	int rc;
 
-	if (!a->db || r->owner.is_daemon || r->command == WREP_LOCK_TEST ||
-	    r->lock.type != F_RDLCK ||
-	    !(a->skips_pending || wrep_lock_begins_read(r->file, r->lock.bytes.first)))
+	if (!needs_all_commits(a))
 		return decide(a);
 	waking.changes = wrep_dormant_steps(a->w);
 	waking.seen = *waking.changes;
@@ -767,7 +780,7 @@ static int decide_awake(const struct attempt *a)
 	blocks_applier = blocks_applier_anywhere(a);
 	pthread_mutex_unlock(&a->w->locks->lock);
 	if (r->command == WREP_LOCK_TRY &&
-	    (blocks_applier || holds_up_applier(a) || wrep_stale_now(a->w) ||
+	    (blocks_applier || holds_up_applier(a) || (a->is_shm && wrep_stale_now(a->w)) ||
 	     gives_up(a, wrep_commit_timeout_ms(a->w))))
 		return -EAGAIN;
 	return wait_for_change(&waking, SIGNALS_MS);

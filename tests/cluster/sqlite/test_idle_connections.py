@@ -1,6 +1,7 @@
 """What an idle connection on another node costs a writer, and what it reads afterwards."""
 
 import sqlite3
+import subprocess
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -8,7 +9,7 @@ import pytest
 
 from freshness import fresh_nodes, reads
 from fuse_requests import recorded
-from harness import Cluster, Connection, SqlError, Workspace, until
+from harness import PROGRAM, Cluster, Connection, SqlError, Workspace, run, until
 from processes import paused
 
 VALUE = "SELECT n FROM t"
@@ -21,11 +22,17 @@ def shared():
         yield Cluster(workspace, options=["--election-timeout=2000"]).start()
 
 
+def pinned_nodes(cluster):
+    """The leader comes first, and stays although a follower commits most."""
+    cluster.wait_voters()
+    leader = cluster.wait_follows()
+    assert run([PROGRAM, "transfer", leader.mnt, "--to", leader.address, "--keep=3600"]).code == 0
+    return fresh_nodes(cluster)
+
+
 @pytest.fixture
 def nodes(shared):
-    """The leader comes first."""
-    shared.wait_voters()
-    return fresh_nodes(shared)
+    return pinned_nodes(shared)
 
 
 def create(node, name, journal="WAL"):
@@ -122,3 +129,31 @@ def test_idle_connection_gets_the_last_commits_of_a_removed_database(nodes):
             writer.execute(RAISE)
         path.unlink()
         assert reader.value(VALUE) == last + 20
+
+
+def test_checkpoint_of_an_idle_connection_copies_each_commit(nodes, tmp_path):
+    path = nodes[1].path("copied.db")
+    with create(nodes[0], "copied.db") as writer, closing(sqlite3.connect(path)) as idle:
+        assert idle.execute(VALUE).fetchall() == [(0,)]
+        commit_until_unawaited(nodes[0], writer)
+        writer.execute(RAISE)
+
+        def copies_all_frames():
+            [(is_busy, frames, copied)] = idle.execute("PRAGMA wal_checkpoint(PASSIVE)")
+            return not is_busy and frames == copied
+
+        until("a checkpoint is complete", copies_all_frames)
+        subprocess.run(["cp", path, tmp_path], check=True)  # a close in this process would end its locks
+        with closing(sqlite3.connect(tmp_path / "copied.db")) as copy:
+            assert copy.execute(VALUE).fetchall() == [(writer.value(VALUE),)]
+
+
+def test_first_query_of_an_idle_connection_needs_no_busy_timeout_in_a_failover():
+    with Workspace() as workspace:
+        leader, follower, _ = pinned_nodes(Cluster(workspace, options=["--commit-timeout=60"]).start())
+        with create(leader, "first.db") as writer:
+            with closing(sqlite3.connect(follower.path("first.db"), timeout=0)) as idle:
+                commit_until_unawaited(leader, writer)
+                last = writer.value(VALUE)
+                with paused(leader):
+                    assert idle.execute(VALUE).fetchall() == [(last,)]
