@@ -55,7 +55,6 @@ def spawn(workspace, name, command, env=None):
             stdout=log,
             stderr=log,
             env=dict(os.environ, **(env or {})),
-            start_new_session=True,  # a scheduling group of its own, like a node
         )
     workspace.children.append(process)
 
