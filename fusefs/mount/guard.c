@@ -156,13 +156,13 @@ static void leave(bool dead)
 	struct pollfd gone = {.fd = daemon_fd, .events = POLLIN};
 	int rv;
 
-	if (dead && all_files.daemon)
+	if (dead)
 		fsd_raise_threads(all_files.daemon);
 	restore_uring();
 	rv = end_connection();
-	if (dead && daemon_fd >= 0)
-		while (poll(&gone, 1, -1) < 0 && errno == EINTR)
-			;
+	/* A listing of threads can miss some while others exit. */
+	while (dead && daemon_fd >= 0 && poll(&gone, 1, PARENT_CHECK_MS) <= 0)
+		fsd_raise_threads(all_files.daemon);
 	_exit(rv != 0);
 }
 

@@ -199,13 +199,16 @@ def test_guard_goes_with_an_orderly_umount(node):
     assert not Path(f"/proc/{guard}").exists()
 
 
-def test_guard_raises_the_idle_threads_of_a_killed_daemon(node):
+def test_guard_raises_the_idle_threads_of_a_killed_daemon_until_it_is_gone(node):
     """The main thread stands in for a queue's: its policy can be read until the daemon is reaped."""
-    guard, daemon = guard_of(node), node.process.pid
-    os.sched_setscheduler(daemon, os.SCHED_IDLE, os.sched_param(0))
-    os.kill(daemon, signal.SIGKILL)
-    until("the guard is gone", lambda: gone(guard), ENDS_WITHIN)
-    assert os.sched_getscheduler(daemon) == os.SCHED_OTHER
+    daemon = node.process.pid
+    command = [PYTHON, "-B", WORKERS / "hold_thread.py", str(daemon), "rlog-loop"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        assert holder.stdout.readline() == b"held\n"  # the daemon is not gone while that thread has a tracer
+        os.kill(daemon, signal.SIGKILL)
+        for _ in range(3):  # the guard can learn of the death twice
+            os.sched_setscheduler(daemon, os.SCHED_IDLE, os.sched_param(0))
+            until("the guard raises it", lambda: os.sched_getscheduler(daemon) == os.SCHED_OTHER, ENDS_WITHIN)
     check_ended(node)
 
 
