@@ -164,10 +164,12 @@ void wrep_arrivals_tick(struct wrep_fresh *f)
 
 /* ---- the steps ------------------------------------------------------------------------------------- */
 
+/* A request waits for the file's commits if their writers have not waited for this node. */
 static bool is_needed(const struct wrep_arrival *a, const struct wrep_db *db) REQUIRES(db->lock)
 {
 	if (!a->subject)
-		return !db->opens || wrep_db_is_plain(db) || !db->state.sum.page_count;
+		return !db->opens || db->extra->dormancy.state != WREP_AWAKE ||
+		       wrep_db_is_plain(db) || !db->state.sum.page_count;
 	return db->opens || !wrep_subject_is_first(a->subject);
 }
 

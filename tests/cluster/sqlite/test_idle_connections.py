@@ -7,12 +7,16 @@ from pathlib import Path
 
 import pytest
 
+import small_disks
 from freshness import fresh_nodes, reads
 from fuse_requests import recorded
 from harness import PROGRAM, Cluster, Connection, SqlError, Workspace, run, until
 from processes import paused
 
+disks = small_disks.disks  # a fixture
+
 VALUE = "SELECT n FROM t"
+ROWS = "SELECT count(*) FROM t"
 RAISE = "UPDATE t SET n = n + 1"
 
 
@@ -157,3 +161,25 @@ def test_first_query_of_an_idle_connection_needs_no_busy_timeout_in_a_failover()
                 last = writer.value(VALUE)
                 with paused(leader):
                     assert idle.execute(VALUE).fetchall() == [(last,)]
+
+
+def test_copy_beside_an_idle_connection_misses_no_commit_that_finds_no_room(workspace, disks, tmp_path):
+    cluster = Cluster(workspace, options=["--commit-timeout=5", "--election-timeout=2000"])
+    here, _, there = cluster.nodes
+    disk = disks(there)
+    pinned_nodes(cluster.start())
+    with create(here, "full.db") as writer, Connection(there, "full.db") as reader:
+        assert reader.value(VALUE) == 0
+        commit_until_unawaited(here, writer)
+        disk.take(20 * small_disks.MIB)
+
+        def is_full():
+            writer.execute("INSERT INTO t VALUES(randomblob(1000000))")
+            return "disk full" in there.log_text()
+
+        until("the idle node lacks room for a commit", is_full, 60)
+        with suppress(TimeoutError):  # unless the node has made room by cutting its log
+            for name in ("full.db", "full.db-wal"):
+                (tmp_path / name).write_bytes(there.path(name).read_bytes())
+            with closing(sqlite3.connect(tmp_path / "full.db")) as copy:
+                assert copy.execute(ROWS).fetchall() == [(writer.value(ROWS),)]
