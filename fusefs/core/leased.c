@@ -18,7 +18,7 @@
 
 #define LEASED_MS 40  /* the time to send an answer, and also its timeout */
 #define JIFFIES_MS 20 /* the kernel rounds a timeout up */
-#define ANSWERS 512
+#define ANSWERS 2048  /* more than a walk through many files needs in that time */
 #define SERIES 64
 
 static_assert(2 * LEASED_MS + JIFFIES_MS < WREP_CACHE_MS);
@@ -39,10 +39,10 @@ static thread_local fuse_req_t own_req;
 static thread_local struct answer *own_answer;
 static thread_local uint64_t own_ticket;
 
-/* The thread's answers to one caller about one directory, or about any files. A new series may overwrite another. */
+/* The thread's answers to one caller about one inode. A new series may overwrite another. */
 static thread_local struct series {
 	pid_t caller;
-	fuse_ino_t directory; /* 0: files */
+	fuse_ino_t number;
 	uint64_t last_ticket;
 } own_series[SERIES];
 
@@ -91,20 +91,20 @@ void fsd_leased_end(void)
 
 /* Makes the present answer the last of its series, and cancels the timer of the one before. A signal that is pending by then is
  * handled before timer_delete() returns, because it is this thread's. */
-static void continue_series(pid_t caller, fuse_ino_t directory)
+static void continue_series(pid_t caller, fuse_ino_t number)
 {
-	struct series *series = &own_series[((uint64_t)caller + directory) % SERIES];
+	struct series *series = &own_series[((uint64_t)caller + number) % SERIES];
 	struct answer *last = &answers[series->last_ticket % ANSWERS];
 
-	if (caller && series->caller == caller && series->directory == directory &&
+	if (caller && series->caller == caller && series->number == number &&
 	    atomic_compare_exchange_strong(&last->state, &series->last_ticket, CANCELLED)) {
 		timer_delete(last->timer);
 		last->state = FREE;
 	}
-	*series = (struct series){caller, directory, own_ticket};
+	*series = (struct series){caller, number, own_ticket};
 }
 
-double fsd_leased_timeout(struct fsd *fs, fuse_req_t req, bool is_directory)
+double fsd_leased_timeout(struct fsd *fs, fuse_req_t req)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
 	const uint64_t due_ms = rlog_clock_ms() + LEASED_MS;
@@ -130,7 +130,7 @@ double fsd_leased_timeout(struct fsd *fs, fuse_req_t req, bool is_directory)
 		return 0;
 	}
 	own_req = NULL;
-	continue_series(fuse_req_ctx(req)->pid, is_directory ? own_answer->number : 0);
+	continue_series(fuse_req_ctx(req)->pid, own_answer->number);
 	/* The signal of a timer that is set too late does not come at once. */
 	return rlog_clock_ms() < due_ms ? LEASED_MS / 1000.0 : 0;
 }

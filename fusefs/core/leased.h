@@ -17,12 +17,12 @@
  * A drop also voids the answer to a later GETATTR, and the kernel then goes on with the previous mode and size. So no timer drops
  * attributes after a recall has, which precedes each change.
  *
- * A caller's next request proves that the kernel has taken its previous answer, whose timer can then be cancelled. Otherwise each
- * drop would cause a further request, and a walk through many files would use up the timers.
+ * A caller's next request proves that the kernel has taken its previous answer, so a new answer about the same inode cancels
+ * that timer. Otherwise each drop would cause a further request.
  *
  * What remains is inside the kernel. While the daemon is paused or dead, the caller must take its answer before the rest of the lease
- * has passed. And timeouts stand still while the machine is suspended. So the last answer about each directory keeps its timer, and
- * after a suspension paths are old only until the handler has run. An fstat(2) can be old for the rest of its timeout.
+ * has passed. And timeouts stand still while the machine is suspended. So the last answer about each inode keeps its timer, and
+ * after a suspension attributes are old only until the handler has run.
  */
 #ifndef FUSEFS_CORE_LEASED_H
 #define FUSEFS_CORE_LEASED_H
@@ -35,7 +35,7 @@ void fsd_leased_begin(fuse_req_t req, fuse_ino_t number);
 void fsd_leased_end(void);
 
 /* Seconds for which the kernel may keep the answer to `req`, or 0. Only once inside (admission.h). */
-double fsd_leased_timeout(struct fsd *fs, fuse_req_t req, bool is_directory);
+double fsd_leased_timeout(struct fsd *fs, fuse_req_t req);
 
 /* As fsd_session_invalidate(), to the end of the file. No timer of an earlier answer drops the attributes afterwards. [any thread] */
 void fsd_leased_drop(struct fsd *fs, fuse_ino_t number, uint64_t from);

@@ -94,9 +94,9 @@ static bool is_watched(struct fsd *fs, const struct fsd_inode *inode)
 }
 
 /* The timeout of attributes that other nodes can change, which is `usual_s` unless reads are strict. */
-static double shared_timeout(struct fsd *fs, fuse_req_t req, const struct stat *st, double usual_s)
+static double shared_timeout(struct fsd *fs, fuse_req_t req, double usual_s)
 {
-	return fs->strict_reads ? fsd_leased_timeout(fs, req, S_ISDIR(st->st_mode)) : usual_s;
+	return fs->strict_reads ? fsd_leased_timeout(fs, req) : usual_s;
 }
 
 /* Seconds for which the kernel may keep them. A removed file that somebody has open: once it is closed, its name must lead
@@ -108,7 +108,7 @@ static double attr_timeout(struct fsd *fs, fuse_req_t req, const struct fsd_inod
 		return 0;
 	if (inode->dir)
 		return is_covered && !fsd_name_cache_is_barred(inode->id)
-			       ? shared_timeout(fs, req, st, DIRECTORY_TIMEOUT_S)
+			       ? shared_timeout(fs, req, DIRECTORY_TIMEOUT_S)
 			       : fsd_directory_moment(fs, inode->id);
 	if (is_journal(inode))
 		return is_covered && !st->st_size ? JOURNAL_TIMEOUT_S : 0;
@@ -117,7 +117,7 @@ static double attr_timeout(struct fsd *fs, fuse_req_t req, const struct fsd_inod
 	if (wrep_file_is_database(inode->file))
 		return wrep_pool_is_in_doubt(inode->file) ? 0 : FSD_KEPT_S;
 	is_covered &= !(st->st_mode & (S_ISUID | S_ISGID));
-	return is_covered ? shared_timeout(fs, req, st, FSD_KEPT_S) : 0;
+	return is_covered ? shared_timeout(fs, req, FSD_KEPT_S) : 0;
 }
 
 /* Must the caller get the top's attributes even on a stale node? */
@@ -143,7 +143,7 @@ static void answer_root(struct fsd *fs, fuse_req_t req)
 	if (rv)
 		fsd_reply_read_err(req, rv);
 	else
-		fuse_reply_attr(req, &st, is_kept ? shared_timeout(fs, req, &st, ROOT_TIMEOUT_S) : 0);
+		fuse_reply_attr(req, &st, is_kept ? shared_timeout(fs, req, ROOT_TIMEOUT_S) : 0);
 	if (inside)
 		fsd_leave(fs);
 }

@@ -66,18 +66,37 @@ def test_database_is_found_without_a_request(leasing, db):
         wait_cached(node.path(db).stat)
 
 
-def test_answers_about_files_do_not_use_up_the_timers(leasing, db):
-    """Without a timer the kernel keeps no directory, so a walk through many files would ask for each one again."""
-    leader = fresh_nodes(leasing)[0]
-    timers, path = Path(f"/proc/{leader.process.pid}/timers"), leader.path(f"{db}.file")
+def count_timers(node):
+    timers = Path(f"/proc/{node.process.pid}/timers")
     if not timers.exists():
         pytest.skip("this kernel does not list a process's timers")
+    return timers.read_text().count("signal:")
+
+
+def test_last_answer_about_each_file_keeps_its_timer(leasing, db):
+    """It drops the attributes after a suspension, in which the kernel's timeouts stand still."""
+    leader = fresh_nodes(leasing)[0]
+    paths = [leader.path(f"{db}.{number}") for number in range(12)]
+    for path in paths:
+        path.write_text("content")
+
+    def has_a_timer_for_each():
+        for path in paths:
+            path.stat()
+        return count_timers(leader) >= len(paths)
+
+    until("each file has a timer", has_a_timer_for_each)
+
+
+def test_answers_about_one_file_do_not_use_up_the_timers(leasing, db):
+    leader = fresh_nodes(leasing)[0]
+    path = leader.path(f"{db}.file")
     path.write_text("content")
     with opened(path) as fd:
         wait_cached(path.stat)
         for _ in range(500):
             ask_for_attributes(fd)
-        count = timers.read_text().count("signal:")
+        count = count_timers(leader)
     assert count <= 2 * len(list(leader.thread_states()))  # for the file and the top directory
 
 
