@@ -18,7 +18,7 @@
 
 #define LEASED_MS 40  /* the time to send an answer, and also its timeout */
 #define JIFFIES_MS 20 /* the kernel rounds a timeout up */
-#define ANSWERS 2048  /* more than a walk through many files needs in that time */
+#define ANSWERS 2048  /* in that time; further ones are not cached */
 #define SERIES 64
 
 static_assert(2 * LEASED_MS + JIFFIES_MS < WREP_CACHE_MS);

@@ -2,6 +2,7 @@
 
 import sqlite3
 import subprocess
+import time
 from contextlib import closing, suppress
 from pathlib import Path
 
@@ -104,6 +105,23 @@ def test_pool_that_shares_a_read_mark_after_a_pause_sees_each_commit(nodes):
             for count in range(1, 20):
                 writer.execute(RAISE)
                 assert short.execute(VALUE).fetchall() == [(first + count,)]
+
+
+def test_commits_wait_for_a_node_with_an_open_read_transaction(nodes):
+    """Another connection of that process could share its read mark at any moment."""
+    with create(nodes[0], "open.db") as writer, Connection(nodes[1], "open.db") as reader:
+        reader.execute("BEGIN")
+        assert reader.value(VALUE) == 0
+        time.sleep(0.6)  # after which a node without a reader turns dormant
+
+        def waits():
+            before = reads(nodes[0])["waits"]
+            for _ in range(20):
+                writer.execute(RAISE)
+            return reads(nodes[0])["waits"] > before
+
+        for _ in range(5):
+            until("commits wait for the reader", waits, 20)
 
 
 def test_idle_connection_reads_beside_a_paused_writer(nodes):
