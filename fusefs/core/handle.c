@@ -10,6 +10,7 @@
 #include "core/pages.h"
 #include "core/shm.h"
 #include "guarded.h"
+#include "mount/session.h"
 #include "scope.h"
 
 #define BLOCK_HANDLES 1024
@@ -124,6 +125,21 @@ void fsd_handle_note_use(struct fsd_handle *handle)
 		end_drops(handle);
 }
 
+/* With strict reads, the kernel keeps a database's attributes only while commits wait for this node (ops/attr.c). */
+static void release(struct fsd *fs, struct fsd_handle *handle, bool of_app)
+{
+	struct fsd_inode *inode = handle->inode;
+	const bool drops = of_app && fs->strict_reads && wrep_file_is_database(inode->file);
+
+	if (drops) {
+		inode->closing++;
+		fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
+	}
+	wrep_file_release(inode->file, &handle->wrep, !of_app);
+	if (drops)
+		inode->closing--;
+}
+
 void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 {
 	struct fsd_handles *all = fs->handles;
@@ -140,7 +156,7 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 		fsd_shm_release(fs, req, handle->inode);
 	end_drops(handle);
 	if (handle->is_open)
-		wrep_file_release(handle->inode->file, &handle->wrep, !of_app);
+		release(fs, handle, of_app);
 	if (handle->inode)
 		fsd_inode_unref(fs, handle->inode);
 	pthread_mutex_lock(&all->lock);

@@ -19,7 +19,7 @@
  * the way, without a lock. That request lingers instead.
  *
  * A paused daemon cannot empty the kernel's caches. So the kernel uses shared names and attributes only under the read lease
- * (core/leased.h), except for the attributes of databases. Regular files bypass the page cache (open.c). Each of SQLite's read
+ * (core/leased.h), except for the attributes of open databases. Regular files bypass the page cache (open.c). Each of SQLite's read
  * transactions begins with a lock call.
  *
  * These requests never wait:
@@ -412,7 +412,9 @@ static int catch_up(struct fsd_pend *pend)
 	    call->subject == ABOUT_DIRECTORY || !(inode = fsd_inode_find(pend->fs, pend->ino)))
 		return 0;
 	/* No watch covers a commit to a database. */
-	if (call->subject == ABOUT_DATABASE || fsd_name_cache_cover(inode) != FSD_COVERED)
+	if (call->subject == ABOUT_DATABASE)
+		rv = wrep_catch_up_file(inode->file, &pend->op);
+	else if (fsd_name_cache_cover(inode) != FSD_COVERED)
 		rv = call->op == OPEN ? wrep_catch_up_file(inode->file, &pend->op)
 				      : wrep_catch_up_open_file(inode->file, &pend->op);
 	fsd_inode_unref(pend->fs, inode);
@@ -489,7 +491,10 @@ static enum subject subject_of_inode(const struct fsd_inode *inode, const struct
 		return wrep_file_kind(inode->file) == WREP_SHM ? ABOUT_SHM_LOCK : ABOUT_OTHER;
 	subject = subject_of_file(inode->file);
 	/* SQLite asks for the size inside a transaction, which its lock call has admitted. */
-	return subject == ABOUT_DATABASE && call->op != OPEN ? ABOUT_NOTHING_SHARED : subject;
+	if (subject == ABOUT_DATABASE && call->op != OPEN &&
+	    !(call->op == GETATTR && wrep_database_is_closed(inode->file)))
+		return ABOUT_NOTHING_SHARED;
+	return subject;
 }
 
 static enum subject subject_of(struct fsd *fs, const struct fsd_pend *args, struct call *call,

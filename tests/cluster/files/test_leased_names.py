@@ -59,11 +59,25 @@ def test_stat_asks_nothing_at_any_depth(leasing, db):
             wait_cached(node.path(f"{name}.missing").exists)
 
 
-def test_database_is_found_without_a_request(leasing, db):
+def test_open_database_is_found_without_a_request(leasing, db):
     nodes = fresh_nodes(leasing)
     sql(nodes[0], db, "CREATE TABLE t AS SELECT 1")
     for node in nodes[:2]:
-        wait_cached(node.path(db).stat)
+        with node.path(db).open("rb"):
+            wait_cached(node.path(db).stat)
+
+
+@pytest.mark.parametrize("journal", ["WAL", "DELETE"])
+def test_closed_database_has_the_size_of_its_last_commit(leasing, db, journal):
+    """An archiver reads as many bytes as stat has announced."""
+    writer, reader, _ = fresh_nodes(leasing)
+    sql(writer, db, f"PRAGMA journal_mode={journal}; CREATE TABLE t(x)")
+    for _ in range(10):
+        with reader.path(db).open("rb"):
+            wait_cached(reader.path(db).stat)
+        wait_cached(reader.path(db).stat, 1)
+        sql(writer, db, "INSERT INTO t VALUES(randomblob(9000))")
+        assert reader.path(db).stat().st_size == len(reader.path(db).read_bytes())
 
 
 def count_timers(node):
