@@ -143,7 +143,7 @@ def test_paused_daemon_leaves_nothing_old_in_the_kernel(leasing, db, role):
         ]
         with ThreadPoolExecutor(len(looks)) as pool:
             wait_cached(paused.path(f"{db}.d/grown").stat)
-            wait_cached(lambda: [look() for look in looks])
+            wait_cached(lambda: [look() for look in looks], 1)  # the attributes of the closed database
             paused.pause()
             try:
                 others = [node for node in leasing.nodes if node is not paused]
@@ -214,7 +214,7 @@ def test_answer_that_is_sent_after_the_lease_has_ended_is_not_kept(
     fresh_nodes(cluster)
     writer.path("directory").mkdir()
     sql(writer, "directory/gone.db", "CREATE TABLE t AS SELECT 1")
-    with opened(reader.path("directory")) as directory:
+    with opened(reader.path("directory")) as directory, reader.path("directory/gone.db").open("rb"):
 
         def is_changed():
             return exists(name, directory) == (name == "new")
