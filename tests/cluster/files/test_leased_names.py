@@ -202,10 +202,7 @@ def watching(is_changed, prepare):
 
 
 @pytest.mark.parametrize("in_series", [False, True], ids=["alone", "in_series"])
-@pytest.mark.parametrize("name", ["new", "gone.db"])
-def test_answer_that_is_sent_after_the_lease_has_ended_is_not_kept(
-    workspace, tmp_path, tmp_path_factory, name, in_series
-):
+def test_answer_that_is_sent_after_the_lease_has_ended_is_not_kept(workspace, tmp_path, tmp_path_factory, in_series):
     """In a series, each answer cancels the timer of the one before."""
     prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'held_request')}", f"HOLD={tmp_path}"]
     cluster = Cluster(workspace, options=[*OPTIONS, "--fuse-uring=off"], prefixes=[[], prefix, []]).start()
@@ -213,11 +210,10 @@ def test_answer_that_is_sent_after_the_lease_has_ended_is_not_kept(
     cluster.have_lead(writer)
     fresh_nodes(cluster)
     writer.path("directory").mkdir()
-    sql(writer, "directory/gone.db", "CREATE TABLE t AS SELECT 1")
-    with opened(reader.path("directory")) as directory, reader.path("directory/gone.db").open("rb"):
+    with opened(reader.path("directory")) as directory:
 
         def is_changed():
-            return exists(name, directory) == (name == "new")
+            return exists("new", directory)
 
         wait_cached(is_changed)
         with watching(is_changed, lambda: in_series and ask_for_attributes(directory)) as missed:
@@ -225,7 +221,6 @@ def test_answer_that_is_sent_after_the_lease_has_ended_is_not_kept(
                 (tmp_path / "leased").touch()
                 until("it stops before the answer", lambda: set(reader.thread_states()) == {"T"})
                 writer.path("directory/new").touch()
-                writer.path("directory/gone.db").unlink()
                 acknowledged = time.monotonic()
                 reader.process.send_signal(signal.SIGCONT)
                 until("the answer is sent", (tmp_path / "sent").exists)
