@@ -99,6 +99,7 @@ void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
 		return;
 	if (handle->opener == FSD_BY_APPLICATION) {
 		atomic_store(&handle->open_inode, handle->inode->id);
+		handle->inode->handles++;
 		handle->inode->opens[(handle->wrep.flags & O_ACCMODE) != O_RDONLY]++;
 	}
 	/* A killed daemon closes its own files while it no longer answers: no FLUSH for those. */
@@ -125,19 +126,9 @@ void fsd_handle_note_use(struct fsd_handle *handle)
 		end_drops(handle);
 }
 
-/* With strict reads, the kernel keeps a database's attributes only while commits wait for this node (ops/attr.c). */
-static void release(struct fsd *fs, struct fsd_handle *handle, bool of_app)
+bool fsd_is_closed_database(const struct fsd_inode *inode)
 {
-	struct fsd_inode *inode = handle->inode;
-	const bool drops = of_app && fs->strict_reads && wrep_file_is_database(inode->file);
-
-	if (drops) {
-		inode->closing++;
-		fsd_session_invalidate(fs->session, inode->id, FSD_ATTRIBUTES_ONLY, 0);
-	}
-	wrep_file_release(inode->file, &handle->wrep, !of_app);
-	if (drops)
-		inode->closing--;
+	return !inode->handles && wrep_file_is_database(inode->file);
 }
 
 void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
@@ -150,13 +141,16 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	of_app = handle->opener == FSD_BY_APPLICATION;
 	if (handle->opener == FSD_BY_READER)
 		all->of_directories--;
-	atomic_store(&handle->open_inode, 0);
+	/* The kept attributes have to go before the release, after which no commit waits for this node. */
+	if (atomic_exchange(&handle->open_inode, 0) && !--handle->inode->handles &&
+	    fs->strict_reads && wrep_file_is_database(handle->inode->file))
+		fsd_session_invalidate(fs->session, handle->inode->id, FSD_ATTRIBUTES_ONLY, 0);
 	assert(!of_app || atomic_load(&all->of_apps) > 0);
 	if (handle->io == FSD_IO_CACHED_SHM || handle->io == FSD_IO_PASSTHROUGH)
 		fsd_shm_release(fs, req, handle->inode);
 	end_drops(handle);
 	if (handle->is_open)
-		release(fs, handle, of_app);
+		wrep_file_release(handle->inode->file, &handle->wrep, !of_app);
 	if (handle->inode)
 		fsd_inode_unref(fs, handle->inode);
 	pthread_mutex_lock(&all->lock);

@@ -65,6 +65,8 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi);
 /* The handle is complete: tell the kernel its number, and how to treat the file. */
 void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi);
+/* Is the file a database of which no application has a handle, not even a revoked one? Commits may not wait for this node then. */
+bool fsd_is_closed_database(const struct fsd_inode *inode);
 /* Notes a READ or WRITE through the handle, which shows that its open(2) drops no more pages. [any thread] */
 void fsd_handle_note_use(struct fsd_handle *handle);
 /* Release whatever the handle has acquired so far, and free it; NULL is allowed. `req` is the unanswered RELEASE, or

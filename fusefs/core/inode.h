@@ -40,7 +40,7 @@ struct fsd_inode {
 	/* How often a write from a mapping has failed, and how often when a rename last reported that. */
 	_Atomic unsigned store_losses, reported_store_losses;
 	_Atomic uint16_t opens[2]; /* by applications, read-only and writable; they wrap around */
-	_Atomic unsigned closing;  /* handles whose close has dropped the attributes, and goes on */
+	_Atomic unsigned handles;  /* handle.c's alone: those that applications have now */
 	_Atomic uid_t owner;	   /* in the answer to its last lookup */
 	/* The process whose read, write or stat has failed last, or FSD_SOME_HOLDER. daemon/revoked.c resets it to 0. */
 	_Atomic pid_t failed_for;

@@ -114,8 +114,8 @@ static double attr_timeout(struct fsd *fs, fuse_req_t req, const struct fsd_inod
 		return is_covered && !st->st_size ? JOURNAL_TIMEOUT_S : 0;
 	if (wrep_stat_may_wait(inode->file) || !wrep_stat_time_may_be_kept(inode->file, st))
 		return 0;
-	if (fs->strict_reads && (inode->closing || wrep_database_is_closed(inode->file)))
-		return 0; /* in this order, as a close goes from one to the other */
+	if (fs->strict_reads && fsd_is_closed_database(inode))
+		return 0;
 	if (wrep_file_is_database(inode->file))
 		return wrep_pool_is_in_doubt(inode->file) ? 0 : FSD_KEPT_S;
 	is_covered &= !(st->st_mode & (S_ISUID | S_ISGID));

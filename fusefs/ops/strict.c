@@ -47,6 +47,7 @@
 #include "core/admission.h"
 #include "core/caller.h"
 #include "core/catch_up.h"
+#include "core/handle.h"
 #include "core/inode.h"
 #include "core/leased.h"
 #include "core/moved.h"
@@ -492,7 +493,7 @@ static enum subject subject_of_inode(const struct fsd_inode *inode, const struct
 	subject = subject_of_file(inode->file);
 	/* SQLite asks for the size inside a transaction, which its lock call has admitted. */
 	if (subject == ABOUT_DATABASE && call->op != OPEN &&
-	    !(call->op == GETATTR && wrep_database_is_closed(inode->file)))
+	    !(call->op == GETATTR && fsd_is_closed_database(inode)))
 		return ABOUT_NOTHING_SHARED;
 	return subject;
 }

@@ -66,16 +66,6 @@ bool wrep_file_may_be_regular(struct wrep_file *f, int flags)
 		!wrep_name_is_for_database(f->db->w->config.match, f->name));
 }
 
-bool wrep_database_is_closed(struct wrep_file *f)
-{
-	if (!wrep_file_is_database(f))
-		return false;
-	struct wrep_db *db = wrep_file_now(f)->db;
-	LOCK_SCOPE(db->lock);
-
-	return !db->opens;
-}
-
 int wrep_catch_up_open_file(struct wrep_file *f, struct wrep_op *op)
 {
 	struct wrep_db *db = wrep_file_now(f)->db;

@@ -41,9 +41,6 @@ int wrep_pool_admit(struct wrep_file *f, unsigned timeout_ms);
 /* Is it a regular file, or an empty one that neither its name nor the flags of this open mark as a database? */
 bool wrep_file_may_be_regular(struct wrep_file *f, int flags);
 
-/* Is it a database that no application has open here? No commit waits for this node then, so a stat(2) has to catch up. */
-bool wrep_database_is_closed(struct wrep_file *f);
-
 /* As wrep_catch_up_file(), for a request through a handle that is open already, because no writer waits for the readers of a
  * regular file. 0 at once if nobody has the file open here, or if this node is writing it. */
 int wrep_catch_up_open_file(struct wrep_file *f, struct wrep_op *op);

@@ -1,9 +1,12 @@
 """A node that cannot prove that it is current makes reads wait. Those of databases then fail."""
 
+import errno
 import fcntl
 import json
+import os
 import sqlite3
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -135,11 +138,32 @@ def test_copy_of_a_database_with_a_cached_name_misses_no_commit(cluster, db):
     """No commit waits for a node that has not opened the database, so the open begins under the read lease."""
     leader, _, there = cluster.nodes
     sql(leader, db, "CREATE TABLE t AS SELECT 0 AS n")
-    wait_cached(there.path(db).stat)
+    wait_cached(there.path(db).stat, 1)  # only for the attributes
     with cut_off(cluster, there):
         sql(leader, db, "UPDATE t SET n = 1", busy_ms=20000)
         with pytest.raises(TimeoutError):
             there.path(db).read_bytes()
+
+
+def test_revoked_handle_of_a_database_fails_without_a_wait_on_a_stale_node(cluster, db):
+    leader, _, there = cluster.nodes
+    sql(leader, db, "CREATE TABLE t AS SELECT 0 AS n")
+    with there.path(db).open("rb") as file, ThreadPoolExecutor(1) as pool:
+
+        def error():
+            try:
+                os.fstat(file.fileno())
+            except OSError as refusal:
+                return refusal.errno
+
+        leader.path(db).rename(leader.path(f"renamed-{db}"))
+        until("the handle is revoked", error)
+        with cut_off(cluster, there):
+            until("the node is stale", lambda: not reads(there)["fresh"])
+            call = pool.submit(error)
+            while not call.done():
+                assert not there.status()["waiting_reads"]
+            assert call.result() == errno.ESTALE
 
 
 def test_calls_that_outlast_an_outage_find_what_was_changed_meanwhile(cluster):
