@@ -33,6 +33,9 @@ void wrep_dormant_consider(struct wrep_db *db)
 {
 	struct wrep_dormancy *d = &wrep_db_extra(db)->dormancy;
 
+	/* Readers may be waiting for it to open, which needs a writer that keeps to this node's pace. */
+	if (db->extra->shut_until)
+		d->read_ms = wrep_now_ms();
 	if (++d->unread >= UNREAD && wrep_now_ms() >= d->read_ms + IDLE_MS && is_unused(db) &&
 	    rlog_format_needed(db->w->log) >= LEVEL && wrep_delegation_doze(db->w, db->id))
 		d->state = WREP_DORMANT;

@@ -16,7 +16,7 @@
 
 #include "db/db.h"
 
-/* Makes this node a dormant reader if that is due. Call it when a writer asks for a confirmation. */
+/* Makes this node a dormant reader if that is due. Call it when a writer first asks to confirm a commit. */
 void wrep_dormant_consider(struct wrep_db *db) REQUIRES(db->lock);
 
 /* Enclose each attempt of an application's lock call that may begin a read. False: the node is waking, and the call must

@@ -330,7 +330,7 @@ bool wrep_reader_asked(struct wrep *w, uint64_t from, const struct wrep_fresh_no
 		remember(db, from, note->version);
 	else
 		tell(w, from, WREP_FRESH_SHOWN, db->id, shown_version(db));
-	if (may_shut(w))
+	if (may_shut(w) && !(note->flags & WREP_CONFIRM_REPEATED))
 		wrep_dormant_consider(db);
 	may_bar = wrep_db_is_fenced(db) && !db->local.wal_mode;
 	pthread_mutex_unlock(&db->lock);

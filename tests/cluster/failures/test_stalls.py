@@ -107,6 +107,7 @@ def test_shut_database_opens_again_beside_a_writer_that_is_faster_than_its_node(
         writer = Writer([leader], db)
         writer.wait_acks(20)
         doomed.execute("ROLLBACK")
+        writer.wait_acks(5)  # after which a node without a reader could turn dormant
         until("a read is let in", count_rows, 40)
         for _ in range(10):
             committed = 5 * len(writer.acks())
