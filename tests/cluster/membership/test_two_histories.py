@@ -76,6 +76,7 @@ def recover(node):
 def return_after_recovery(cluster):
     survivor, *lost = cluster.nodes
     assert run([PROGRAM, "settings", survivor.mnt, "--election-timeout=1000"]).code == 0
+    until("its next start knows that", lambda: '"1000"' in (survivor.data / ".dqlitefs/settings").read_text())
     crash(*cluster.nodes)
     recover(survivor)
     for node in lost:
