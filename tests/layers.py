@@ -44,7 +44,7 @@ FLOORS = {
         "lock",
         ".",
     ],
-    "fusefs": ["base", "migrate placement", "conditions mount", "core", "ops monitor", "daemon"],
+    "fusefs": ["base", "migrate placement", "conditions mount", "core", "ops monitor", "reload", "daemon"],
     "commands": ["client", "address backup notify", "supervise", "setup", "cli", "."],
 }
 
