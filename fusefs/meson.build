@@ -2,6 +2,7 @@
 
 fusefs_sources = files(
   'base/addr.c',
+  'base/carry.c',
   'base/child.c',
   'base/contact.c',
   'base/dl.c',
