@@ -180,6 +180,7 @@ walrepl_sources = files(
   'lock/fcntl_calls.c',
   'lock/fcntl_expected.c',
   'lock/fcntl_files.c',
+  'lock/fcntl_holders.c',
   'lock/fcntl_index.c',
   'lock/fcntl_lease.c',
   'lock/fcntl_notes.c',

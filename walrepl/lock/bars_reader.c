@@ -10,6 +10,7 @@
 #include "fresh/arrival.h"
 #include "fresh/stale.h"
 #include "lock/bars_inside.h"
+#include "lock/fcntl_holders.h"
 #include "lock/flock.h"
 #include "scope.h"
 
@@ -80,6 +81,8 @@ static bool answer(struct wrep *w, struct wrep_foreign_bar *bar) REQUIRES(w->loc
 			    wrep_now_ms() < since_ms + WREP_BAR_PATIENCE_MS
 		  : expects_reader(w, bar))
 		return false;
+	if (reads)
+		wrep_holders_block(w, bar->number, F_WRLCK, WREP_SHARED_RANGE);
 	bar->question.kind = reads ? WREP_BAR_READS : WREP_BAR_CLEAR;
 	wrep_bar_post(w, &bar->question);
 	bar->question.number = 0;

@@ -10,6 +10,7 @@
 #include "fresh/inside.h"
 #include "fresh/stale.h"
 #include "lock/bars_inside.h"
+#include "lock/fcntl_holders.h"
 #include "scope.h"
 
 #define LEVEL 11       /* the format level from which nodes bar each other */
@@ -372,6 +373,7 @@ void wrep_own_bar_queried(struct wrep *w, const struct wrep_bar_note *note)
 			return;
 		if (facts.commits)
 			bar->stirred_ms = now_ms;
+		wrep_holders_block(w, bar->number, F_RDLCK, WREP_SQLITE_RANGE);
 		state.flags = WREP_BAR_HELD;
 		if (now_ms >= bar->stirred_ms + WREP_BAR_PATIENCE_MS ||
 		    now_ms >= bar->since_ms + STIRS_LEASES * lease_ms)

@@ -30,6 +30,7 @@
 #include "fresh/stale.h"
 #include "lock/bars.h"
 #include "lock/fcntl_expected.h"
+#include "lock/fcntl_holders.h"
 #include "lock/fcntl_index.h"
 #include "lock/fcntl_state.h"
 #include "scope.h"
@@ -518,6 +519,7 @@ static enum outcome try_table(const struct attempt *a, enum intent intent, bool 
 	if (holder && r->command == WREP_LOCK_TEST)
 		report(r, holder);
 	if (holder && !holder->owner.is_daemon) {
+		wrep_holders_block_call(a->w, r);
 		*rc = meet_application(a, holder);
 		return *rc == WREP_AGAIN ? MEETS_APPLICATION : DECIDED;
 	}
@@ -849,7 +851,10 @@ int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op)
 		return -EINVAL;
 	if (r->lock.type == F_UNLCK && r->file->kind == WREP_SHM)
 		wrep_previous_spoil(r->file->db);
-	return make_attempt(w, r, op);
+	const int rc = make_attempt(w, r, op);
+
+	wrep_lock_waits_note(w, r, rc);
+	return rc;
 }
 
 void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r)

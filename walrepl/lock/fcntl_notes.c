@@ -10,7 +10,7 @@
 #include "bytes.h"
 #include "db/table.h"
 #include "lock/bars.h"
-#include "lock/fcntl_state.h"
+#include "lock/fcntl_holders.h"
 #include "scope.h"
 #include "sqlite/wal_index.h"
 #include "txn/waits.h"
@@ -46,6 +46,9 @@ static bool answer_about(struct wrep_db *db, enum wrep_lock_question kind)
 	if (kind == WREP_ASK_USES)
 		return wrep_lock_table_is_held(wrep_lock_table_file(&all->table, main), F_WRLCK,
 					       WREP_SHARED_RANGE, UINT64_MAX);
+	wrep_holders_block(db->w, main, F_RDLCK,
+			   (struct wrep_bytes){WREP_RESERVED_BYTE, WREP_SHARED_FIRST});
+	wrep_holders_block(db->w, shm, F_RDLCK, WREP_BYTE(WREP_SHM_WRITE));
 	return wrep_lock_table_is_held(wrep_lock_table_file(&all->table, main), F_WRLCK,
 				       WREP_BYTE(WREP_RESERVED_BYTE), before_ms) ||
 	       wrep_lock_table_is_held(wrep_lock_table_file(&all->table, main), F_RDLCK,

@@ -11,12 +11,25 @@
 #define WREP_SHARED_RANGE \
 	((struct wrep_bytes){WREP_SHARED_FIRST, WREP_SHARED_FIRST + WREP_SHARED_BYTES - 1})
 
+/* The waits that fcntl_holders.c counts. The table's mutex guards them. A further waiter replaces the one that has tried least
+ * recently. */
+#define WREP_LOCK_WAITERS 64
+struct wrep_lock_waits {
+	struct wrep_lock_waiter {
+		uint64_t owner, number, byte;
+		uint64_t since_ms, tried_ms;
+	} waiters[WREP_LOCK_WAITERS];
+	uint64_t count, sum_ms, peak_ms;
+	_Atomic uint64_t until_ms; /* all have ended by then; may be read without the mutex */
+};
+
 struct wrep_locks {
 	pthread_mutex_t lock; /* a leaf, but for that of the waiting requests */
 	struct wrep_lock_table table GUARDED_BY(lock);
 	LIST_HEAD(, wrep_lock_request) waiting GUARDED_BY(lock);
 	uint32_t last_ticket GUARDED_BY(lock);
 	struct wrep_bars *bars; /* owned; bars.h */
+	struct wrep_lock_waits waits;
 };
 
 #define WREP_LEASE_BUCKETS 256

@@ -56,6 +56,8 @@ static void merge(struct wrep_range *into, const struct wrep_range *range)
 		into->bytes.last = range->bytes.last;
 	if (range->since_ms < into->since_ms)
 		into->since_ms = range->since_ms;
+	if (range->blocked_ms > into->blocked_ms)
+		into->blocked_ms = range->blocked_ms;
 }
 
 /* Replaces the ranges that overlap or touch the new one by at most three. 0 or -ENOLCK. */
@@ -152,10 +154,11 @@ int wrep_lock_table_set(struct wrep_lock_table *t, uint64_t number,
 		TAILQ_INSERT_TAIL(&file->holders, h, link);
 	}
 	h->owner = *owner;
+	h->changed_ms = now_ms;
 	h->may_end = h->blocks_applier = h->tried_to_write = false;
 	if (lock->type != F_UNLCK)
 		h->process = lock->process;
-	rc = set_range(h, &(struct wrep_range){lock->bytes, lock->type, now_ms});
+	rc = set_range(h, &(struct wrep_range){lock->bytes, lock->type, now_ms, 0});
 	if (!h->count)
 		wrep_lock_table_drop(t, file, h);
 	return rc;

@@ -11,8 +11,9 @@
 
 struct wrep_range {
 	struct wrep_bytes bytes;
-	int type;	   /* F_RDLCK or F_WRLCK */
-	uint64_t since_ms; /* of the oldest lock that was merged into it */
+	int type;	     /* F_RDLCK or F_WRLCK */
+	uint64_t since_ms;   /* of the oldest lock that was merged into it */
+	uint64_t blocked_ms; /* when it was last in another application's way; 0: never */
 };
 
 /* What fcntl_expected.c has seen of an owner's transactions. */
@@ -32,7 +33,8 @@ struct wrep_lock_holder {
 	TAILQ_ENTRY(wrep_lock_holder) link;
 	struct wrep_lock_owner owner; /* with the handle of its last call */
 	pid_t process;
-	bool is_ofd;  /* for certain: the locks have outlasted a close by `process` */
+	uint64_t changed_ms; /* its last call */
+	bool is_ofd;	     /* for certain: the locks have outlasted a close by `process` */
 	bool may_end; /* a descriptor of its handle was closed, and the RELEASE may be on its way */
 	bool blocks_applier; /* the daemon was refused a lock that it needs, since these last changed */
 	bool tried_to_write; /* it has asked for the WAL write lock since its locks last changed */
