@@ -51,6 +51,7 @@ struct wrep_description {
 	gid_t gid;
 	/* PAGES, COMMIT, DISCARD */
 	uint64_t origin, sequence; /* of the transaction */
+	uint32_t node;		   /* that wrote it; 0: unknown */
 	bool is_query;		   /* DISCARD: it reports a query of version `sequence` instead */
 	/* PAGES, COMMIT */
 	uint32_t part; /* PAGES: 0, 1, ...; COMMIT: how many PAGES came before */
@@ -59,6 +60,7 @@ struct wrep_description {
 	/* COMMIT */
 	uint64_t base_version;	 /* leads from it to base_version + 1 */
 	uint64_t checksum;	 /* of the whole database afterwards */
+	int64_t time_ms;	 /* of a database's commit, by its node's clock; 0: unknown */
 	uint32_t total_pages;	 /* that count, in all parts */
 	uint32_t dropped_pages;	 /* of the parts, that do not */
 	uint32_t page_count;	 /* of the database afterwards */

@@ -5,6 +5,7 @@
 #include <string.h>
 #include "inspect.h"
 #include "record/entry.h"
+#include "record/sequence.h"
 #include "walrepl.h"
 
 static void describe(const struct wrep_entry *e, struct wrep_description *out)
@@ -33,6 +34,8 @@ static void describe(const struct wrep_entry *e, struct wrep_description *out)
 		.gid = e->gid,
 		.origin = e->origin,
 		.sequence = e->sequence,
+		.node = wrep_sequence_node(e->sequence),
+		.time_ms = e->is_timed ? e->mtime_ns / 1000000 : 0,
 		.part = e->part,
 		.page_size = e->page_size,
 		.pages = e->image_count,
@@ -72,6 +75,7 @@ static void describe_content(const struct wrep_entry *create, struct wrep_descri
 
 	wrep_entry_first_commit(create, 0, &commit);
 	out->has_content = out->plain = true;
+	out->node = wrep_sequence_node(commit.sequence);
 	out->page_size = commit.page_size;
 	out->pages = out->total_pages = out->page_count = commit.page_count;
 	out->checksum = commit.checksum;

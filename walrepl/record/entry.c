@@ -64,7 +64,7 @@
  *               40: source_name, without a NUL, and behind that the entry as drawn above, to the end
  *               from level 11, a setting may have version_below: the last change of any setting has a lower index
  *
- * The images come before the page numbers so that they stay aligned.
+ * A transaction's sequence also names its node (sequence.h). The images come before the page numbers so that they stay aligned.
  *
  * The version says how an entry reads. An entry gets the lowest one that can express it, and all of them decode, because stored
  * logs and archives have them. A version of a new level is written only where rlog_format_level() allows it (format.h), and

@@ -17,6 +17,7 @@
 #include "delegation/delegation.h"
 #include "fresh/watcher.h"
 #include "record/entry.h"
+#include "record/sequence.h"
 #include "txn/commit.h"
 #include "txn/inside.h"
 
@@ -110,6 +111,11 @@ void wrep_submit_query(struct wrep *w, uint64_t db_id, uint64_t version)
 	submit(d);
 }
 
+static uint64_t next_sequence(struct wrep *w)
+{
+	return wrep_sequence_make((uint32_t)w->node_id, atomic_fetch_add(&w->txns->sequence, 1));
+}
+
 void wrep_commit_doubt(struct wrep_db *db)
 {
 	struct wrep *w = db->w;
@@ -120,7 +126,7 @@ void wrep_commit_doubt(struct wrep_db *db)
 	*d = (struct wrep_discard){.w = w,
 				   .db_id = db->id,
 				   .origin = w->origin,
-				   .sequence = atomic_fetch_add(&w->txns->sequence, 1),
+				   .sequence = next_sequence(w),
 				   .ends_doubt = true};
 	wrep_delegation_doubt(w, db->id, true);
 	w->up->delegation_changed(w, db->id);
@@ -154,7 +160,7 @@ struct wrep_outgoing *wrep_outgoing_new(struct wrep *w, const struct wrep_source
 		out->source = source;
 		out->window = FIRST_WINDOW;
 		out->fastest_ms = UINT64_MAX;
-		out->sequence = atomic_fetch_add(&w->txns->sequence, 1);
+		out->sequence = next_sequence(w);
 	}
 	return out;
 }
