@@ -25,6 +25,7 @@ commands_sources = files(
   'backup/archive/upkeep.c',
   'backup/archiver.c',
   'backup/batch.c',
+  'backup/changes.c',
   'backup/choice.c',
   'backup/copy/entries.c',
   'backup/copy/export.c',

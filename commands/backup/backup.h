@@ -55,9 +55,9 @@ struct fsd_source_place {
 	const char *list, *fetch; /* the commands of a remote; both or neither NULL */
 };
 
-/* Parses the value of --to: an index, or a time as base/parse.h takes it. A line shows what a relative time means. False
+/* Parses the value of an `option` such as --to: an index, or a time as base/parse.h takes it. A line shows what a relative time means. False
  * after an error message. */
-bool fsd_moment_parse(const char *text, struct fsd_moment *out);
+bool fsd_moment_parse(const char *option, const char *text, struct fsd_moment *out);
 /* Parses the name of a line of history. False after an error message. */
 bool fsd_moment_parse_line(const char *text, struct fsd_moment *out);
 

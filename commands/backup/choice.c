@@ -213,7 +213,8 @@ static int choose_point(struct fsd_choice *c, const struct fsd_point *p)
 	       fsd_time_text(p->from_ms, from), fsd_time_text(p->to_ms, to));
 	advise(c, p->cluster, p->index, "the state before them");
 	advise(c, p->cluster, p->next, "the state after them");
-	return refuse(c, "; if another server has an archive, that may cover the time");
+	return refuse(c, "; 'dqlitefs log' lists them with their indexes, and another server's "
+			 "archive may cover the time");
 }
 
 static int refuse_both(struct fsd_choice *c, const struct fsd_time_search *s)

@@ -34,7 +34,7 @@
 #include "feed.h"
 #include "scope.h"
 
-bool fsd_moment_parse(const char *text, struct fsd_moment *out)
+bool fsd_moment_parse(const char *option, const char *text, struct fsd_moment *out)
 {
 	char when[FSD_TIME_SIZE], *end;
 	const char *why;
@@ -47,12 +47,12 @@ bool fsd_moment_parse(const char *text, struct fsd_moment *out)
 	out->kind = FSD_MOMENT_TIME;
 	rv = fsd_relative_time_parse(text, fsd_time_now_ms(), &out->ms, &why);
 	if (!rv)
-		fsd_complain("--to %s means %s", text, fsd_time_text(out->ms, when));
+		fsd_complain("%s %s means %s", option, text, fsd_time_text(out->ms, when));
 	if (!rv || (rv == -ENOENT && !fsd_timestamp_parse(text, &out->ms, &why)))
 		return true;
-	fsd_complain("--to %s: give a time, as \"2026-12-23 21:04:05\" (local time; append Z for "
+	fsd_complain("%s %s: give a time, as \"2026-12-23 21:04:05\" (local time; append Z for "
 		     "UTC) or \"2 hours ago\", or the index of a Raft log entry: %s",
-		     text, why);
+		     option, text, why);
 	return false;
 }
 

@@ -1,37 +1,10 @@
-/* dqlitefs log --data DIR [--json]: what the Raft log of a stopped node holds, entry by entry.
+/* dqlitefs log: prints the changes in an archive (backup/changes.h), or with --data the Raft log of a stopped node.
  *
- * The log is printed as it is read, so it may have any size. Nothing is written, and the node's lock keeps a daemon from
- * starting meanwhile. Damage ends the dump. It is reported after all that could be read, and again in one line on stderr.
+ * Both are printed as they are read, so they may have any size. Nothing is written, and a node's lock keeps a daemon from
+ * starting meanwhile. Damage ends the dump of a node. It is reported after all that could be read, and again in one line on stderr.
  *
- * With --json every line is an object; its "kind" is one of these:
- *
- *   node      node, address, cluster, term, voted_for (or null), torn
- *   snapshot  index, term, members: [{node, address, role}],
- *             databases: [{name, id, version, index, wal_frames}], directories: [{name, id}]: what the
- *             files hold; the log goes on from there, whatever of it still lies in front
- *   segment   file, first_index, entries, used_bytes, bytes, state: full, last, torn, damaged
- *   entry     file, offset, index, term, bytes, dropped, type; and by that:
- *               members              members: [{node, address, role}]
- *               barrier, unknown
- *               truncation           the entries from index on are dropped
- *               create, setattr      database, id, effect, mode, uid, gid (setattr: those it sets)
- *               unlink               database, id, effect
- *               mkdir, rmdir         directory, id, effect; mkdir: mode, uid, gid. A setattr may have
- *                                    directory instead of database
- *               rename               database, id, effect, to, keep: only if `to` is free, replaced:
- *                                    the id of the database that goes by it, or null
- *               pages                database, id, effect, part, pages, page_size
- *               commit               these, and base_version, version, checksum, total_pages,
- *                                    dropped_pages, page_count, mode: wal, rollback
- *               group                effect, members: [{what a commit has, but for the effect}]
- *   database  name, id, version, checksum, page_size, pages: at the end of what was read
- *             (the snapshot's and what the entries made of it)
- *   directory name, id: likewise
- *   summary   segments, entries, first_index, last_index, terms, first_term, last_term, torn_bytes
- *   damage    file, offset, message, segments_unread
- *
- * Names and numbers are as values.h says. A database that an entry names by an id that does not live (any more) is null. The effect is true,
- * false, or null when what the snapshot says was after the entry. */
+ * docs/reference/formats.md has the objects of --json. Names and numbers are as values.h says. A database that an entry names by
+ * an ID that does not live (any more) is null. */
 #include <errno.h>
 #include <inttypes.h>
 #include <jansson.h>
@@ -39,8 +12,13 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include "backup/archive/archive.h"
+#include "backup/changes.h"
+#include "backup/tree/libarchive.h"
 #include "base/identity.h"
+#include "base/text.h"
 #include "base/values.h"
+#include "cli/cmd_restore.h"
 #include "cli/command.h"
 #include "cli/stopped.h"
 #include "client/cli.h"
@@ -68,14 +46,13 @@ struct log_printer {
 	int (*damage)(const char *file, uint64_t offset, const char *message, uint64_t unread);
 };
 
+static const char *const kinds[] = {"create", "unlink", "setattr", "pages",  "commit", "discard",
+				    "group",  "mkdir",	"rmdir",   "rename", "xattr"};
+
 /* The entry's type in a word; "unknown": this version does not understand it. */
 static const char *log_type_word(const struct rlog_dump_entry *entry,
 				 const struct wrep_description *d)
 {
-	static const char *const kinds[] = {"create", "unlink",	 "setattr", "pages",
-					    "commit", "discard", "group",   "mkdir",
-					    "rmdir",  "rename",	 "xattr"};
-
 	switch (entry->type) {
 	case RLOG_DUMP_COMMAND:
 		return d ? kinds[d->kind] : "unknown";
@@ -530,6 +507,55 @@ static const struct log_printer log_as_json = {
 	.damage = damage_as_json,
 };
 
+/* ---- an archive --------------------------------------------------------------------------------- */
+
+static uint64_t bytes_written(const struct wrep_description *d)
+{
+	return (uint64_t)d->total_pages * d->page_size;
+}
+
+static int change_as_text(const struct fsd_change *c)
+{
+	static bool has_heading;
+	char time[FSD_TIME_SIZE], name[FSD_SHOWN_SIZE], node[9] = "-", undo[48] = "-";
+	const int width = c->needs_line ? 31 : 15;
+
+	if (!has_heading)
+		print_text("%-25s %-8s %10s  %-*s CHANGE\n", "TIME", "NODE", "BYTES", width,
+			   "TO UNDO");
+	has_heading = true;
+	if (c->d->node)
+		snprintf(node, sizeof(node), "%08" PRIx32, c->d->node);
+	if (c->before)
+		snprintf(undo, sizeof(undo), "--to %" PRIu64, c->before);
+	if (c->before && c->needs_line)
+		FSD_APPEND(undo, " --line %08" PRIx32, c->line);
+	print_text("%s%c %-8s %10" PRIu64 "  %-*s %s", fsd_time_text(c->latest_ms, time),
+		   c->latest_ms - c->earliest_ms >= FSD_VAGUE_MS ? '?' : ' ', node,
+		   bytes_written(c->d), width, undo, kinds[c->d->kind]);
+	if (c->d->kind == WREP_DESCRIBES_COMMIT && c->d->name[0])
+		print_text(" %s", fsd_shown(c->d->name, name));
+	else
+		print_description(c->d);
+	return print_text("\n");
+}
+
+static int change_as_json(const struct fsd_change *c)
+{
+	char time[FSD_TIME_SIZE], earliest[FSD_TIME_SIZE];
+	json_t *object =
+		json_pack("{s:s, s:s, s:s?, s:o?, s:o, s:o, s:o, s:o?, s:s}", "kind", "change",
+			  "time", fsd_time_text(c->latest_ms, time), "earliest",
+			  c->earliest_ms ? fsd_time_text(c->earliest_ms, earliest) : NULL, "node",
+			  c->d->node ? fsd_hex_json(8, c->d->node) : NULL, "bytes",
+			  fsd_number_json(bytes_written(c->d)), "line", fsd_hex_json(8, c->line),
+			  "index", fsd_number_json(c->index), "before",
+			  c->before ? fsd_number_json(c->before) : NULL, "type", kinds[c->d->kind]);
+
+	add_description_json(object, c->d);
+	return print_json(object);
+}
+
 /* ---- the dump ----------------------------------------------------------------------------------- */
 
 struct shown {
@@ -630,6 +656,14 @@ static void show_end(struct shown *s, const struct rlog_dump_end *end)
 
 /* ---- the command --------------------------------------------------------------------------- */
 
+static int flush_output(void)
+{
+	if (!fflush(stdout) && !ferror(stdout))
+		return 0;
+	fsd_complain("cannot write all of the output: check its destination");
+	return -EIO;
+}
+
 static int show(struct shown *s, const char *raft)
 {
 	static const struct rlog_dump_ops ops = {
@@ -650,10 +684,8 @@ static int show(struct shown *s, const char *raft)
 	if (!ferror(stdout))
 		show_end(s, &end);
 	wrep_history_free(s->history);
-	if (fflush(stdout) || ferror(stdout)) {
-		fsd_complain("cannot write all of the output: check its destination");
+	if (flush_output())
 		return -EIO;
-	}
 	if (s->bad_manifest) {
 		fsd_complain(
 			"the snapshot of the log cannot be understood file=snapshot offset=0: run "
@@ -674,26 +706,13 @@ static int show(struct shown *s, const char *raft)
 	return err;
 }
 
-int fsd_cmd_log(int argc, char **argv)
+static int show_node_log(const char *given, bool is_json)
 {
 	char errmsg[FSD_ERRMSG_SIZE];
 	struct fsd_stopped node;
-	struct shown s = {.printer = &log_as_text};
-	const char *given = NULL;
-	int c, err, bad_identity;
+	struct shown s = {.printer = is_json ? &log_as_json : &log_as_text};
+	int err, bad_identity;
 
-	while ((c = fsd_next_option(argc, argv)) != -1) {
-		if (c == '?')
-			return FSD_EXIT_USAGE;
-		if (c == FSD_OPT_DATA)
-			given = optarg;
-		else
-			s.printer = &log_as_json;
-	}
-	if (optind < argc || !given || !given[0]) {
-		fsd_complain("log needs --data DIR and nothing else: see 'dqlitefs help log'");
-		return FSD_EXIT_USAGE;
-	}
 	if (fsd_stopped_open(given, &node))
 		return FSD_EXIT_FAILED;
 	bad_identity = fsd_identity_read(node.state_fd, &s.identity, errmsg);
@@ -705,4 +724,57 @@ int fsd_cmd_log(int argc, char **argv)
 		fsd_complain("%s", errmsg);
 	fsd_stopped_close(&node);
 	return err || bad_identity ? FSD_EXIT_FAILED : 0;
+}
+
+static int show_archive(struct fsd_changes *changes, bool is_json)
+{
+	char end[FSD_TIME_SIZE];
+	int err;
+
+	fsd_libarchive_load();
+	changes->show = is_json ? change_as_json : change_as_text;
+	err = fsd_changes_list(changes);
+	if (!is_json && changes->end_ms)
+		print_text("%" PRIu64 " listed; the archive ends at %s\n", changes->count,
+			   fsd_time_text(changes->end_ms, end));
+	return flush_output() || err ? FSD_EXIT_FAILED : 0;
+}
+
+static bool is_reversed(const struct fsd_moment *since, const struct fsd_moment *until)
+{
+	return since->kind == until->kind &&
+	       (since->kind == FSD_MOMENT_TIME ? since->ms > until->ms
+					       : since->index > until->index);
+}
+
+int fsd_cmd_log(int argc, char **argv)
+{
+	struct fsd_changes changes = {0};
+	struct fsd_source_place *from = &changes.request.from;
+	bool is_json = false, is_for_archive = false;
+	const char *data = NULL;
+	int c;
+
+	while ((c = fsd_next_option(argc, argv)) != -1) {
+		if (c == '?' || !fsd_request_take(&changes.request, c, optarg) ||
+		    (c == FSD_OPT_SINCE && !fsd_moment_parse("--since", optarg, &changes.since)) ||
+		    (c == FSD_OPT_UNTIL && !fsd_moment_parse("--until", optarg, &changes.until)))
+			return FSD_EXIT_USAGE;
+		data = c == FSD_OPT_DATA ? optarg : data;
+		is_json |= c == FSD_OPT_JSON;
+		is_for_archive |= c != FSD_OPT_DATA && c != FSD_OPT_JSON;
+	}
+	from->dir = optind < argc ? argv[optind++] : NULL;
+	if (data && data[0] && !from->dir && !is_for_archive)
+		return show_node_log(data, is_json);
+	if (!fsd_request_is_whole(&changes.request))
+		return FSD_EXIT_USAGE;
+	if (data || optind < argc || (!from->dir && !from->fetch))
+		fsd_complain("log needs one ARCHIVE, with any time in quotes, or else only --data "
+			     "DIR: see 'dqlitefs help log'");
+	else if (is_reversed(&changes.since, &changes.until))
+		fsd_complain("--since is later than --until: exchange them");
+	else
+		return show_archive(&changes, is_json);
+	return FSD_EXIT_USAGE;
 }

@@ -1,31 +1,53 @@
 /* dqlitefs restore: reads the options. */
+#include "cli/cmd_restore.h"
+
 #include <stdio.h>
 #include <string.h>
-#include "backup/backup.h"
 #include "backup/tree/libarchive.h"
 #include "cli/command.h"
 #include "client/cli.h"
 
 /* Takes the value of --only: one relative path, without "..", which a tree must not be asked for. False after an error
  * message. */
-static bool parse_only(struct fsd_restore_options *a, const char *path)
+static bool parse_only(struct fsd_restore_request *request, const char *path)
 {
 	char framed[PATH_MAX];
 
 	path += strncmp(path, "./", 2) ? 0 : 2;
 	snprintf(framed, sizeof(framed), "/%s/", path);
-	if (a->request.only || strstr(framed, "//") || strstr(framed, "/./") ||
+	if (request->only || strstr(framed, "//") || strstr(framed, "/./") ||
 	    strstr(framed, "/../")) {
 		fsd_complain("--only %s: give one path, relative to the mount point", path);
 		return false;
 	}
-	a->request.only = path;
+	request->only = path;
 	return true;
+}
+
+bool fsd_request_take(struct fsd_restore_request *request, int option, const char *value)
+{
+	if (option == FSD_OPT_LIST)
+		request->from.list = value;
+	if (option == FSD_OPT_FETCH)
+		request->from.fetch = value;
+	if (option == FSD_OPT_LINE)
+		return fsd_moment_parse_line(value, &request->moment);
+	return option != FSD_OPT_ONLY || parse_only(request, value);
+}
+
+bool fsd_request_is_whole(const struct fsd_restore_request *request)
+{
+	const struct fsd_source_place *from = &request->from;
+
+	if (from->list ? from->fetch && from->list[0] && from->fetch[0] : !from->fetch)
+		return true;
+	fsd_complain("give both --list, a command that prints the archive's file names, and "
+		     "--fetch, a command that copies the file named $1 to the path $2");
+	return false;
 }
 
 static bool parse_options(int argc, char **argv, struct fsd_restore_options *a)
 {
-	struct fsd_source_place *from = &a->request.from;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
@@ -37,9 +59,8 @@ static bool parse_options(int argc, char **argv, struct fsd_restore_options *a)
 									   : a->mode;
 
 		if (c == '?' ||
-		    (c == FSD_OPT_TO && !fsd_moment_parse(optarg, &a->request.moment)) ||
-		    (c == FSD_OPT_LINE && !fsd_moment_parse_line(optarg, &a->request.moment)) ||
-		    (c == FSD_OPT_ONLY && !parse_only(a, optarg)))
+		    (c == FSD_OPT_TO && !fsd_moment_parse("--to", optarg, &a->request.moment)) ||
+		    !fsd_request_take(&a->request, c, optarg))
 			return false;
 		a->is_exact |= c == FSD_OPT_EXACT;
 		if (a->mode && a->mode != mode) {
@@ -50,15 +71,10 @@ static bool parse_options(int argc, char **argv, struct fsd_restore_options *a)
 		a->mode = mode;
 		a->if_exists |= c == FSD_OPT_IF_EXISTS;
 		a->wants_progress |= c == FSD_OPT_PROGRESS;
-		from->list = c == FSD_OPT_LIST ? optarg : from->list;
-		from->fetch = c == FSD_OPT_FETCH ? optarg : from->fetch;
 	}
-	if ((from->list || from->fetch) &&
-	    (!from->list || !from->fetch || !from->list[0] || !from->fetch[0]))
-		fsd_complain(
-			"give both --list, a command that prints the archive's file names, and "
-			"--fetch, a command that copies the file named $1 to the path $2");
-	else if (a->if_exists && a->mode != FSD_RESTORE_IF_EMPTY)
+	if (!fsd_request_is_whole(&a->request))
+		return false;
+	if (a->if_exists && a->mode != FSD_RESTORE_IF_EMPTY)
 		fsd_complain("--if-exists needs --if-empty");
 	else if (a->request.only && a->is_exact)
 		fsd_complain("--exact is for a whole restore: give --force with --only");

@@ -63,7 +63,7 @@ bool fuzz_one(const uint8_t *input, size_t len)
 	tzset();
 	accepted = is_time(text) + is_rate(text);
 	accepted += is_duration(text, 1) + is_duration(text, FSD_DAY_MS);
-	accepted += fsd_moment_parse(text, &moment);
+	accepted += fsd_moment_parse("--to", text, &moment);
 	free(text);
 	return accepted;
 }

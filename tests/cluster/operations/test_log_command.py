@@ -306,7 +306,7 @@ def test_directories_that_hold_no_node_are_refused(workspace):
 
 def test_wrong_arguments_are_refused(workspace):
     base = str(workspace.base)
-    for words in ([], ["--json"], [base], ["--data"], ["--data", ""], ["--data", base, "more"]):
+    for words in ([], ["--json"], [base, base], ["--data"], ["--data", ""], ["--data", base, "more"]):
         result = run([PROGRAM, "log", *words])
         assert result.code == 2, f"{words}: {result}"
         refused(result, "dqlitefs help")
