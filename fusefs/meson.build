@@ -86,6 +86,7 @@ fusefs_sources = files(
   'daemon/app/application.c',
   'daemon/app/clients.c',
   'daemon/app/deposed.c',
+  'daemon/app/file_users.c',
   'daemon/app/fitness.c',
   'daemon/app/last_lines.c',
   'daemon/app/maintenance.c',

@@ -190,7 +190,7 @@ static int visit_file(struct search *f, const struct fsd_entry *e, enum fsd_in_s
 		json_object_set_new_nocheck(f->listed, e->path, json_true());
 		if (f->for_removal && is_open_database(f, e->path) && f->refusals++ < SHOWN)
 			fsd_complain("cannot remove %s: %s", e->path,
-				     fsd_sink_why_busy(f->extraneous->mount->mountpoint,
+				     fsd_sink_why_busy(f->extraneous->mount,
 						       f->extraneous->mount_fd, e->path));
 	}
 	list(f, e, blocked_length(f, e, wanted), is_local);

@@ -73,19 +73,35 @@ int fsd_restore_ask_daemon(const struct fsd_restore *r, const struct fsd_member 
 	return answer ? -(int)json_integer_value(json_object_get(answer, "refusal")) : -ENOTCONN;
 }
 
+/* Must the other nodes be asked about the member? Only if it may replace a database, and the restore is not refused already. */
+static bool concerns_others(const struct fsd_restore *r, const struct fsd_member *m)
+{
+	return !r->is_early && !m->is_new && r->obstacles < FSD_RESTORE_SHOWN &&
+	       (m->has_header || json_object_get(r->unsettled, m->path));
+}
+
+/* As fsd_restore_ask_daemon(), and -EBUSY also for a database that another node has open. */
+static int ask_all_daemons(const struct fsd_restore *r, const struct fsd_member *m)
+{
+	if (concerns_others(r, m) &&
+	    fsd_sink_may_be_open(r->mount.source, fsd_restore_in_mount(r, m->path)))
+		return -EBUSY;
+	return fsd_restore_ask_daemon(r, m);
+}
+
 const char *fsd_restore_refusal(struct fsd_restore *r, const struct fsd_member *m)
 {
 	int rv;
 
-	if (is_admitted_with_others(r, (size_t)(m - r->members)))
+	if (!concerns_others(r, m) && is_admitted_with_others(r, (size_t)(m - r->members)))
 		return NULL;
-	while ((rv = fsd_restore_ask_daemon(r, m)) == -EBUSY && !r->is_early &&
+	while ((rv = ask_all_daemons(r, m)) == -EBUSY && !r->is_early &&
 	       r->busy_looks++ < BUSY_LOOKS)
 		usleep(BUSY_US);
 	if (rv == -EBUSY && r->is_early)
 		return NULL;
 	if (rv == -EBUSY && r->obstacles < FSD_RESTORE_SHOWN) /* a search of /proc is slow */
-		return fsd_sink_why_busy(r->mount.mountpoint, r->mount_fd, m->path);
+		return fsd_sink_why_busy(&r->mount, r->mount_fd, m->path);
 	return rv ? fsd_sink_why_not(rv, m->is_database) : NULL;
 }
 

@@ -4,6 +4,8 @@
 #include <dirent.h>
 #include <stdio.h>
 #include <string.h>
+#include "backup/tree/sink.h"
+#include "base/json.h"
 #include "base/open_files.h"
 #include "base/process.h"
 #include "client/cli.h"
@@ -11,14 +13,22 @@
 #include "mount/users.h"
 #include "scope.h"
 
+static void warn_of(const char *programs)
+{
+	fsd_complain("warning: restart %s, or what it writes to removed files is lost", programs);
+}
+
 void fsd_restore_warn_of_users(const struct fsd_restore *r)
 {
+	json_auto_t *nodes = fsd_sink_users_elsewhere(r->mount.source, NULL);
 	struct fsd_users users = {0};
+	char shown[FSD_SHOWN_SIZE];
 
 	fsd_users_find(r->mount.device, &users);
 	if (users.with_files.count)
-		fsd_complain("warning: restart %s, or what it writes to removed files is lost",
-			     users.with_files.names);
+		warn_of(users.with_files.names);
+	FSD_EACH(node, nodes)
+		warn_of(fsd_sink_users_text(node, shown));
 }
 
 /* Warns of each bind mount that `pid` sees, and whose file is no longer in the mount. `told` is a set of lines of mountinfo. */

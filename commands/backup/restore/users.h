@@ -4,7 +4,7 @@
 
 #include "backup/restore/job.h"
 
-/* Warns of programs that have files of the mount open. `run` restarts its application, but any other program would continue
+/* Warns of programs that have files open, on any node. `run` restarts its application, but any other program would continue
  * in files that are removed or replaced. */
 void fsd_restore_warn_of_users(const struct fsd_restore *r);
 

@@ -5,10 +5,14 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/xattr.h>
+#include <xxhash.h>
 #include "backup/tree/holes.h"
 #include "backup/tree/room.h"
 #include "base/escape.h"
 #include "base/instance.h"
+#include "base/json.h"
+#include "base/text.h"
+#include "base/values.h"
 #include "client/cli.h"
 #include "client/client.h"
 #include "copies.h"
@@ -18,6 +22,7 @@
 
 /* The mode of a new directory until it has its owner. By this a repeated command tells it from one that was there before. */
 #define UNFINISHED_MODE (S_ISVTX | S_IRWXU)
+#define USERS_MS 2000 /* for the other nodes' replies */
 #define ROLLBACK_LOOKS 50
 #define ROLLBACK_US 20000 /* between two looks */
 
@@ -61,18 +66,54 @@ const char *fsd_sink_why_not(int result, bool is_database)
 	}
 }
 
-const char *fsd_sink_why_busy(const char *mountpoint, int mount_fd, const char *path)
+json_t *fsd_sink_users_elsewhere(const char *data, const char *database)
 {
-	static char text[FSD_USERS_SIZE + PATH_MAX];
+	json_t *key = database ? fsd_hex_json(16, XXH3_64bits(database, strlen(database))) : NULL;
+	char own[FSD_SHOWN_SIZE];
+	json_auto_t *answer =
+		fsd_client_ask(data, json_pack("{s:s, s:{s:s, s:o*}, s:s, s:i}", "command", "call",
+					       "call", "name", "users", "database", key, "except",
+					       fsd_client_node(data, own), "wait_ms", USERS_MS));
+	json_t *nodes = json_array(), *reply;
+	const char *node;
+
+	json_object_foreach(json_object_get(answer, "replies"), node,
+			    reply) if (fsd_string_at(reply, "address"))
+		json_array_append(nodes, reply);
+	return nodes;
+}
+
+const char *fsd_sink_users_text(const json_t *node, char out[FSD_SHOWN_SIZE])
+{
+	AUTO_FREE char *programs = fsd_bytes_of(json_object_get(node, "programs"));
+
+	snprintf(out, FSD_SHOWN_SIZE, "%s on %s",
+		 programs && programs[0] ? programs : "the program", fsd_text_at(node, "address"));
+	return out;
+}
+
+const char *fsd_sink_why_busy(const struct fsd_mountinfo *mount, int mount_fd, const char *path)
+{
+	static char text[FSD_USERS_SIZE + 2 * PATH_MAX];
+	char whole[2 * PATH_MAX], shown[FSD_SHOWN_SIZE];
+	json_auto_t *nodes = NULL;
 	struct fsd_users users = {0};
 	struct stat st;
 
 	if (!fstatat(mount_fd, path, &st, AT_SYMLINK_NOFOLLOW))
 		fsd_users_of_file(&st, &users);
-	snprintf(text, sizeof(text), "%s%s%s%s%s", fsd_sink_why_not(-EBUSY, true),
-		 users.others.count ? "; first stop " : "", users.others.names,
-		 users.supervised.count ? "; to stop the application, run: dqlitefs app stop " : "",
-		 users.supervised.count ? FSD_SHELL_WORD(FSD_DIRECTORY_NAME(mountpoint)) : "");
+	snprintf(text, sizeof(text), "%s%s%s", fsd_sink_why_not(-EBUSY, true),
+		 users.others.count ? "; first stop " : "", users.others.names);
+	snprintf(whole, sizeof(whole), "%s%s", mount->folder, path);
+	nodes = fsd_sink_users_elsewhere(mount->source, whole);
+	FSD_EACH(node, nodes) {
+		users.supervised.count += fsd_flag_at(node, "is_supervised");
+		if (!fsd_flag_at(node, "is_supervised") || fsd_text_at(node, "programs")[0])
+			FSD_APPEND(text, "; first stop %s", fsd_sink_users_text(node, shown));
+	}
+	if (users.supervised.count)
+		FSD_APPEND(text, "; to stop the application, run: dqlitefs app stop %s",
+			   FSD_SHELL_WORD(FSD_DIRECTORY_NAME(mount->mountpoint)));
 	return text;
 }
 
@@ -374,8 +415,12 @@ bool fsd_sink_may_be_open(const char *data, const char *path)
 	json_auto_t *answer =
 		fsd_client_ask(data, json_pack("{s:s, s:o, s:b}", "command", "admits", "to",
 					       fsd_bytes_json(path), "database", true));
+	json_auto_t *nodes = NULL;
 
-	return !answer || json_integer_value(json_object_get(answer, "refusal")) == EBUSY;
+	if (!answer || json_integer_value(json_object_get(answer, "refusal")) == EBUSY)
+		return true;
+	nodes = fsd_sink_users_elsewhere(data, path);
+	return json_array_size(nodes) > 0;
 }
 
 bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const char *done)

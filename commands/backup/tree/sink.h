@@ -6,8 +6,11 @@
 #ifndef COMMANDS_SINK_H
 #define COMMANDS_SINK_H
 
+#include <jansson.h>
 #include "backup/tree/walk.h"
+#include "client/cli.h"
 #include "client/progress.h"
+#include "mount/mountinfo.h"
 
 /* The place of one entry. */
 struct fsd_sink {
@@ -67,14 +70,20 @@ bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const 
  * be replaced. `access` is O_RDONLY, or O_RDWR, which first applies such a file. Reports no failure. */
 void fsd_mimic_query(int dir_fd, const char *path, int access);
 
-/* Has a program the database `path` open in the mount whose data directory is `data`? True also if the daemon does not answer. */
+/* Has a program on any node the database `path` open? `data` is this node's data directory. True also if its daemon does not
+ * answer. Another node that does not answer counts as unused: a restore must work while a machine is down. */
 bool fsd_sink_may_be_open(const char *data, const char *path);
+
+/* A new array with the reply (daemon/app/file_users.h) of each other node that has `database` open, or with NULL any file. */
+json_t *fsd_sink_users_elsewhere(const char *data, const char *database);
+/* Words such a reply as "sqlite3 (pid 34) on 10.0.0.2:7000". Returns `out`. */
+const char *fsd_sink_users_text(const json_t *node, char out[FSD_SHOWN_SIZE]);
 
 /* What the -errno of a mount means for a file that is stored there. */
 const char *fsd_sink_why_not(int result, bool is_database);
 
 /* As fsd_sink_why_not() for -EBUSY, with what to stop. `path` starts at `mount_fd`. Valid until the next call. */
-const char *fsd_sink_why_busy(const char *mountpoint, int mount_fd, const char *path);
+const char *fsd_sink_why_busy(const struct fsd_mountinfo *mount, int mount_fd, const char *path);
 
 /* Removes `name` from the directory `dir_fd`, with everything beneath it on the same file system. Returns 0, also if it is
  * missing, or the first -errno. */

@@ -10,6 +10,7 @@
 #include "conditions/inquiry.h"
 #include "core/handle.h"
 #include "daemon/app/application.h"
+#include "daemon/app/file_users.h"
 #include "daemon/app/last_lines.h"
 #include "daemon/app/move.h"
 #include "daemon/app/reach.h"
@@ -130,6 +131,8 @@ static json_t *perform(struct fsd *fs, const json_t *call)
 		return fsd_move_halt(fs, call);
 	if (fsd_says_at(call, "name", "own_files"))
 		return fsd_own_files_perform(fs);
+	if (fsd_says_at(call, "name", "users"))
+		return fsd_file_users_perform(fs, call);
 	if (fsd_says_at(call, "name", "use"))
 		return json_pack("{s:b}", "is_unsupervised",
 				 fsd_app_opens(fs) > 0 && !fsd_runs_state().has_run);

@@ -10,6 +10,7 @@
  *   halt         stops the application for some seconds: move.h
  *   own_files    checks the daemon's own files for `verify`: own_files.h
  *   use          returns {"is_unsupervised": B}, whether the node has open files but no `run`: maintenance_request.h
+ *   users        names the programs that have files open: file_users.h
  */
 #ifndef FUSEFS_DAEMON_APP_PEER_CALLS_H
 #define FUSEFS_DAEMON_APP_PEER_CALLS_H

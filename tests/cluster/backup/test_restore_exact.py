@@ -12,7 +12,7 @@ import pytest
 from archives import archive_of
 from backups import ok, pack
 from copies import describe, dqlitefs, fails, grow, succeeds
-from harness import Connection, Node, flip, sql, until
+from harness import Cluster, Connection, Node, flip, sql, until
 
 
 def backup_of(workspace, node, *databases):
@@ -78,6 +78,26 @@ def test_exact_restore_keeps_local_files_other_mounts_and_its_source(workspace, 
     assert result.code == 0 and "removed 2 files" in result.out and "srv-later stays" in result.err, result
     left = {str(path.relative_to(node.mnt)) for path in node.mnt.rglob("*") if not path.is_dir()}
     assert left == {"kept/file", "run/etilqs_1", "socket", "backup.tar", ".bound-by-dqlitefs/srv-later/upload"}
+
+
+def test_programs_on_another_node_count_like_those_on_this_one(workspace):
+    here, there = Cluster(workspace, 2).start().nodes
+    here.path("folder").mkdir()
+    sql(here, "folder/a.db", "CREATE TABLE t(x)", busy_ms=20000)
+    write(here, "log")
+    file = backup_of(workspace, here)
+    here.path("log").write_text("newer")
+    sql(here, "b.db", "CREATE TABLE t(x)", busy_ms=20000)
+    for db, refused in ("folder/a.db", "restore"), ("b.db", "remove"):
+        with Connection(there, db, busy_ms=20000) as connection:
+            connection.execute("INSERT INTO t VALUES(1)")
+            refusal = fails(f"cannot {refused} {db}: an application has it", "restore", file, here.mnt, "--exact").err
+            assert f"(pid {connection.process.pid}) on {there.address}\n" in refusal, refusal
+            assert connection.value("SELECT count(*) FROM t") == 1
+    with open(there.path("log")):
+        result = dqlitefs("restore", file, here.mnt, "--exact")
+    assert result.code == 0 and f"(pid {os.getpid()}) on {there.address}, or what it writes" in result.err, result
+    assert sql(there, "folder/a.db", "SELECT count(*) FROM t", busy_ms=20000) == "0"
 
 
 def test_exact_restore_removes_nothing_unless_it_can_finish(workspace, node):
