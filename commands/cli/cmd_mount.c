@@ -46,7 +46,6 @@
 #include "daemon/tiebreaker.h"
 
 #define DEFAULT_PORT "7000"
-#define REVOKED_GRACE_MS 10000
 #define SIZE_MAX_BYTES (UINT64_C(1) << 40)
 
 /* The index of `text` in `names`, which has `count` of them; -1 after a complaint. */
@@ -691,7 +690,6 @@ static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks
 {
 	struct parsed p = {.options = o, .is_bare = true, .is_helper = o->starter != FSD_BY_HAND};
 
-	o->revoked_grace_ms = REVOKED_GRACE_MS;
 	o->name_cache_ms = FSD_SECOND_MS;
 	o->replica.strict_reads = true;
 	o->lasting = json_array();

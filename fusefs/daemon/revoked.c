@@ -1,12 +1,14 @@
 /* A task looks once a second, in four steps:
  *
  *   1. It lists the revoked files that applications have open, and the dead handles of other files: those that have lost
- *      their lock for good, or whose writes get ESTALE. Each counts from its second look on, so an application
+ *      their lock for good, or whose writes fail for good. Each counts from its second look on, so an application
  *      that reopens by itself is never named.
  *   2. It searches /proc for the holders of those files and of previous mounts. The process that opened a file says little,
  *      because descriptors are inherited and mappings outlive them. While nothing changes, it visits only the known holders.
  *   3. It publishes the result.
- *   4. With --revoked=terminate, it visits each holder again, and signals it if it still holds a file.
+ *   4. With --revoked=terminate, it visits each holder again, and signals it if it still holds a file. The signal is
+ *      SIGKILL, unless --revoked-grace asks for SIGTERM first. Service managers take an end by SIGTERM, or an exit with 0
+ *      from its handler, for a wanted stop, so a policy such as Restart=on-failure would leave the program down.
  *
  * A holder *uses* a revoked file if a call on that file has failed lately. Calls on a previous mount never reach this daemon,
  * so every open file there counts as used. A directory of a previous mount is only named: its holder may be an idle shell.
@@ -690,14 +692,15 @@ static int signal_if_holder(const struct fsd_process *p, void *arg)
 	const struct target *target = arg;
 	struct fsd_revoked *r = target->r;
 	struct holder *h = target->holder;
-	const char *word = h->signal ? "SIGKILL" : "SIGTERM";
+	const bool is_first = !h->signal, asks = is_first && r->grace_ms;
+	const char *word = asks ? "SIGTERM" : "SIGKILL";
 	struct search s = {.r = r};
 	int rv = inspect(p, &s);
 
 	if (rv || !is_same_process(h, &s.one) || !holds_file(&s.one) ||
 	    fsd_stop_is_asked(r->fs->stop))
 		return rv;
-	h->signal = h->signal ? SIGKILL : SIGTERM;
+	h->signal = asks ? SIGTERM : SIGKILL;
 	h->due_ms = rlog_clock_ms() + r->grace_ms;
 	rv = fsd_process_signal(p, h->signal);
 	if (rv && rv != -ESRCH)
@@ -708,7 +711,7 @@ static int signal_if_holder(const struct fsd_process *p, void *arg)
 			h->pid, h->name, strerror(-rv));
 	if (rv)
 		return rv;
-	r->terminations += h->signal == SIGTERM;
+	r->terminations += is_first;
 	fsd_log_limited(
 		&limit, 'W',
 		"sent %s to a program that holds revoked file handles or files of a previous "

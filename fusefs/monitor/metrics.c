@@ -340,7 +340,7 @@ static void write_revoked(FILE *out, const json_t *revoked)
 	number(out, "revoked_unnamed_files", fsd_number_at(revoked, "unnamed_files"),
 	       "Revoked files that are open in processes that the daemon cannot see.");
 	count(out, "revoked_terminations_total", fsd_number_at(revoked, "terminations"),
-	      "Processes that got SIGTERM because of --revoked=terminate.");
+	      "Processes that got a signal because of --revoked=terminate.");
 }
 
 static uint64_t open_descriptors(void)

@@ -76,7 +76,7 @@ struct fsd_options {
 	bool starts_empty;	   /* also where the data directory's disk seems to be missing */
 	json_t *shared;		   /* the given ones among the values of base/mode_values.h */
 	bool terminates_revoked;   /* --revoked=terminate */
-	uint64_t revoked_grace_ms; /* between SIGTERM and SIGKILL */
+	uint64_t revoked_grace_ms; /* between SIGTERM and SIGKILL; 0: no SIGTERM */
 	/* The configuration file that was read, and an optional one that is missing; NULL: none. */
 	const char *config, *missing_config;
 	bool is_config_empty; /* neither that file nor anything else has given an option */

@@ -104,7 +104,7 @@ def test_terminate_ends_the_heir_of_a_lost_lock_and_spares_tail(workspace, agent
     node.pause()
     assert rival(FLOCK) == DONE
     node.resume()
-    assert heir.process.wait(PATIENCE) == -signal.SIGTERM
+    assert heir.process.wait(PATIENCE) == -signal.SIGKILL
     wait_ready(node)
     assert tail.lives and revoked(node)["terminations"] == 1
 
