@@ -5,7 +5,9 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include "base/process.h"
 #include "base/stop.h"
+#include "closes.h"
 #include "core/inode.h"
 #include "core/pages.h"
 #include "core/shm.h"
@@ -198,6 +200,15 @@ bool fsd_handle_has_lost_stores(const struct fsd_handle *handle)
 {
 	return handle->opener == FSD_BY_APPLICATION && (handle->wrep.flags & O_ACCMODE) == O_RDWR &&
 	       handle->store_losses != handle->inode->store_losses;
+}
+
+bool fsd_handle_note_loss(struct fsd_handle *handle, pid_t tid, int result)
+{
+	if (result != -EIO ||
+	    !(fsd_handle_has_lost_stores(handle) || wrep_handle_is_broken(handle->inode->file, &handle->wrep)))
+		return false;
+	handle->stale_for = tid ? fsd_process_of(tid) : FSD_SOME_HOLDER;
+	return true;
 }
 
 long fsd_directory_opens(struct fsd *fs)

@@ -47,7 +47,7 @@ struct fsd_handle {
 	/* flock.c's alone: it may hold a lock across the cluster, which this process has taken (0: not known) */
 	_Atomic bool has_flock;
 	_Atomic pid_t flock_process;
-	_Atomic pid_t stale_for; /* the process whose last write got ESTALE, FSD_SOME_HOLDER, or 0 */
+	_Atomic pid_t stale_for; /* the process whose last change has failed for good, FSD_SOME_HOLDER, or 0 */
 	_Atomic bool stays_busy; /* ops/file.c's alone: a write has waited in vain for others to close */
 	_Atomic bool has_appended; /* ops/file.c's alone: the last call that /proc showed was an append */
 	/* signals.c's alone: no handled signal ends a lock call that is younger */
@@ -88,6 +88,9 @@ bool fsd_handles_may_map(struct fsd *fs, uint64_t inode);
 /* May this handle have a mapping from which a page was lost? The kernel drops a page whose write-back fails, although the program's
  * store has long succeeded. Later writes and syncs through the handle must then fail, or the file would have a gap. [any thread] */
 bool fsd_handle_has_lost_stores(const struct fsd_handle *handle);
+/* Sets `stale_for` if a write, cut or fsync by the thread `tid` has failed with `result` because the handle has lost writes or
+ * stores, so that only a new open helps. Returns whether it has. [any thread, holding no lock] */
+bool fsd_handle_note_loss(struct fsd_handle *handle, pid_t tid, int result);
 
 /* The number of files that applications have open, or are opening. [any thread] */
 long fsd_app_opens(struct fsd *fs);

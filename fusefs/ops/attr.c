@@ -515,6 +515,8 @@ static void reply_setattr(struct fsd_pend *pend, int result)
 	if (pend->setattr.cuts)
 		fsd_size_changed(pend->inode);
 	fsd_size_changing(pend->inode);
+	if (pend->handle && pend->inode->file)
+		fsd_handle_note_loss(pend->handle, pend->tid, result);
 	if (pend->inode->dir)
 		note_directory_mode(pend->fs, pend->req, &pend->asked);
 	if (!result)

@@ -54,6 +54,8 @@ static int start_fsync(struct fsd_pend *pend)
 {
 	struct wrep_file *file = pend->handle->inode->file;
 
+	if (fsd_handle_has_lost_stores(pend->handle))
+		return -EIO;
 	if (wrep_file_kind(file) == WREP_LOCAL)
 		pend->request.waits_ms = WREP_WAITS_LONG;
 	return wrep_file_sync(file, &pend->op);
@@ -100,9 +102,15 @@ void fsd_op_flush(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi)
 		fsd_request_run(pend, &flushes);
 }
 
+static void reply_fsync(struct fsd_pend *pend, int result)
+{
+	fsd_handle_note_loss(pend->handle, pend->tid, result);
+	fuse_reply_err(pend->req, -result);
+}
+
 void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file_info *fi)
 {
-	static const struct fsd_request_kind kind = {.promises = true, .start = start_fsync};
+	static const struct fsd_request_kind kind = {.promises = true, .start = start_fsync, .reply = reply_fsync};
 	struct fsd_handle *handle = fsd_handle_of(fsd_of(req), fi);
 	struct wrep_file *file = handle->inode->file;
 
@@ -110,9 +118,7 @@ void fsd_op_fsync(fuse_req_t req, fuse_ino_t ino, int datasync, struct fuse_file
 	(void)datasync;
 	handle->wrep.was_synced = true;
 	fsd_settle_heard(fsd_of(req), handle->inode);
-	if (fsd_handle_has_lost_stores(handle))
-		fuse_reply_err(req, EIO);
-	else if (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_LOCAL)
+	if (wrep_file_kind(file) != WREP_DB && wrep_file_kind(file) != WREP_LOCAL)
 		fuse_reply_err(req, 0); /* what counts of it is in the Raft log */
 	else
 		fsd_request_begin(req, &kind, &(struct fsd_pend){.handle = handle});
@@ -292,7 +298,7 @@ static void reply_write(struct fsd_pend *pend, int result)
 		pend->handle->stays_busy = result == -EBUSY;
 	if (result == -ESTALE)
 		pend->handle->stale_for = pend->tid ? fsd_process_of(pend->tid) : FSD_SOME_HOLDER;
-	else if (pend->handle->stale_for)
+	else if (!fsd_handle_note_loss(pend->handle, pend->tid, result) && pend->handle->stale_for)
 		pend->handle->stale_for = 0;
 	if (result && op->hides_growth) /* its commit has failed */
 		wrep_file_show_growth(inode->file);

@@ -38,6 +38,15 @@ bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *ha
 		(f->db->state.is_copy && !wrep_users_have_other_sqlite(f->db, handle)));
 }
 
+bool wrep_handle_is_broken(struct wrep_file *f, const struct wrep_handle *handle)
+{
+	f = wrep_file_now(f);
+	if (f->kind != WREP_DB)
+		return false;
+	LOCK_SCOPE(f->db->lock);
+	return handle->is_broken;
+}
+
 bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handle, size_t len)
 {
 	f = wrep_file_now(f);

@@ -29,6 +29,9 @@ bool wrep_handle_still_uploads(struct wrep_file *f, const struct wrep_handle *ha
  * bytes? False for what may be a page of SQLite's. */
 bool wrep_handle_may_upload(struct wrep_file *f, const struct wrep_handle *handle, size_t len);
 
+/* Were writes of `handle` to a regular file discarded? Each later write and fsync through it then fails, until its close. */
+bool wrep_handle_is_broken(struct wrep_file *f, const struct wrep_handle *handle);
+
 /* Is it open, and only by writers that cannot be SQLite? Their writes may wait for the applier, as those to a regular file. */
 bool wrep_file_is_uploading(struct wrep_file *f);
 

@@ -12,6 +12,8 @@ import pytest
 from conditions import provokes, seen_everywhere
 from harness import PROGRAM, Cluster, Connection, Node, SqlError, read_proc, run, sql, until
 from holders import PATIENCE, REVOKED, Program, hold, holding, named, revoked, wait_named, wait_ready
+from interpreters import Program as Interpreter, together
+from majority import NoMajority, wait_unwatched
 from monitoring import LINE, Events, check, event_kinds, get, readyz, start_alone, with_http
 from sight import OWN_PIDS
 from users import BOB, ask, command, open_up, user
@@ -192,6 +194,30 @@ def test_previous_mount_ends_holders_of_files_and_spares_a_shell(workspace):
     wait_ready(node)
     assert mapped.process.wait(PATIENCE) == contained.process.wait(PATIENCE) == 0
     assert shell.lives and closing.lives and revoked(node)["terminations"] == 3
+
+
+def test_programs_that_keep_a_handle_with_lost_writes_are_killed(workspace):
+    """The program that opens its log again is spared, and so is a reader."""
+    options = "--revoked=terminate", "--commit-interval=5", "--commit-timeout=1", "--election-timeout=3000"
+    cluster = Cluster(workspace, options=[*options, "--follow-writer=off"]).start()
+    node = cluster.wait_follows()
+    wait_unwatched(cluster)
+    calls = ["write(fd, b'more')", "fsync(fd)", "ftruncate(fd, 1)"]
+    *stubborn, reopening, reader = programs = [Interpreter(node) for _ in range(len(calls) + 2)]
+    node.path("log").write_text("first")
+    reader.do("fd = open('log', O_RDONLY)")
+    together(programs[:-1], "fd = open('log', O_WRONLY | O_APPEND); write(fd, b'line')")
+    with NoMajority(cluster):
+        assert reader.value("truncate('log', 5)") == "EIO"  # which gives the writes up
+    reopening.send(f"try: {calls[0]}\nfinally: closerange(fd, fd + 1)")
+    assert reopening.receive() == "EIO"
+    assert [each.value(call) for each, call in zip(stubborn, calls)] == ["EIO"] * len(calls)
+    assert [each.process.wait(PATIENCE) for each in stubborn] == [-signal.SIGKILL] * len(calls)
+    again = "write(fd := open('log', O_WRONLY | O_APPEND), b'again')"
+    until("it writes again", lambda: reopening.value(again) == 5, PATIENCE)
+    assert reader.value("read(fd, 5)") == b"first"
+    wait_named(node, {})
+    assert revoked(node)["terminations"] == len(calls)
 
 
 def test_holder_that_the_daemon_cannot_see_is_counted_and_run_restarts_it(workspace):
