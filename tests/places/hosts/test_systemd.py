@@ -89,6 +89,49 @@ def test_application_by_the_recipe_writes_again_after_each_crash(systemd):
     assert systemd.run("findmnt /var/lib/app").code == 1
 
 
+def test_plain_units_write_again_after_a_crash(systemd):
+    """No unit names the node. `deaf` ignores errors, and exits with 0 at SIGTERM. `frail` exits at each error, and
+    uses up its start limit. `inside` keeps no file open, but its working directory. `broken` asks for no restart."""
+    node, db = "dqlitefs@srv-plain.service", "/srv/plain/app.db"
+    insert = "INSERT INTO t VALUES('$INVOCATION_ID');"
+    scripts = {
+        "deaf": f'trap "exit 0" TERM; exec 3<{db}; while :; do sqlite3 {db} "{insert}"; sleep 0.2; done',
+        "frail": f'while sqlite3 -cmd ".timeout 60000" {db} "{insert}"; do sleep 0.2; done; exit 1',
+        "inside": f'while :; do sqlite3 app.db "{insert}"; sleep 0.2; done',
+        "broken": "exit 1",
+    }
+    for name, script in scripts.items():
+        lines = {"inside": "WorkingDirectory=/srv/plain", "broken": ""}.get(name, "Restart=on-failure")
+        systemd.write(f"/srv/{name}.sh", script)
+        systemd.write(f"/etc/systemd/system/{name}.service", f"[Service]\nExecStart=/bin/sh /srv/{name}.sh\n{lines}\n")
+    systemd.write("/etc/dqlitefs/srv-plain.conf", "listen = 127.0.0.1:7050\n")
+    systemd.sh(f"mkdir /srv/plain; systemctl enable --now {node}")
+    sql(systemd, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(run)")
+    systemd.sh(f"systemctl start {' '.join(scripts)}")
+
+    def wait_failed(name):
+        wait(f"{name} has given up", lambda: show(systemd, name, "ActiveState") == "failed")
+
+    def wait_new_runs_write(former):
+        def check():
+            runs = {show(systemd, name, "InvocationID") for name in ("deaf", "frail", "inside")}
+            assert not runs & former and runs <= set(sql(systemd, db, "SELECT DISTINCT run FROM t").split())
+            return runs
+
+        return wait("a new run of each unit commits", check)
+
+    wait_failed("broken")
+    broken, runs = show(systemd, "broken", "ExecMainStartTimestampMonotonic"), wait_new_runs_write(set())
+    gate = "[Service]\nExecStartPre=/bin/sh -c 'while [ -e /srv/gate ]; do sleep 0.1; done'\n"
+    systemd.sh(f"mkdir /run/systemd/system/{node}.d; cat >/run/systemd/system/{node}.d/gate.conf", gate)
+    systemd.sh(f"systemctl daemon-reload; touch /srv/gate; kill -9 {show(systemd, node, 'MainPID')}")
+    wait_failed("frail")
+    systemd.sh("rm /srv/gate")
+    wait_new_runs_write(runs)
+    assert show(systemd, "broken", "ExecMainStartTimestampMonotonic") == broken
+    systemd.sh(f"systemctl stop {' '.join(scripts)}; systemctl disable --now {node}; systemctl reset-failed")
+
+
 @pytest.mark.parametrize(
     "mountpoint, name",
     [("/srv/my-app", "srv-my-app"), ("/srv/old-app", r"srv-old\x2dapp"), ("/srv/café 1", "srv-café 1")],
