@@ -17,7 +17,6 @@
 #include "setup/units/members.h"
 #include "setup/units/mount_only.h"
 #include "setup/units/services.h"
-#include "supervise/workload.h"
 
 static struct {
 	struct fsd_plan plan; /* before the steps have added their progress */
@@ -36,7 +35,7 @@ static bool serves(const struct fsd_job *job)
 	FSD_EACH(report, json_object_get(status, "application"))
 		if (fsd_says_at(report, "state", "running"))
 			return true;
-	return fsd_setup_is_mount_only(job) ||
+	return fsd_mount_only_is_recorded(job) ||
 	       json_is_object(json_object_get(status, "maintenance"));
 }
 
@@ -63,13 +62,6 @@ void fsd_rollback_prepare(struct fsd_job *job)
 	before.running = fsd_members_added_and_running(job);
 }
 
-static void forget_application(struct fsd_job *job)
-{
-	if (job->application.kind)
-		fsd_workload_close(&job->application);
-	job->application = (struct fsd_workload){0};
-}
-
 /* ---- a first setup ------------------------------------------------------------------------------ */
 
 /* Starts the application on the mount again, after an undo that could not export its writes. The mount is still current. */
@@ -90,7 +82,7 @@ static bool undo_here(struct fsd_job *job)
 	request = *typed;
 	request.undoes = true;
 	job->request = &request;
-	forget_application(job);
+	fsd_setup_application_forget(job);
 	if (fsd_job_open(job, job->mountpoint) && fsd_undo(job))
 		return true;
 	job->request = typed;
@@ -184,7 +176,7 @@ static bool revert(struct fsd_job *job)
 	if (added &&
 	    !job->request->given.of[FSD_PLAN_MOUNT_OPTION]) /* its files have needed them */
 		job->plan.of[FSD_PLAN_MOUNT_OPTION] = job->record.of[FSD_PLAN_MOUNT_OPTION];
-	forget_application(job);
+	fsd_setup_application_forget(job);
 	for (enum fsd_service_id id = 0; id < FSD_UNITS; id++) /* systemd limits repeated starts */
 		fsd_machine_run(FSD_OUTPUT_DROPPED, FSD_STRV("systemctl", "reset-failed", "--",
 							     fsd_service_unit(job, id)));

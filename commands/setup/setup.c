@@ -32,7 +32,8 @@
 #include "setup/tour.h"
 #include "setup/undo.h"
 #include "setup/undo_scope.h"
-#include "supervise/workload.h"
+#include "setup/units/application.h"
+#include "setup/units/mount_only.h"
 
 #define LOCK "/run/dqlitefs-setup.lock"
 
@@ -150,7 +151,7 @@ static int build(struct fsd_job *job)
 		fsd_rollback(job);
 		return FSD_EXIT_FAILED;
 	}
-	if (is_first && job->has_told_all)
+	if ((is_first || fsd_mount_only_gets_application(job)) && job->has_told_all)
 		fsd_sync_offer(job);
 	has_passed = fsd_setup_tour_make(job);
 	if (!job->request->is_dry_run)
@@ -269,8 +270,7 @@ static int run(struct fsd_setup_request *request)
 		fputs(fsd_report_ways_out(&job), stderr);
 	if (!code && request->is_dry_run)
 		fsd_setup_say("\nThis was a dry run: nothing was changed.");
-	if (job.application.kind)
-		fsd_workload_close(&job.application);
+	fsd_setup_application_forget(&job);
 	return code;
 }
 

@@ -256,6 +256,7 @@ bool fsd_steps_build(struct fsd_job *job)
 		fsd_mount_only_order_engines,
 		/* the move */
 		fsd_members_release_dropped,
+		fsd_mount_only_change_application,
 		stop_application,
 		fsd_bound_pause,
 		fsd_job_save,

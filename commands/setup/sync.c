@@ -15,6 +15,7 @@
 #include "setup/servers.h"
 #include "setup/sync_file.h"
 #include "setup/units/application.h"
+#include "setup/units/mount_only.h"
 #include "supervise/systemd/digests.h"
 
 struct sync {
@@ -477,7 +478,7 @@ static bool synchronize(struct sync *s)
 	if (json_object_size(s->changes) && !s->options->from &&
 	    !fsd_says_at(status, "node", leader) &&
 	    !fsd_setup_is_agreed(
-		    "This machine is a standby. Replace the others' files with its own? [y/N]"))
+		    "This machine does not lead. Replace the others' files with its own? [y/N]"))
 		return fsd_setup_fail(
 			"this machine does not lead, so nothing was copied: name the machine that has the right files with --from");
 	/* An older file that reached a third machine would count as the newest from then on. */
@@ -487,9 +488,12 @@ static bool synchronize(struct sync *s)
 			"nothing was copied: keep the newer files with '%s', or discard them with '--from %s'",
 			command_from(s, s->newer), fsd_setup_word(s->source->address));
 	copy_files(s);
-	if (json_object_get(s->changes, leader))
-		fsd_setup_say("To use the new files, reload or restart the application on %s.",
-			      FSD_MEMBER_SHOWN(status, fsd_at(status, "leader")));
+	FSD_EACH(member, fsd_at(status, "members"))
+		if (json_object_get(s->changes, fsd_text_at(member, "node")) &&
+		    (!fsd_job_is_single(s->job) || fsd_says_at(member, "node", leader)))
+			fsd_setup_say(
+				"To use the new files, reload or restart the application on %s.",
+				FSD_MEMBER_SHOWN(status, member));
 	return is_complete(s);
 }
 
@@ -506,6 +510,11 @@ bool fsd_sync(const char *directory, const struct fsd_sync_options *options)
 	if (!fsd_job_open(&job, fsd_places_mountpoint(&request)))
 		return false;
 	job.plan = job.record;
+	if (fsd_mount_only_is_recorded(&job) && !options->is_stdio) {
+		fsd_setup_say("%s is set up without an application, so there are no files to copy.",
+			      job.mountpoint);
+		return true;
+	}
 	if (fsd_setup_application_key(&job.plan) == FSD_PLAN_KEYS)
 		return fsd_setup_fail(
 			"setup has set up no application on %s, so its files are unknown: check the directory, or copy them by hand",

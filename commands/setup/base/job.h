@@ -65,7 +65,7 @@ struct fsd_job {
 	struct fsd_invitation invitation; /* all NULL without --join */
 	struct fsd_workload application;  /* found, unless its `kind` is NULL */
 	const char *step;		  /* the one that was announced last, or NULL */
-	const char *downtime;		  /* of the import, in words; or NULL */
+	const char *downtime;		  /* what this run interrupts, in words; or NULL */
 	bool has_changed;		  /* something was changed, or in a dry run would be */
 	bool has_imported;		  /* this run has moved a directory into the cluster */
 	bool has_published;		  /* this run has made its options the current ones */

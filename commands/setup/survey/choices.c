@@ -297,12 +297,21 @@ bool fsd_choices_addresses(struct fsd_job *job)
 
 bool fsd_choices_check_changes(struct fsd_job *job)
 {
+	const bool may_change_application =
+		fsd_mount_only_is_recorded(job) ||
+		(job->stage == FSD_STAGE_MOVED && fsd_setup_is_mount_only(job));
+
 	if (job->stage == FSD_STAGE_PLANNED)
 		return true;
+	if (fsd_mount_only_gets_application(job) && fsd_setup_application_runs(job))
+		job->downtime = "the application restarts once, on one machine at a time";
 	FSD_EACH_KEY(key, FSD_KEY_FIXED) {
 		const char *before = job->record.of[key], *name = fsd_plan_name(key);
 		const bool is_list = fsd_plan_is(key, FSD_KEY_LINES);
 
+		if (may_change_application &&
+		    (fsd_plan_is(key, FSD_KEY_APPLICATION) || key == FSD_PLAN_ENGINE))
+			continue;
 		if (is_list ? !before != !job->plan.of[key]
 			    : !fsd_plan_says(&job->plan, key, before))
 			return fsd_setup_fail(

@@ -198,6 +198,13 @@ bool fsd_setup_application_find(struct fsd_job *job)
 	return true;
 }
 
+void fsd_setup_application_forget(struct fsd_job *job)
+{
+	if (job->application.kind)
+		fsd_workload_close(&job->application);
+	job->application = (struct fsd_workload){0};
+}
+
 bool fsd_setup_application_find_if_any(struct fsd_job *job)
 {
 	const int rv = find(job);
@@ -205,8 +212,7 @@ bool fsd_setup_application_find_if_any(struct fsd_job *job)
 	if (rv != -ENOENT)
 		return succeeds(job, rv);
 	fsd_complain("going on without the application: %s", job->application.error);
-	fsd_workload_close(&job->application);
-	job->application = (struct fsd_workload){0};
+	fsd_setup_application_forget(job);
 	return true;
 }
 
@@ -217,6 +223,7 @@ static bool survey(struct fsd_job *job)
 	struct fsd_workload *w = &job->application;
 
 	if (job->stage == FSD_STAGE_PLANNED || fsd_job_sets(job, FSD_PLAN_CONTAINER) ||
+	    fsd_setup_application_key(&job->record) == FSD_PLAN_KEYS ||
 	    fsd_setup_application_runs(job))
 		return succeeds(job, fsd_workload_survey(w)) && write_traits(job);
 	if (json_array_size(fsd_engine_containers(w)) &&

@@ -14,6 +14,8 @@ const char *fsd_setup_application_name(const struct fsd_plan *plan);
 fsd_step_fn fsd_setup_application_find;
 /* Finds the application for an undo, which continues if that has been removed. */
 fsd_step_fn fsd_setup_application_find_if_any;
+/* Closes what they have found. */
+void fsd_setup_application_forget(struct fsd_job *job);
 
 /* Puts into the plan how its containers run, if the command line names the application. Refuses another user than on the first
  * machine, and containers that would get other data than the directory's. */

@@ -109,7 +109,7 @@ const char *const *fsd_members_added_and_running(const struct fsd_job *job)
 			without(fsd_plan_list(&job->plan, key), fsd_plan_list(&job->record, key))) {
 		struct fsd_workload w = workload_of(job, FSD_STRV(name));
 
-		if (job->application.kind && !fsd_workload_find(&w) &&
+		if (job->application.kind && job->record.of[key] && !fsd_workload_find(&w) &&
 		    fsd_workload_is_running(&w) > 0)
 			fsd_strv_add(&running, name);
 		fsd_workload_close(&w);

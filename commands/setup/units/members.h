@@ -10,7 +10,7 @@ fsd_step_fn fsd_members_merge;
 /* Stops and releases those that the record has, and the plan no longer. Call it before the plan is saved. */
 fsd_step_fn fsd_members_release_dropped;
 
-/* The units or containers that the plan adds to the record, and that run now. The list lasts as long as the process. */
+/* The units or containers that the plan adds to the record's, and that run now. The list lasts as long as the process. */
 const char *const *fsd_members_added_and_running(const struct fsd_job *job);
 
 /* Starts the units or containers `names`, which are not held. False after an error message. */

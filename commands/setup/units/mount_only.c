@@ -14,7 +14,8 @@
 static const char order[] =
 	"[Unit]\n"
 	"Before=docker.service containerd.service crio.service podman.service podman-restart.service\n"
-	"Before=nomad.service kubelet.service k3s.service k3s-agent.service\n";
+	"Before=nomad.service kubelet.service k3s.service k3s-agent.service\n"
+	"Before=remote-fs.target\n";
 
 bool fsd_setup_is_mount_only(const struct fsd_job *job)
 {
@@ -48,14 +49,53 @@ bool fsd_mount_only_fits(const struct fsd_job *job)
 		       "without an application, setup takes one directory: use subdirectories, or run it once for each");
 }
 
+bool fsd_mount_only_is_recorded(const struct fsd_job *job)
+{
+	return job->stage == FSD_STAGE_MOVED &&
+	       fsd_setup_application_key(&job->record) == FSD_PLAN_KEYS;
+}
+
+bool fsd_mount_only_gets_application(const struct fsd_job *job)
+{
+	return fsd_mount_only_is_recorded(job) && !fsd_setup_is_mount_only(job);
+}
+
+/* The supervisor stops its instance as it ends. */
+static bool release_recorded(struct fsd_job *job)
+{
+	const struct fsd_plan wanted = job->plan;
+	bool is_released;
+
+	job->plan = job->record;
+	is_released = fsd_setup_application_find_if_any(job) &&
+		      fsd_service_stop(job, FSD_UNIT_RUN) && fsd_setup_application_release(job) &&
+		      (!job->plan.of[FSD_PLAN_RAN_ON_MOUNT] || fsd_setup_application_start(job));
+	fsd_setup_application_forget(job);
+	if (is_released && !job->request->is_dry_run) /* only the last machine's request succeeds */
+		fsd_machine_run(FSD_OUTPUT_DROPPED,
+				FSD_STRV("dqlitefs", "app", "forget", job->mountpoint));
+	job->plan = wanted;
+	job->plan.of[FSD_PLAN_RAN_ON_MOUNT] = NULL;
+	return is_released;
+}
+
+bool fsd_mount_only_change_application(struct fsd_job *job)
+{
+	if (fsd_mount_only_gets_application(job) && fsd_setup_application_runs(job))
+		job->plan.of[FSD_PLAN_RAN_ON_MOUNT] = "yes";
+	return job->stage != FSD_STAGE_MOVED || !has_only_a_mount(job) ||
+	       fsd_mount_only_is_recorded(job) || release_recorded(job);
+}
+
 static bool set_order(struct fsd_job *job, bool is_wanted)
 {
 	char *path = fsd_setup_text("/etc/systemd/system/%s.d/dqlitefs-engines.conf",
 				    fsd_service_unit(job, FSD_UNIT_NODE));
 	const enum fsd_setup_conf state = fsd_setup_conf_state(path, order);
+	const bool is_right = is_wanted ? state != FSD_CONF_MISSING && state != FSD_CONF_OUTDATED
+					: state == FSD_CONF_MISSING || state == FSD_CONF_FOREIGN;
 
-	if ((state != FSD_CONF_MISSING) == is_wanted || state == FSD_CONF_FOREIGN ||
-	    !fsd_job_announce(job, "%s %s", is_wanted ? "write" : "remove", path))
+	if (is_right || !fsd_job_announce(job, "%s %s", is_wanted ? "write" : "remove", path))
 		return true;
 	if (is_wanted ? !fsd_setup_conf_write(path, order) : !fsd_setup_file_remove(path))
 		return false;
@@ -65,7 +105,7 @@ static bool set_order(struct fsd_job *job, bool is_wanted)
 
 bool fsd_mount_only_order_engines(struct fsd_job *job)
 {
-	return set_order(job, has_only_a_mount(job));
+	return !has_only_a_mount(job) || set_order(job, true);
 }
 
 bool fsd_mount_only_unorder_engines(struct fsd_job *job)

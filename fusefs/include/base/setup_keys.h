@@ -109,6 +109,8 @@ enum fsd_key_trait {
 	/* Before setup, the application ran; or the machine had left a cluster, and still held it. */ \
 	ROW(WAS_RUNNING, "was-running", NULL, PROGRESS) \
 	ROW(WAS_RETIRED, "was-retired", NULL, PROGRESS) \
+	/* The application ran on the mount when it was added to a setup without one. */ \
+	ROW(RAN_ON_MOUNT, "ran-on-mount", NULL, PROGRESS) \
 	/* Where the directory's files are, or are about to be; where an undo collects the plain files. */ \
 	ROW(ORIGINAL, "original", NULL, PROGRESS) \
 	ROW(EXPORT, "export", NULL, PROGRESS) \

@@ -156,7 +156,9 @@ def test_mode_all_alone_gives_only_the_mount(machines):
     second, said = joined(machines[1], first)
     assert "stops if either fails" in said
     assert not second.file("run/{}.conf").exists()
-    assert "docker.service" in second.machine.sh(f"systemctl show -P Before {second.unit()}")
+    later = second.machine.sh(f"systemctl show -P Before {second.unit()}").split()
+    assert {"docker.service", "remote-fs.target"} <= set(later)
+    assert "no files to copy" in first.machine.sh("dqlitefs app sync /var/lib/dqlite")
     second.machine.sh("sqlite3 -cmd '.timeout 60000' /var/lib/dqlite/app.db 'CREATE TABLE t AS SELECT 7'")
 
     first.must("--undo")
@@ -167,6 +169,32 @@ def test_mode_all_alone_gives_only_the_mount(machines):
     assert second.sql("SELECT * FROM t") == ["7"]
     for app in first, second:
         app.assert_nothing_is_left()
+
+
+def test_application_is_added_to_a_mount_or_left_as_it_was(machines, app):
+    app.machine.sh(f"systemctl stop {app.name}")
+    fails_when_held = f"if test -e /etc/systemd/system/{app.name}.service.d/zz-dqlitefs.conf; then exit 1; fi\n"
+    app.machine.write(f"/srv/{app.name}.sh", fails_when_held + SCRIPT)
+    assert f"setup {app.quoted} --service UNIT" in app.must("--mode=all")
+    second, _ = joined(machines[1], app)
+    both = app, second
+    app.machine.sh(f"systemctl start {app.name}")
+    daemons = [each.status()["pid"] for each in both]
+
+    refused(app.setup("--service missing"), "no unit missing.service")
+    refused(app.setup(f"--service {app.name} --mode=single"), "--mode all, which cannot change")
+    refused(app.setup(f"--service {app.name}"), "takes its changes back")
+    assert app.pid() and not app.status()["application_expected"]
+    assert "zz-dqlitefs" not in app.machine.sh(f"systemctl show -P DropInPaths {app.name}")
+
+    app.machine.write(f"/srv/{app.name}.sh", SCRIPT)
+    assert "restarts once" in app.set_up()
+    assert second.join(app).code == 0
+    for each in both:
+        each.assert_serves(True)
+    assert [report["state"] for report in second.status()["application"]] == ["running"] * 2
+    assert [each.status()["pid"] for each in both] == daemons
+    refused(app.setup(f"--drop {app.name}"), "would leave no application", 2)
 
 
 def test_mount_alone_maps_users_by_name(machines):
