@@ -78,14 +78,15 @@ static bool configure_node(struct fsd_job *job)
 {
 	const char *lines = fsd_service_lines(job, FSD_UNIT_NODE);
 	const char *conf = fsd_service_conf(job, FSD_UNIT_NODE);
-	const char *trial = fsd_job_file(job, "trial");
+	const char *trial = fsd_job_file(job, "trial"), *text;
 	bool is_good;
 
 	if (job->request->is_dry_run ||
 	    fsd_plan_says(&job->plan, FSD_PLAN_NODE_SUM, fsd_setup_conf_checksum(lines)))
 		return fsd_service_configure(job, FSD_UNIT_NODE);
 	/* A wrong option must not reach the file from which the node starts at the next boot. */
-	is_good = fsd_setup_file_write(trial, lines) &&
+	text = fsd_service_text(job, FSD_UNIT_NODE);
+	is_good = text && fsd_setup_file_write(trial, text) &&
 		  fsd_machine_run(FSD_OUTPUT_SHOWN, FSD_STRV("dqlitefs", "mount", job->mountpoint,
 							     "--check", "--config", trial));
 	if (!fsd_setup_file_remove(trial) || !is_good)

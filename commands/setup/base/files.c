@@ -178,6 +178,64 @@ enum fsd_setup_conf fsd_setup_conf_state(const char *path, const char *lines)
 	return is_edited ? FSD_CONF_OUTDATED_EDITED : FSD_CONF_OUTDATED;
 }
 
+static const char *const *lines_of(const char *text)
+{
+	return fsd_setup_list(fsd_strv_split(text, "\n"));
+}
+
+static const char *const *without(const char *const *lines, const char *const *unwanted)
+{
+	return fsd_setup_list(fsd_strv_difference(lines, unwanted));
+}
+
+/* Does the line `edit` name the option of setup's `line`, in any spelling of cli/config.h? */
+static bool concerns(const char *edit, const char *line)
+{
+	char *words = fsd_setup_text("%.*s", (int)strcspn(edit, "#;"), edit);
+	const char *name = fsd_setup_text("%.*s", (int)strcspn(line, " ="), line);
+
+	for (char *c = words; (c = strchr(c, '_'));)
+		*c = '-';
+	FSD_EACH_PART(word, words, " \t\r=\"'")
+		if (!strcasecmp(word + strspn(word, "-"), name))
+			return true;
+	return false;
+}
+
+const char *fsd_setup_conf_revise(const char *path, const char *before, const char *lines)
+{
+	const char *text = fsd_setup_file_read(path), *head = head_for(before);
+	const char *const *old = lines_of(before), *const *new = lines_of(lines);
+	const enum fsd_setup_conf state = fsd_setup_conf_state(path, lines);
+	const char *const *present, *const *added, *const *deleted;
+
+	if (text && state == FSD_CONF_CURRENT_EDITED)
+		return text;
+	if (!text || state != FSD_CONF_OUTDATED_EDITED)
+		return fsd_setup_text("%s%s", head_for(lines), lines);
+	if (strncmp(text, head, strlen(head)) != 0) {
+		fsd_setup_fail("these options change %s, which has been edited: move it away, run "
+			       "setup again, and repeat your edits",
+			       path);
+		return NULL;
+	}
+	present = lines_of(text + strlen(head));
+	added = without(without(present, old), new);
+	deleted = without(without(old, present), without(old, new));
+	FSD_EACH_OWNED(change, fsd_strv_concat(without(old, new), without(new, old)))
+		FSD_EACH_OWNED(edit, fsd_strv_concat(added, deleted))
+			if (concerns(edit, change)) {
+				fsd_setup_fail(
+					"these options change '%.*s' in %s, where it has been edited: take that edit back, and repeat this command",
+					(int)strcspn(change, " ="), change, path);
+				return NULL;
+			}
+	text = head_for(lines);
+	FSD_EACH_OWNED(line, fsd_strv_concat(without(new, deleted), added))
+		text = fsd_setup_text("%s%s\n", text, line);
+	return text;
+}
+
 bool fsd_setup_conf_write(const char *path, const char *lines)
 {
 	return fsd_setup_file_write(path, fsd_setup_text("%s%s", head_for(lines), lines));

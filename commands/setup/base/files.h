@@ -1,7 +1,7 @@
 /* The files that setup writes. Only root can read them, and each write is atomic and durable.
  *
  * The first line of a configuration file has the checksum of the rest. That tells setup's own file from one that an operator
- * has written or edited, which setup never overwrites.
+ * has written or edited. Setup never overwrites an operator's lines.
  */
 #ifndef COMMANDS_SETUP_BASE_FILES_H
 #define COMMANDS_SETUP_BASE_FILES_H
@@ -49,6 +49,10 @@ enum fsd_setup_conf {
 };
 
 enum fsd_setup_conf fsd_setup_conf_state(const char *path, const char *lines);
+
+/* The text that gives the file at `path` the `lines`, and keeps an operator's edits of the lines `before`. Returns NULL after an
+ * error message if those were not the file's lines, or if an edit concerns an option that changes. */
+const char *fsd_setup_conf_revise(const char *path, const char *before, const char *lines);
 
 /* Writes a configuration file: a first line with the checksum of `lines`, and then those. Returns false after an error
  * message. */

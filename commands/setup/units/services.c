@@ -188,6 +188,19 @@ static enum fsd_setup_conf state_of(const struct fsd_job *job, enum fsd_service_
 	return fsd_setup_conf_state(fsd_service_conf(job, id), lines ? lines : "");
 }
 
+const char *fsd_service_text(const struct fsd_job *job, enum fsd_service_id id)
+{
+	const struct fsd_job recorded = {.request = job->request,
+					 .mountpoint = job->mountpoint,
+					 .instance = job->instance,
+					 .plan = job->record,
+					 .record = job->record};
+	const char *before = job->record.of[FSD_PLAN_ID] ? fsd_service_lines(&recorded, id) : NULL;
+
+	return fsd_setup_conf_revise(fsd_service_conf(job, id), before ? before : "",
+				     fsd_service_lines(job, id));
+}
+
 bool fsd_service_check(const struct fsd_job *job, enum fsd_service_id id)
 {
 	const char *path = fsd_service_conf(job, id), *unit = fsd_service_of(job, id);
@@ -205,10 +218,7 @@ bool fsd_service_check(const struct fsd_job *job, enum fsd_service_id id)
 		return fsd_setup_fail("%s exists, and setup has not written it: move it away if it "
 				      "is no longer used",
 				      state == FSD_CONF_FOREIGN ? path : plain);
-	return state != FSD_CONF_OUTDATED_EDITED ||
-	       fsd_setup_fail("these options change %s, which has been edited: move it away, run "
-			      "setup again, and repeat your edits",
-			      path);
+	return fsd_service_text(job, id);
 }
 
 static bool reload(void)
@@ -227,15 +237,19 @@ static bool remove_drop_in(const char *path)
 
 bool fsd_service_configure(struct fsd_job *job, enum fsd_service_id id)
 {
-	const char *path = fsd_service_conf(job, id), *lines = fsd_service_lines(job, id);
+	const char *path = fsd_service_conf(job, id), *text;
 	const enum fsd_setup_conf state = state_of(job, id);
 	char *rest;
 
-	if (state != FSD_CONF_MISSING && state != FSD_CONF_OUTDATED)
+	if (state == FSD_CONF_CURRENT || state == FSD_CONF_CURRENT_EDITED ||
+	    state == FSD_CONF_FOREIGN)
 		return true;
+	text = fsd_service_text(job, id);
+	if (!text)
+		return false;
 	if (fsd_job_announce(job, "write %s", path))
-		return fsd_setup_conf_write(path, lines) && (id != FSD_UNIT_DRILL || reload());
-	rest = fsd_setup_text("%s", lines);
+		return fsd_setup_file_write(path, text) && (id != FSD_UNIT_DRILL || reload());
+	rest = fsd_setup_text("%s", strchr(text, '\n') + 1); /* after the checksum */
 	while (*rest)
 		fsd_setup_say("      %s", strsep(&rest, "\n"));
 	return true;

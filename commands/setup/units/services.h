@@ -22,6 +22,9 @@ const char *fsd_service_conf(const struct fsd_job *job, enum fsd_service_id id);
 /* The lines of its configuration file, or NULL if the plan does not have that service. */
 const char *fsd_service_lines(const struct fsd_job *job, enum fsd_service_id id);
 
+/* The whole file with those lines, and with an operator's edits. NULL after an error message if these contradict the plan. */
+const char *fsd_service_text(const struct fsd_job *job, enum fsd_service_id id);
+
 /* Where this machine archives, or NULL. On a network file system that is a subdirectory of its own, because the archiver's lock
  * of a directory does not reach other machines there. */
 const char *fsd_service_archive_directory(const struct fsd_job *job);
