@@ -21,6 +21,7 @@
 #include "setup/steps.h"
 #include "setup/survey/network.h"
 #include "setup/units/await.h"
+#include "setup/units/mount_only.h"
 
 #define BUSY_S 3600		      /* a machine may be copying the data */
 #define CLEARLY_MORE_BYTES (5u << 20) /* an unused database can have a -wal of 4 MiB */
@@ -781,8 +782,11 @@ static bool can_keep_application(const struct fsd_job *job)
 		       fsd_client_text(proof, "missing", text));
 }
 
-bool fsd_remote_machines_undo(struct fsd_job *job)
+bool fsd_remote_machines_undo(struct fsd_job *job, bool (*is_unhindered)(const struct fsd_job *job))
 {
+	const char *trial = fsd_setup_text("%s --undo --dry-run", fsd_setup_word(job->mountpoint));
+	bool is_free;
+
 	add_named(&job->request->given);
 	if (job->stage != FSD_STAGE_MOVED || fsd_places_is_adding(job))
 		return true;
@@ -795,8 +799,14 @@ bool fsd_remote_machines_undo(struct fsd_job *job)
 			return fsd_setup_fail(
 				"%s belongs to another cluster, so nothing was changed: check its name",
 				o->name);
+		if (o->state == REACHED && !o->remote.ssh.is_this_machine &&
+		    fsd_setup_is_mount_only(job) && !fsd_remote_setup_run(&o->remote, trial, "") &&
+		    answers(o, "reason", FSD_REASON_IN_USE))
+			o->state = REFUSING;
 	}
-	if (!none_is(UNREACHED, "cannot run setup on"))
+	is_free = !others || is_unhindered(job);
+	if (!none_is(UNREACHED, "cannot run setup on") ||
+	    !none_is(REFUSING, "the mount is in use on") || !is_free)
 		return false;
 	for (struct other *o = others; o; o = o->next)
 		if (!o->remote.ssh.is_this_machine && !undo(job, o))

@@ -22,8 +22,10 @@ fsd_step_fn fsd_remote_machines_check;
 /* After this machine's steps: passes the invitation on. Fails if a machine is left without it. */
 fsd_step_fn fsd_remote_machines_invite;
 
-/* Before this machine's undo: undoes the setup of the machines on the command line. */
-fsd_step_fn fsd_remote_machines_undo;
+/* Before this machine's undo: undoes the setup of the machines on the command line. It first names all whose mount is in use, and
+ * then changes nothing. `is_unhindered` tells that of this machine. */
+bool fsd_remote_machines_undo(struct fsd_job *job,
+			      bool (*is_unhindered)(const struct fsd_job *job));
 
 /* After a failure of fsd_remote_machines_invite(): have the options failed on a member? */
 bool fsd_remote_machines_have_failed(void);

@@ -225,7 +225,8 @@ void fsd_report_result(const struct fsd_job *job)
 	if (job->has_imported && !job->plan.of[FSD_PLAN_URL] && listens_only_on_loopback(status))
 		fsd_setup_say(
 			"The application listens only on loopback. Its proxy and certificate must fail over too: see docs/recipes/https.md.");
-	if (fsd_setup_is_mount_only(job) && !job->record.of[FSD_PLAN_ID] && !fsd_job_is_tiebreaker(job))
+	if (fsd_setup_is_mount_only(job) && !job->record.of[FSD_PLAN_ID] &&
+	    !fsd_job_is_tiebreaker(job))
 		fsd_setup_say(
 			"At boot, only container engines and units with After=remote-fs.target wait for the mount.\n"
 			"Name any other application that uses it:\n  %s --service UNIT",

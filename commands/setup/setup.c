@@ -199,7 +199,8 @@ static int undo(struct fsd_job *job, struct fsd_setup_request *request)
 	if (!fsd_undo_scope_ask(job, request))
 		return FSD_EXIT_FAILED;
 	prepare_process(job);
-	return fsd_remote_machines_undo(job) && fsd_undo(job) && !job->has_ended_early
+	return fsd_remote_machines_undo(job, fsd_undo_is_unhindered) && fsd_undo(job) &&
+			       !job->has_ended_early
 		       ? 0
 		       : FSD_EXIT_FAILED;
 }

@@ -12,6 +12,7 @@
 #include "scope.h"
 #include "setup/base/files.h"
 #include "setup/base/machine.h"
+#include "setup/base/result.h"
 #include "setup/binds/bound.h"
 #include "setup/data/directory.h"
 #include "setup/data/old_data.h"
@@ -485,9 +486,16 @@ static bool is_unused(const struct fsd_job *job)
 
 	if (!fsd_mountinfo_at(job->mountpoint, &mount))
 		fsd_users_find(mount.device, &users);
-	if (users.with_files.count)
-		fsd_complain("%s is in use: stop %s", job->mountpoint, users.with_files.names);
-	return !users.with_files.count;
+	if (!users.with_files.count)
+		return true;
+	fsd_result_blame(FSD_REASON_IN_USE);
+	fsd_complain("%s is in use: stop %s", job->mountpoint, users.with_files.names);
+	return false;
+}
+
+bool fsd_undo_is_unhindered(const struct fsd_job *job)
+{
+	return !fsd_setup_is_mount_only(job) || job->request->is_forced || is_unused(job);
 }
 
 static const char *export_of_mountpoint(struct fsd_job *job)
@@ -744,9 +752,7 @@ static bool leave_or_dissolve(struct fsd_job *job)
 			break;
 		why = status ? why_not_leave(job, status) : why;
 		if (!why && count_members(status) > 1)
-			return (!fsd_setup_is_mount_only(job) || job->request->is_forced ||
-				is_unused(job)) &&
-			       leave(job);
+			return fsd_undo_is_unhindered(job) && leave(job);
 		if (!why)
 			return may_dissolve(job) && fsd_directory_users_check_export(job) &&
 			       dissolve(job);

@@ -12,4 +12,7 @@
 /* Chooses among these, does it or continues it, and prints where the application and its data are now. */
 fsd_step_fn fsd_undo;
 
+/* False after an error message if programs have files open in a setup without an application. The undo cannot stop those. */
+bool fsd_undo_is_unhindered(const struct fsd_job *job);
+
 #endif

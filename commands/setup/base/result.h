@@ -9,6 +9,7 @@
 /* The values of "reason" that a caller can act on. Any other failure is "failed". */
 #define FSD_REASON_BUSY "busy"
 #define FSD_REASON_HEALTH "health"
+#define FSD_REASON_IN_USE "in-use"
 #define FSD_REASON_INTERRUPTED "interrupted"
 #define FSD_REASON_NOT_SET_UP "not-set-up"
 #define FSD_REASON_OTHER_CLUSTER "other-cluster"

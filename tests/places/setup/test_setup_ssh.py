@@ -5,7 +5,7 @@ import re
 
 import pytest
 from debian import TOP
-from small_app import DATA, TOURED, UNTRIED, App, machines_for_setup, refused, stop_all, wait
+from small_app import DATA, SCRIPT, TOURED, UNTRIED, App, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
 
 pytestmark = pytest.mark.soak
@@ -288,14 +288,37 @@ def test_shared_directory_is_undone_only_as_far_as_asked(machines, apps):
     assert "is a plain directory" in first.must("--undo --machine m2")
 
 
-def test_readme_leads_from_three_machines_to_a_drill(machines, apps):
-    first, second, third = machines
+def test_application_that_fails_on_the_last_machine_is_taken_from_all(apps):
+    first, _, third = apps
+    first.machine.sh(f"systemctl stop {first.name}")
+    first.must("--mode=all --machine m2,m3")
+    for app in apps[:2]:
+        app.machine.sh(f"systemctl enable --now {app.name}")
+    wait("both have the database open", lambda: len(first.starts()) == 3)
+    said = first.setup("--undo --machine m3,m2")
+    refused(said, "the mount is in use on m2, so nothing was changed")
+    assert said.err.count("is in use: stop") == 2 and third.is_mounted()
+
+    third.machine.write(f"/srv/{first.name}.sh", "exit 1")
+    refused(first.setup(f"--service {first.name}"), "takes its changes back")
+    assert [bool(app.pid()) for app in apps] == [True, True, False]
+    assert not any(app.file("run/{}.conf").exists() for app in apps)
+    wait("all are well", lambda: first.machine.sh(f"dqlitefs status {first.quoted} --check=strict"))
+
+    third.machine.write(f"/srv/{first.name}.sh", SCRIPT)
+    first.set_up()
+    assert all(app.pid() for app in apps)
+    first.must("--undo --machine m2,m3")
+    first.assert_serves(False)
+
+
+def test_readme_leads_from_three_machines_to_a_drill(machines):
     readme = (TOP / "README.md").read_text()
-    first.sh("mkdir /var/lib/dqlite; sqlite3 /var/lib/dqlite/app.db 'CREATE TABLE t(x)'")
-    first.sh(re.search(r"^dqlitefs setup .*", readme, re.M)[0])
-    stopped = first.run(re.search(r"`(dqlitefs umount .*?)`", readme)[1])
-    assert stopped.code == 0, stopped
-    second.sh("sqlite3 /var/lib/dqlite/app.db 'INSERT INTO t VALUES(42)'")
-    first.sh(re.search(r"run: (.*)", stopped.err)[1])
-    wait("all are well", lambda: third.sh("dqlitefs status /var/lib/dqlite --check=strict"))
-    assert first.sh("sqlite3 /var/lib/dqlite/app.db 'SELECT x FROM t'") == "42"
+    first = App(machines[0], "/var/lib/app").start_with_data()
+    apps = first, *(App(machine, like=first) for machine in machines[1:])
+    first.machine.sh(re.search(r"^dqlitefs setup .*", readme, re.M)[0].replace("app.service", first.name))
+    first.machine.sh(re.search(r"^dqlitefs drill .*", readme, re.M)[0])
+    for app in apps:
+        app.assert_serves(True)
+    wait("all are well", lambda: first.machine.sh("dqlitefs status /var/lib/app --check=strict"))
+    stop_all(machines)
