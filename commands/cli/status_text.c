@@ -6,6 +6,7 @@
 #include "cli/status.h"
 #include "client/health.h"
 #include "client/members.h"
+#include "conditions/holders.h"
 #include "conditions/takeover.h"
 
 /* ---- delegations -------------------------------------------------------------------------------- */
@@ -374,6 +375,18 @@ static void print_node(json_t *status)
 	}
 }
 
+static void print_lock_holders(json_t *status)
+{
+	char shown[FSD_SHOWN_SIZE];
+
+	FSD_EACH(holder, fsd_at(status, "lock_holders")) {
+		json_auto_t *line = json_pack("{s:o?}", "text", fsd_holder_text(status, holder));
+
+		printf("lock     %s%s\n", fsd_client_text(line, "text", shown),
+		       fsd_flag_at(holder, "blocks") ? ", and blocks others" : "");
+	}
+}
+
 static void print_restarts(json_t *processes)
 {
 	char name[FSD_SHOWN_SIZE];
@@ -583,6 +596,7 @@ void fsd_status_print(json_t *status, const char *mountpoint)
 		return;
 	}
 	print_node(status);
+	print_lock_holders(status);
 	print_application(status, mountpoint);
 	print_restarts(json_object_get(status, "restart"));
 	print_revoked(json_object_get(status, "revoked"));

@@ -8,6 +8,7 @@
 #include "daemon/app/run_history.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
+#include "daemon/holders.h"
 #include "monitor/verdict.h"
 
 #define ROUND_MS 1000
@@ -66,8 +67,10 @@ static int check(void *arg)
 
 	if (!fsd_at(status, "conditions"))
 		return ROUND_MS;
-	if (!fsd_flag_at(status, "partial"))
+	if (!fsd_flag_at(status, "partial")) {
+		fsd_lock_holders_review(m->fs, status);
 		fsd_run_history_review(m->fs);
+	}
 	settling_looks = is_settling(status) ? settling_looks + 1 : 0;
 	if (settling_looks % (ROUND_MS / SETTLE_MS))
 		return SETTLE_MS;

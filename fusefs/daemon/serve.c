@@ -48,6 +48,7 @@
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/handover.h"
+#include "daemon/holders.h"
 #include "daemon/leaving.h"
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
@@ -159,6 +160,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_application_start(fs, fsd_move, fsd_follow_pin);
 	fsd_archivers_start(fs);
 	fsd_disks_start(fs);
+	fsd_lock_holders_start(fs);
 	fsd_self_check_start(fs);
 	fsd_shared_options_start(fs);
 	if (s->is_ready) /* whoever gets a status may ask HTTP next */
@@ -182,6 +184,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_plain_stop();
 	fsd_peer_calls_stop();
 	fsd_missed_bar_stop();
+	fsd_lock_holders_stop();
 	fsd_facts_stop();
 	fsd_mode_stop(fs);
 	fsd_deposed_stop();

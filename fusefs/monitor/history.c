@@ -5,10 +5,12 @@
 #include <stdlib.h>
 #include "delays.h"
 #include "guarded.h"
+#include "lock_holders.h"
 #include "monitor/internal.h"
 
 struct sample {
 	float rate, mean_ms, p99_ms; /* the latter two below 0: nothing was submitted */
+	uint64_t lock_wait_ms;
 };
 
 struct fsd_history {
@@ -74,6 +76,7 @@ void fsd_history_look(struct fsd_history *h, uint64_t committed)
 		now.mean_ms = (float)((double)(sum_ns - h->sum_ns) / (double)total / 1e6);
 		now.p99_ms = p99_of(counts, total);
 	}
+	now.lock_wait_ms = wrep_lock_waits_take_peak_ms(h->fs->wrep);
 	h->at_ns = at_ns;
 	h->committed = committed;
 	h->sum_ns = sum_ns;
@@ -108,10 +111,14 @@ char *fsd_history_json(struct fsd_history *h, uint64_t after)
 		number = after + 1;
 	fprintf(out, "{\"seconds\":%d,\"last\":%" PRIu64 ",\"samples\":[", FSD_HISTORY_SECONDS,
 		h->last);
-	for (const char *comma = ""; number <= h->last; number++, comma = ",") {
-		fputs(comma, out);
-		write_sample(out, &h->all[number % FSD_HISTORY_SAMPLES]);
+	for (uint64_t n = number; n <= h->last; n++) {
+		fputs(n > number ? "," : "", out);
+		write_sample(out, &h->all[n % FSD_HISTORY_SAMPLES]);
 	}
+	fputs("],\"lock_waits_ms\":[", out);
+	for (uint64_t n = number; n <= h->last; n++)
+		fprintf(out, "%s%" PRIu64, n > number ? "," : "",
+			h->all[n % FSD_HISTORY_SAMPLES].lock_wait_ms);
 	fputs("]}\n", out);
 	pthread_mutex_unlock(&h->lock);
 	if (fclose(out)) {

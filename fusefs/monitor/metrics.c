@@ -15,6 +15,7 @@
 #include "base/version.h"
 #include "conditions/inquiry.h"
 #include "delays.h"
+#include "lock_holders.h"
 #include "monitor/internal.h"
 #include "scope.h"
 
@@ -157,6 +158,15 @@ static void write_delays(FILE *out, const char *name, const struct rlog_delays *
 	fprintf(out, "dqlitefs_%s_bucket{le=\"+Inf\"} %" PRIu64 "\n", name, total);
 	fprintf(out, "dqlitefs_%s_sum %.9f\n", name, (double)atomic_load(&d->sum_ns) / 1e9);
 	fprintf(out, "dqlitefs_%s_count %" PRIu64 "\n", name, total);
+}
+
+static void write_lock_waits(FILE *out, struct wrep_lock_wait_counts waits)
+{
+	count(out, "lock_waits_total", waits.count,
+	      "How often an application has had to wait for a lock on a database.");
+	describe(out, "lock_wait_seconds_total", "counter",
+		 "The time of those waits, including the ones that go on.");
+	fprintf(out, "dqlitefs_lock_wait_seconds_total %.3f\n", (double)waits.sum_ms / 1e3);
 }
 
 /* Writes the metrics of leadership that follows the writer. */
@@ -544,6 +554,7 @@ static void write_mounted(FILE *out, const struct fsd_monitor *m)
 		     "The time from submitting an entry on this node until a majority has it.");
 	write_delays(out, "log_write_seconds", r.log_write_delays,
 		     "The time of a durable write to the Raft log.");
+	write_lock_waits(out, wrep_lock_waits_count(m->fs->wrep));
 	write_follow(out, &r);
 	write_members(out, status);
 	write_delegations(out, &r);

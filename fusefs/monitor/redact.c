@@ -1,7 +1,8 @@
 /* Removes from an answer whatever the permissions in the mount hide from an ordinary user.
  *
  * The user sees a database if the user can find it by listing directories, and can read it. The user sees a process if it
- * is the user's own. Root sees everything. The modes come from the backing files at the time of the call.
+ * is the user's own, or holds a lock on such a database, which F_GETLK tells too. Root sees everything. The modes come from the
+ * backing files at the time of the call.
  *
  * The status socket and HTTP both answer through this file. The metrics take their labels from a redacted status.
  */
@@ -57,6 +58,7 @@ static const char *const public_keys[] = {
 	"installed_version",
 	"leader",
 	"leads",
+	"lock_holders",
 	"locks",
 	"log",
 	"lost_own_file",
@@ -121,6 +123,8 @@ static const char *const public_kinds[] = {
 	"lead-moved",
 	"lead-none",
 	"lead-won",
+	"lock-blocks", /* these two name a process, so the database must be readable */
+	"lock-cleared",
 	"maintenance-off",
 	"maintenance-on",
 	"member-added",
@@ -395,6 +399,10 @@ void fsd_redact_status(const struct fsd *fs, const struct fsd_user *user, const 
 	keep_own_processes(user, json_object_get(status, "restart"));
 	keep_own_processes(user, json_object_get(status, "waiting_reads"));
 	redact_hints(fsd_at(status, "locks.hints"));
+	FSD_EACH(holder, json_object_get(status, "lock_holders"))
+		if (!is_readable(fs, user, json_object_get(holder, "database"), named))
+			json_object_update_new(holder, json_pack("{s:n, s:n, s:n}", "database",
+								 "pid", "program"));
 	FSD_EACH(missed, json_object_get(status, "missed_commits"))
 		json_object_update_new(missed, json_pack("{s:n, s:s, s:s, s:n}", "pid", "name",
 							 HIDDEN, "program", HIDDEN, "wal"));
@@ -421,7 +429,9 @@ void fsd_redact_events(const struct fsd *fs, const struct fsd_user *user, json_t
 
 		if (is_hidden)
 			json_object_set_new(event, "database", json_null());
-		if (is_hidden || !fsd_strv_contains(public_kinds, kind)) {
+		if (is_hidden || !fsd_strv_contains(public_kinds, kind) ||
+		    (!strncmp(kind, "lock-", strlen("lock-")) &&
+		     !is_readable(fs, user, name, NULL))) {
 			json_object_del(event, "text"); /* first, in case memory runs out */
 			json_object_set_new(event, "text", json_sprintf("%s " HIDDEN, kind));
 		}

@@ -9,6 +9,7 @@
 #include "base/split.h"
 #include "base/values.h"
 #include "base/version.h"
+#include "conditions/holders.h"
 #include "core/caller.h"
 #include "locks.h"
 #include "monitor/internal.h"
@@ -433,6 +434,7 @@ static json_t *whole_json(const struct fsd_monitor *m, const struct fsd_readings
 	if (!r->lists_databases)
 		json_object_set_new(status, "unlisted", fsd_monitor_unlisted(m));
 	json_object_set_new(status, "facts", json_incref(r->facts));
+	json_object_set_new(status, "lock_holders", fsd_lock_holders_of(status));
 	json_object_set_new(status, "tour", json_incref(r->tour));
 	json_object_set_new(status, "archives", json_incref(r->archives));
 	json_object_set_new(status, "missed_commits", json_incref(r->missed_commits));

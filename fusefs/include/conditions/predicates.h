@@ -84,6 +84,7 @@ void fsd_find_disk_full(struct fsd_inquiry *q);
 void fsd_find_disk_low(struct fsd_inquiry *q);
 void fsd_find_reads_stale(struct fsd_inquiry *q);
 void fsd_find_writer_waits(struct fsd_inquiry *q);
+void fsd_find_lock_blocks(struct fsd_inquiry *q); /* holders.c */
 void fsd_find_certificate_expires(struct fsd_inquiry *q);
 void fsd_find_secret_unusable(struct fsd_inquiry *q);
 void fsd_find_drained(struct fsd_inquiry *q);
