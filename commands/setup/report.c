@@ -201,6 +201,24 @@ static void report_readiness(const struct fsd_job *job, const json_t *status)
 			      fsd_job_command(job, "drill"));
 }
 
+/* Names what else may depend on the directory that has just become a mount. */
+static void advise_after_move(const struct fsd_job *job, const json_t *status)
+{
+	if (job->has_imported)
+		fsd_setup_say(
+			"Check your backup jobs: one that stays on a file system, such as 'restic backup -x /', now skips %s.",
+			fsd_places_name(job));
+	if (job->has_imported && !job->plan.of[FSD_PLAN_URL] && listens_only_on_loopback(status))
+		fsd_setup_say(
+			"The application listens only on loopback. Its proxy and certificate must fail over too: see docs/recipes/https.md.");
+	if (fsd_setup_is_mount_only(job) && !job->record.of[FSD_PLAN_ID] &&
+	    !fsd_job_is_tiebreaker(job))
+		fsd_setup_say(
+			"At boot, only container engines and units with After=remote-fs.target wait for the mount.\n"
+			"Name any other application that uses it:\n  %s --service UNIT",
+			fsd_job_command(job, "setup"));
+}
+
 void fsd_report_result(const struct fsd_job *job)
 {
 	const char *file = fsd_setup_word(fsd_job_file(job, "invitation"));
@@ -218,19 +236,7 @@ void fsd_report_result(const struct fsd_job *job)
 			fsd_setup_say(
 				"Clients are no longer served at %s: check that no name leads there.",
 				address);
-	if (job->has_imported)
-		fsd_setup_say(
-			"Check your backup jobs: one that stays on a file system, such as 'restic backup -x /', now skips %s.",
-			fsd_places_name(job));
-	if (job->has_imported && !job->plan.of[FSD_PLAN_URL] && listens_only_on_loopback(status))
-		fsd_setup_say(
-			"The application listens only on loopback. Its proxy and certificate must fail over too: see docs/recipes/https.md.");
-	if (fsd_setup_is_mount_only(job) && !job->record.of[FSD_PLAN_ID] &&
-	    !fsd_job_is_tiebreaker(job))
-		fsd_setup_say(
-			"At boot, only container engines and units with After=remote-fs.target wait for the mount.\n"
-			"Name any other application that uses it:\n  %s --service UNIT",
-			setup);
+	advise_after_move(job, status);
 	if (members == 2 && job->tour == FSD_TOUR_PASSED &&
 	    doubt_of(job, fsd_at(status, "tour.last")))
 		fsd_setup_say("%s", doubt_of(job, fsd_at(status, "tour.last")));
