@@ -165,6 +165,7 @@ fusefs_sources = files(
   'monitor/watch.c',
   'mount/beneath.c',
   'mount/clone.c',
+  'mount/connection.c',
   'mount/dead_handles.c',
   'mount/former.c',
   'mount/guard.c',

@@ -8,6 +8,7 @@
 #include <stdatomic.h>
 #include <time.h>
 #include <unistd.h>
+#include "mount/connection.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
 #include "strict_reads.h"
@@ -73,7 +74,8 @@ void fsd_leased_begin(fuse_req_t req, fuse_ino_t number)
 	const uint64_t ticket = next_ticket++;
 	struct answer *answer = &answers[ticket % ANSWERS];
 
-	if (!atomic_compare_exchange_strong(&answer->state, &(uint64_t){FREE}, VOID))
+	if (fsd_connection_runs_held() || /* the timer's signal needs a thread that lasts */
+	    !atomic_compare_exchange_strong(&answer->state, &(uint64_t){FREE}, VOID))
 		return;
 	answer->number = number;
 	answer->state = ticket;

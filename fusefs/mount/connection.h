@@ -34,9 +34,12 @@ int fsd_connection_prepare(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE]);
  * with EINTR, unless it closes a file. [any thread that serves no request] */
 void fsd_connection_filter(struct fsd *fs, fsd_filter *filter, void *arg);
 
-/* Holds an unanswered SETLK or SETLKW as if its handler had never run. The caller forgets `req`. A filter must be set.
- * 0, or -ENOMEM: it is still the caller's. [any thread] */
+/* Holds an unanswered SETLK or SETLKW as if its handler had never run. 0: the caller forgets `req`. It stays the
+ * caller's after -ENOMEM, and after -EAGAIN: no filter is set. [any thread] */
 int fsd_connection_put_back(struct fsd *fs, fuse_req_t req);
+
+/* Does this thread run the handler of a held request? It may then end soon after. */
+bool fsd_connection_runs_held(void);
 
 /* Has every request that is not held been answered, and has its handler returned? [any thread] */
 bool fsd_connection_is_idle(struct fsd *fs);
@@ -50,7 +53,7 @@ int fsd_connection_describe(struct fsd *fs, int fd);
 int fsd_connection_check(struct fsd *fs, int fd, char errmsg[FSD_ERRMSG_SIZE]);
 
 /* Holds every request from now on, the daemon's too, waits until the connection is idle, and stops both transports. Then it
- * writes the description and the held requests to `fd`, and lets its descriptors survive execve().
+ * writes the description and the held requests to `fd`, and passes its descriptors to base/carry.h.
  *
  * No thread of this process may be in a call on the mount, or begin one: execve() would wait for it for ever. That includes
  * the FLUSH of a descriptor that execve() closes. There is no way back, also after a failure. If execve() fails, execute

@@ -228,10 +228,11 @@ static int check_libfuse_uring(char why[RLOG_ERRMSG_SIZE])
 }
 
 /* The number of processors in the kernel's list, such as "0-3,8", or -errno. A container may fake the list in its /sys. */
-static long count_possible_processors(void)
+long fsd_kernel_count_processors(bool only_online)
 {
-	AUTO_CLOSE const int fd =
-		fsd_kernel_open_in("sysfs", "devices/system/cpu/possible", O_RDONLY);
+	AUTO_CLOSE const int fd = fsd_kernel_open_in(
+		"sysfs", only_online ? "devices/system/cpu/online" : "devices/system/cpu/possible",
+		O_RDONLY);
 	AUTO_FREE char *list = NULL;
 	long count = fd < 0 ? fd : fsd_text_read(fd, 4096, &list);
 
@@ -245,7 +246,7 @@ static long count_possible_processors(void)
 
 bool fsd_kernel_gets_all_queues(void)
 {
-	return get_nprocs_conf() == count_possible_processors();
+	return get_nprocs_conf() == fsd_kernel_count_processors(false);
 }
 
 int fsd_kernel_uring_check(char why[RLOG_ERRMSG_SIZE])

@@ -252,6 +252,11 @@ int fsd_session_mount(struct fsd_session *s, const char *where)
 	return rv ? -EIO : 0;
 }
 
+struct fuse_session *fsd_session_fuse(const struct fsd_session *s)
+{
+	return s->fuse;
+}
+
 int fsd_session_device(const struct fsd_session *s)
 {
 	return fuse_session_fd(s->fuse);

@@ -16,6 +16,7 @@ int fsd_session_prepare(struct fsd *fs, const struct fuse_lowlevel_ops *ops, con
 int fsd_session_mount(struct fsd_session *s, const char *where);
 const char *fsd_session_complaint(const char *otherwise);
 
+struct fuse_session *fsd_session_fuse(const struct fsd_session *s);
 /* Its /dev/fuse, from then on. */
 int fsd_session_device(const struct fsd_session *s);
 

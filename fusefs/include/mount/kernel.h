@@ -29,6 +29,9 @@ int fsd_kernel_switch_uring(bool on);
 /* The file that a daemon locks with flock(2) while it reads or sets that parameter. A descriptor or -errno. */
 int fsd_kernel_open_uring_lock(void);
 
+/* The machine's possible processors, or those that are online; -errno. */
+long fsd_kernel_count_processors(bool only_online);
+
 /* Will libfuse make a queue for each possible processor? Once INIT has agreed on io_uring, the kernel holds every request
  * back until it has them all, but glibc 2.34 counts only the processors that are present. */
 bool fsd_kernel_gets_all_queues(void);
