@@ -16,7 +16,7 @@ struct fsd;
 struct fsd_note;
 
 #define FSD_FACT_BYTES 4000 /* of one topic's name and compact JSON */
-#define FSD_FACT_TOPICS 20
+#define FSD_FACT_TOPICS 24
 
 void fsd_facts_start(struct fsd *fs);
 void fsd_facts_stop(void);
