@@ -135,6 +135,11 @@ def test_drop_after_an_ended_program_waits_for_no_write_that_waits_for_the_appli
     assert status == 0, output
 
 
+def test_node_catches_up_while_it_cannot_veil_a_database():
+    status, output = simulate("--seed", 4296100488)  # a pool's writer stands amid the wal-index header
+    assert status == 0, output
+
+
 def test_stale_node_may_refuse_a_writer():
     status, output = simulate("--seed", 30961693)  # its open runs beside a removal
     assert status == 0, output

@@ -81,8 +81,8 @@ static int unveil(struct wrep_db *db)
 	return rc;
 }
 
-/* Returns the milliseconds until the next attempt. */
-static unsigned settle_all(struct wrep *w, bool veils, bool *has_lifted)
+/* Returns whether an attempt has met a lock. */
+static bool settle_all(struct wrep *w, bool veils, bool *has_lifted)
 {
 	const uint64_t gaps = w->fresh->gaps;
 	const bool is_final = veils && wrep_stale_now(w) && !wrep_stale_has_lease(w);
@@ -102,7 +102,7 @@ static unsigned settle_all(struct wrep *w, bool veils, bool *has_lifted)
 	}
 	if (is_final)
 		w->fresh->veiled_gaps = gaps;
-	return is_busy ? RETRY_MS : LOOK_MS;
+	return is_busy;
 }
 
 int wrep_veils_settle(struct wrep *w, bool *has_lifted)
@@ -124,8 +124,14 @@ int wrep_veils_settle(struct wrep *w, bool *has_lifted)
 	if (left_ms && !f->has_veils)
 		return (int)left_ms;
 	now_ms = wrep_now_ms();
-	if (now_ms >= f->veils_due_ms || was_unveiled != (left_ms > 0))
-		f->veils_due_ms = now_ms + settle_all(w, !left_ms, has_lifted);
+	if (now_ms >= f->veils_due_ms || was_unveiled != (left_ms > 0)) {
+		const bool is_busy = settle_all(w, !left_ms, has_lifted);
+
+		/* SQLite may have tried for longer than the pause, in which the node has to catch up. */
+		if (is_busy)
+			now_ms = wrep_now_ms();
+		f->veils_due_ms = now_ms + (is_busy ? RETRY_MS : LOOK_MS);
+	}
 	f->is_unveiled = left_ms > 0;
 	return (int)(f->veils_due_ms - now_ms);
 }
