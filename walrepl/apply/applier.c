@@ -35,6 +35,7 @@
 #include "db/files.h"
 #include "db/seal.h"
 #include "db/table.h"
+#include "fresh/stale.h"
 #include "fresh/veil.h"
 #include "txn/abort.h"
 #include "txn/sender.h"
@@ -53,11 +54,14 @@ static void give_up(struct wrep *w, struct wrep_work *work)
 		work->ops->give_up(w, work);
 	if (work->op && work->index > w->applier->given_up_index)
 		w->applier->given_up_index = work->index;
-	if (work->op && work->index)
+	if (work->op && work->index) {
+		/* Other nodes show the change, and no read here waits for one of the node's own. */
+		wrep_stale_declare(w, WREP_STALE_NO_SPACE);
 		wrep_logf(w, 'W',
 			  "a committed change waits for space: the application got EIO, and the "
 			  "change appears when you free some space change=\"%s\" index=%llu",
 			  work->ops->name, (unsigned long long)work->index);
+	}
 	wrep_work_end(work, -EIO);
 }
 

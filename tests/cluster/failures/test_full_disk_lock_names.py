@@ -118,3 +118,26 @@ def test_failed_rename_is_answered_only_when_its_old_name_is_gone(scene, suffix)
     flag.with_name("no_names").unlink()
     assert (agent.receive(), agent.receive()) == ("EIO", "(['target'], False)")
     assert full.path(f"top/target{suffix}").read_text() == "content"
+
+
+def test_node_lists_no_directory_without_its_own_name_that_waits_for_space(workspace, tmp_path_factory):
+    """The call has failed, but other nodes show its effect."""
+    flag = workspace.base / "no_names"
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'full_for_names')}", f"FULL={flag}"]
+    cluster = Cluster(workspace, options=["--commit-timeout=3"], prefixes=[(), (), prefix])
+    healthy, _, full = cluster.nodes
+    cluster.start().wait_voters()
+    cluster.have_lead(healthy)
+    full.path("top").mkdir()
+    full.path("top/old").write_text("content")
+    flag.touch()
+    try:
+        with pytest.raises(OSError, match="Input/output error"):
+            full.path("top/old").rename(full.path("top/new"))
+        assert os.listdir(healthy.path("top")) == ["new"]
+        with pytest.raises(TimeoutError):
+            os.listdir(full.path("top"))
+    finally:
+        flag.unlink()
+    until("it is fresh", lambda: full.status()["reads"]["fresh"])
+    assert os.listdir(full.path("top")) == ["new"]
