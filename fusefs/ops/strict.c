@@ -16,7 +16,8 @@
  *
  * The kernel locks the directory during a lookup. One creation would queue behind a lingering lookup, and all other calls behind
  * that. So the lookup is *sent back* with ESTALE. The kernel walks the path again, and asks for the attributes of a directory on
- * the way, without a lock. That request lingers instead.
+ * the way, without a lock. That request lingers instead. A lookup is sent back before the timeout if the node needs the lock to
+ * become fresh.
  *
  * A paused daemon cannot empty the kernel's caches. So the kernel uses shared names and attributes only under the read lease
  * (core/leased.h), except for the attributes of open databases. Regular files bypass the page cache (open.c). Each of SQLite's read
@@ -41,6 +42,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 #include "base/log.h"
 #include "base/process.h"
@@ -243,13 +245,22 @@ static int linger(struct fsd_pend *pend)
 	return wrep_wait_change(&pend->op, NULL, 0, LOOK_MS);
 }
 
+static int begin_wait(struct fsd_pend *pend)
+{
+	const struct call *call = call_of(pend);
+
+	if (call->op == SETLK && !call->sleeps)
+		return wrep_wait_fresh_to_lock(pend->fs->wrep, &pend->op);
+	if (call->op == LOOKUP && !call->is_retry)
+		return wrep_wait_fresh_to_look_up(pend->fs->wrep, &pend->op);
+	return wrep_wait_fresh(pend->fs->wrep, &pend->op);
+}
+
 /* Parks the request while the node is stale. Returns as wrep_wait_fresh() or linger(), or -EAGAIN for a lock of a -shm. */
 static int await_fresh(struct fsd_pend *pend)
 {
 	const struct call *call = call_of(pend);
-	const int rv = call->op == SETLK && !call->sleeps
-			       ? wrep_wait_fresh_to_lock(pend->fs->wrep, &pend->op)
-			       : wrep_wait_fresh(pend->fs->wrep, &pend->op);
+	const int rv = begin_wait(pend);
 
 	if (rv != WREP_AGAIN)
 		return rv;
@@ -298,19 +309,14 @@ static uint64_t patience_of(const struct fsd_pend *pend)
 	return intent == FSD_MAY_CREATE_NAME ? own_timeout_ms : FOREVER;
 }
 
-/* Lets a request that has timed out linger, or sends it back. False: it may not, and is still to be answered. */
-static bool waits_on(struct fsd_pend *pend)
+/* Sends a lookup back if it can, or else begins the request again. */
+static void repeat(struct fsd_pend *pend, const struct call *call)
 {
-	struct call call = *call_of(pend);
-
-	call.until_ms = patience_of(pend);
-	if (call.until_ms <= rlog_clock_ms())
-		return false;
-	if (call.op == LOOKUP && !call.is_retry) {
-		call.thread->sent_back = fsd_moved_name_hash(pend->parent, pend->name);
-		call.thread->retry_until_ms = call.until_ms;
+	if (call->op == LOOKUP && !call->is_retry) {
+		call->thread->sent_back = fsd_moved_name_hash(pend->parent, pend->name);
+		call->thread->retry_until_ms = call->until_ms;
 		fuse_reply_err(pend->req, ESTALE);
-		return true;
+		return;
 	}
 	begin(pend->req,
 	      &(struct fsd_pend){.ino = pend->ino,
@@ -320,8 +326,31 @@ static bool waits_on(struct fsd_pend *pend)
 				 .size = pend->size,
 				 .off = pend->off,
 				 .request.arrived_ms = pend->request.arrived_ms},
-	      &call);
+	      call);
+}
+
+/* Lets a request that has timed out linger, or sends it back. False: it may not, and is still to be answered. */
+static bool waits_on(struct fsd_pend *pend)
+{
+	struct call call = *call_of(pend);
+
+	call.until_ms = patience_of(pend);
+	if (call.until_ms <= rlog_clock_ms())
+		return false;
+	repeat(pend, &call);
 	return true;
+}
+
+/* Sends back a lookup that may be in the way of an expiry. One that the kernel would not repeat waits on. */
+static void give_way(struct fsd_pend *pend)
+{
+	struct call call = *call_of(pend);
+
+	call.is_retry = !pend->tid || fsd_process_intent(pend->tid) == FSD_CHANGES_NAME;
+	if (!call.is_retry)
+		call.until_ms = MAX(patience_of(pend),
+				    pend->request.arrived_ms + pend->fs->commit_timeout_ms);
+	repeat(pend, &call);
 }
 
 /* Does a stale node answer the request with what it knows? When the lookup of a known name fails, the kernel also detaches all
@@ -363,6 +392,10 @@ static void reply(struct fsd_pend *pend, int result)
 {
 	struct call *call = call_of(pend);
 
+	if (result == -EBUSY) {
+		give_way(pend);
+		return;
+	}
 	if (result == -ETIMEDOUT && !call->until_ms && waits_on(pend))
 		return;
 	if (result && is_confirmed(pend)) {

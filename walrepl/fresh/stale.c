@@ -39,6 +39,8 @@ struct wrep_stale {
 	struct read_index for_locks;
 	_Atomic uint64_t leader_changed_ms;
 	_Atomic uint64_t lease_until_ms; /* 0: none; changed under the lock */
+	/* The kernel has forgotten the names of open databases up to this entry. */
+	_Atomic uint64_t expired;
 
 	pthread_mutex_t lock; /* taken before that of the delegations, and after all others */
 	enum step step GUARDED_BY(lock);
@@ -62,8 +64,6 @@ struct wrep_stale {
 	uint64_t began_ms;  /* when it last left BEHIND */
 	uint64_t passed_ms; /* when it last passed a probation */
 	uint64_t target;    /* APPLYING: the last entry that the files must show */
-	uint64_t
-		expired; /* the kernel has forgotten the names of open databases up to this entry */
 	uint64_t renewed_ms;
 	uint64_t
 		led_term; /* the last that this node has led, until it has briefed the successor; or 0 */
@@ -277,6 +277,11 @@ bool wrep_stale_is_kept_by(const struct wrep_work *work, struct wrep_db *db)
 	return is_kept && (!is_barred(w, db->id) || wrep_queue_holds_up_change(w->queue, work));
 }
 
+bool wrep_stale_awaits_expiry(struct wrep *w)
+{
+	return w->fresh->open_removed > w->fresh->stale->expired && wrep_fresh_expires_names(w);
+}
+
 static bool is_applied(struct wrep_stale *s)
 {
 	const uint64_t undone = wrep_queue_undone_entry(s->w->queue);
@@ -285,7 +290,7 @@ static bool is_applied(struct wrep_stale *s)
 	if (undone && undone <= s->target &&
 	    !(s->w->config.strict_reads && lags_only_where_barred(s)))
 		return false;
-	if (removed > s->expired && wrep_fresh_expires_names(s->w))
+	if (wrep_stale_awaits_expiry(s->w))
 		return false;
 	if (removed <= s->target)
 		s->expired = removed;

@@ -54,6 +54,10 @@ bool wrep_stale_now(struct wrep *w);
  * [any thread, no lock held] */
 uint64_t wrep_stale_awaited_ms(struct wrep *w);
 
+/* May the kernel still have the name of an open database that another node has removed? The node does not become fresh
+ * meanwhile. [any thread, no lock held] */
+bool wrep_stale_awaits_expiry(struct wrep *w);
+
 /* With strict reads: does this node refuse all reads until `work` is done, which an application's lock on `db` keeps waiting?
  * [the applier, no lock held] */
 bool wrep_stale_is_kept_by(const struct wrep_work *work, struct wrep_db *db);

@@ -69,6 +69,7 @@ struct wrep_wait {
 	struct wrep_db *db;		   /* CLOSED, TRUE: a reference */
 	unsigned own_opens;		   /* CLOSED */
 	bool needs_leader;		   /* see wrep_wait_fresh_to_lock() */
+	bool gives_way;			   /* see wrep_wait_fresh_to_look_up() */
 	bool (*holds)(struct wrep_db *db); /* TRUE */
 	const _Atomic uint64_t *counter;   /* CHANGED, or NULL */
 	uint64_t seen;			   /* CHANGED */

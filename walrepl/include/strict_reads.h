@@ -11,7 +11,10 @@
 int wrep_wait_fresh(struct wrep *w, struct wrep_op *op);
 /* The same for F_SETLK, whose caller may hold a mutex. It also ends, with -EAGAIN, as soon as no leader is to be expected. */
 int wrep_wait_fresh_to_lock(struct wrep *w, struct wrep_op *op);
-/* Would those two return 0? It begins no wait. */
+/* The same for a lookup, which may hold its directory's lock. It also ends, with -EBUSY, if the node cannot become fresh until
+ * the kernel has forgotten a name: that needs such a lock. */
+int wrep_wait_fresh_to_look_up(struct wrep *w, struct wrep_op *op);
+/* Would those return 0? It begins no wait. */
 bool wrep_is_fresh(struct wrep *w);
 
 /* For so long the kernel may answer from its cache, whatever becomes of the daemon. A leader therefore ends the lease of a member

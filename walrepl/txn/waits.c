@@ -329,6 +329,12 @@ int wrep_wait_fresh_to_lock(struct wrep *w, struct wrep_op *op)
 	return wrep_wait_fresh(w, op);
 }
 
+int wrep_wait_fresh_to_look_up(struct wrep *w, struct wrep_op *op)
+{
+	op->request->wait.gives_way = true;
+	return wrep_wait_fresh(w, op);
+}
+
 /* Sets the deadline of a strict read, and returns whether it lies ahead. The request's own age
  * counts too, in case the node is never fresh for long enough. */
 static bool may_await_fresh(struct wrep *w, struct wrep_request *r)
@@ -346,6 +352,8 @@ static int check_fresh(struct wrep_request *r, struct round *round)
 		return WREP_AGAIN;
 	if (r->wait.needs_leader && !wrep_stale_expects_leader(round->w))
 		return -EAGAIN;
+	if (r->wait.gives_way && wrep_stale_awaits_expiry(round->w))
+		return -EBUSY;
 	return round->now_ms < r->wait.until_ms ? WREP_PENDING : -ETIMEDOUT;
 }
 

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from freshness import fresh_nodes, reads
-from harness import PROGRAM, PYTHON, Cluster, SqlError, Workspace, run, sql, until
+from harness import PROGRAM, PYTHON, Cluster, Connection, SqlError, Workspace, run, sql, until
 from users import BOB, command, open_up, user
 
 TIMEOUT = 3
@@ -116,6 +116,26 @@ def test_wait_for_the_new_name_of_an_open_file_locks_no_directory(cluster):
             await_waiters(node, [reader])
             assert "Connection timed out" in output(start(node, "mkdir", node.path("logs/new")))
     assert output(reader) == "text"
+
+
+def test_lookup_gives_way_to_the_expiry_of_a_removed_database(workspace):
+    """Both need the directory's lock. The lookup waits for a fresh node, and that needs the expiry."""
+    cluster = Cluster(workspace).start()
+    cluster.wait_voters()
+    other, _, node = cluster.nodes
+    cluster.have_lead(other)
+    sql(other, "old.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x)")
+    held = Connection(node, "old.db")
+    assert held.value("SELECT count(*) FROM t") == 0
+    node.pause()
+    try:
+        other.path("old.db").unlink()
+        sql(other, "new.db", "CREATE TABLE t(x)")
+        programs = [start(node, "stat", "-c", "%F", node.path("new.db")), start(node, "touch", node.path("new"))]
+    finally:
+        node.resume()
+    assert [output(program) for program in programs] == ["regular file", ""]
+    held.close()
 
 
 def test_program_that_starts_late_in_an_outage_gets_the_whole_timeout(cluster):
