@@ -40,3 +40,5 @@ def test_encrypted_archive_is_restored_and_shows_nothing(workspace, node):
     result = run(["sh", "-ec", restore], 120, env=env)
     assert result.code == 0, result
     assert sql_file(secure / "then" / "a.db", "SELECT x FROM t").splitlines() == [SECRET] * 2
+    remote = " ".join(re.findall("--(?:list|fetch) '.*?'", restore))
+    assert " commit a.db\n" in run(["sh", "-c", f"dqlitefs log {remote}"], 120, env=env).out
