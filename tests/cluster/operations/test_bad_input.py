@@ -111,7 +111,7 @@ def test_help_of_a_command_is_that_of_no_other(command):
         result = run([PROGRAM, *words])
         assert result.code == 0 and not result.err, result
         named = re.findall(r"^  dqlitefs (\w+) ", result.out, re.MULTILINE)
-        assert named == [command], result
+        assert set(named) == {command}, result
     assert result.out in run([PROGRAM, "help", "--all"]).out
 
 

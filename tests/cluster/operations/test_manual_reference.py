@@ -68,7 +68,7 @@ def test_every_field_and_entry_type_of_the_log_is_listed():
     code = source("commands/cli/cmd_log.c")
     keys = packed_keys(code) | set(re.findall(r'(?:add_number|json_object_set_new)\(object, "(\w+)"', code))
     kinds = set(re.findall(r'"kind",\s+"(\w+)"', code))
-    types = set(re.findall(r'"([a-z]+)"', re.search(r"\*log_type_word\(.*?^}", code, re.S | re.M)[0]))
+    types = set(re.findall(r'"([a-z]+)"', re.search(r"\*const kinds\[.*?^}", code, re.S | re.M)[0]))
     assert {"wal_frames", "segment", "xattr", "barrier"} <= keys | kinds | types
     assert lacking(keys | kinds | types, section(FORMATS, "Raft log")) == []
 
