@@ -116,9 +116,17 @@ void fsd_find_writer_waits(struct fsd_inquiry *q)
 {
 	const uint64_t waits_ms = fsd_number_at(q->status, "follow_writer.waits_ms");
 
+	/* The node itself is the obstacle, and no transaction. */
 	if (waits_ms > WRITER_WAITS_MS)
-		fsd_found(q, NULL, "an application has waited %" PRIu64 " s to write: %s",
-			  waits_ms / 1000, fsd_text_at(q->status, "follow_writer.waits_for"));
+		fsd_found_remedy(
+			q,
+			fsd_found(q, NULL, "an application has waited %" PRIu64 " s to write: %s",
+				  waits_ms / 1000,
+				  fsd_text_at(q->status, "follow_writer.waits_for")),
+			"remove that cause, or send the application's clients to another node",
+			fsd_flag_at(q->status, "follow_writer.drained")
+				? "dqlitefs drain {dir} --undo"
+				: NULL);
 	else
 		fsd_found_if(q, fsd_number_at(q->status, "delegations.waits_ms") > WRITER_WAITS_MS);
 }
