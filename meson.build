@@ -132,7 +132,7 @@ foreach helper : ['mount.dqlitefs', 'mount.fuse.dqlitefs']
   install_symlink(helper, pointing_to: 'dqlitefs', install_dir: get_option('sbindir'))
 endforeach
 foreach unit : ['dqlitefs@.service', 'dqlitefs-address@.service', 'dqlitefs-archive@.service', 'dqlitefs-drill@.service',
-                'dqlitefs-notify@.service', 'dqlitefs-run@.service']
+                'dqlitefs-notify@.service', 'dqlitefs-run@.service', 'dqlitefs-clients.service']
   configure_file(input: 'packaging' / unit, output: unit,
     configuration: {'sbindir': get_option('prefix') / get_option('sbindir')},
     install: true,

@@ -148,6 +148,7 @@ fusefs_sources = files(
   'daemon/wish.c',
   'migrate/migration.c',
   'monitor/archives.c',
+  'monitor/balancers.c',
   'monitor/disk.c',
   'monitor/events.c',
   'monitor/expected.c',

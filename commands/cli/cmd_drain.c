@@ -2,9 +2,12 @@
  *
  * It checks that each cluster can spare its node, drains the node, and waits until the application runs elsewhere. Then it
  * checks again: of two machines that are drained at the same time, at least one sees the other.
+ *
+ * In the mode all, the node first steps aside (daemon/leaving.h), because a drained node refuses the writes of its last requests.
  */
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 #include "address/address.h"
 #include "base/instance.h"
 #include "cli/command.h"
@@ -16,8 +19,11 @@
 #include "client/units.h"
 #include "scope.h"
 
+#define ASIDE_MS 12000 /* outlasts a handover */
+#define LOOK_MS 100
+
 struct options {
-	bool undoes, is_forced;
+	bool undoes, is_forced, is_clients_only;
 	uint64_t timeout_ms;
 };
 
@@ -51,6 +57,13 @@ static bool may_go(const struct node *n, const struct options *o)
 	return answer == FSD_MAY_STOP_YES || (answer == FSD_MAY_STOP_AT_RISK && o->is_forced);
 }
 
+/* Ends what step_aside() has ordered. */
+static void step_back(const struct node *n)
+{
+	json_decref(fsd_client_ask(n->mount.source,
+				   json_pack("{s:s, s:i}", "command", "leave", "aside_ms", 0)));
+}
+
 static bool set_drained(struct node *n, bool on, bool is_forced)
 {
 	json_auto_t *answer =
@@ -59,6 +72,49 @@ static bool set_drained(struct node *n, bool on, bool is_forced)
 
 	fsd_client_text(answer, "leader.address", n->leader);
 	return answer;
+}
+
+static json_t *ask_aside(const struct node *n, uint64_t ms, bool stops)
+{
+	return fsd_client_call(n->mount.source,
+			       json_pack("{s:s, s:I, s:b}", "command", "leave", "aside_ms",
+					 (json_int_t)ms, "stops", (int)stops));
+}
+
+/* Waits until the load balancers have let the node go, and then until its instance has stopped. */
+static bool step_aside(const struct node *n, const struct options *o)
+{
+	const uint64_t until_ms = rlog_clock_ms() + o->timeout_ms;
+
+	for (const char *told = "", *awaited;; told = awaited, usleep(LOOK_MS * 1000)) {
+		json_auto_t *answer = ask_aside(n, o->is_clients_only ? o->timeout_ms : ASIDE_MS,
+						!o->is_clients_only);
+
+		if (fsd_flag_at(answer, "has_clients"))
+			awaited = FSD_AWAITS_BALANCER;
+		else if (fsd_flag_at(answer, "runs_instance") && !o->is_clients_only)
+			awaited = FSD_AWAITS_RUN;
+		else
+			return answer;
+		if (rlog_clock_ms() >= until_ms) {
+			fsd_complain("--timeout has ended while %s", awaited);
+			return o->is_forced;
+		}
+		if (strcmp(awaited, told) != 0)
+			fsd_complain("%s", awaited);
+	}
+}
+
+/* Does another instance serve, before this node's stops? */
+static bool may_stop_instance(const struct node *n, const struct options *o)
+{
+	json_auto_t *answer =
+		fsd_client_call(n->mount.source, json_pack("{s:s}", "command", "leave"));
+
+	return answer &&
+	       (o->is_forced || !fsd_flag_at(answer, "runs_instance") ||
+		fsd_flag_at(answer, "has_leaders_run") ||
+		fsd_arrival_await(n->mount.mountpoint, true, o->timeout_ms) != FSD_ARRIVAL_FAILED);
 }
 
 static bool is_replaced(struct node *n, const struct options *o)
@@ -89,10 +145,12 @@ static bool is_replaced(struct node *n, const struct options *o)
 /* Drains the node. If no other node takes over, undoes that unless forced: the application may be able to run only here. */
 static bool drain(struct node *n, const struct options *o)
 {
-	if (!set_drained(n, true, o->is_forced))
-		return false;
-	if (o->is_forced)
-		return true;
+	const bool is_drained =
+		may_stop_instance(n, o) && step_aside(n, o) && set_drained(n, true, o->is_forced);
+
+	step_back(n);
+	if (!is_drained || o->is_forced)
+		return is_drained;
 	if (is_replaced(n, o))
 		return true;
 	if (n->is_unsupervised) /* the application could not run here either */
@@ -147,6 +205,8 @@ static int drain_one(const char *mountpoint, const struct options *o)
 	    !(o->undoes ? set_drained(&n, false, false) : may_go(&n, o) && drain(&n, o)))
 		return FSD_EXIT_FAILED;
 	if (o->undoes)
+		step_back(&n);
+	if (o->undoes)
 		puts(n.is_tiebreaker ? "this node is no longer drained"
 				     : "this node may become the leader again");
 	else
@@ -164,6 +224,8 @@ static bool undo_each(const char *const *all, struct node *nodes)
 		fsd_complain_of_mount(all[i]);
 		ok &= find(&nodes[i], all[i]) &&
 		      (!nodes[i].was_drained || set_drained(&nodes[i], false, false));
+		if (nodes[i].is_found)
+			step_back(&nodes[i]);
 	}
 	return ok;
 }
@@ -252,10 +314,24 @@ static int drain_machine(const struct options *o)
 	return ok ? 0 : FSD_EXIT_FAILED;
 }
 
+/* --clients-only, for the node at `mountpoint`, or with NULL for each one. */
+static int send_clients_away(const char *mountpoint, const struct options *o)
+{
+	AUTO_STRV const char **all = mountpoint ? fsd_strv_copy(FSD_STRV(mountpoint)) : NULL;
+	bool ok = all || !fsd_clusters_find(&all);
+
+	FSD_EACH_STRING(path, all) {
+		struct node n = {0};
+
+		ok &= find(&n, path) && step_aside(&n, o);
+	}
+	return ok ? 0 : FSD_EXIT_FAILED;
+}
+
 int fsd_cmd_drain(int argc, char **argv)
 {
 	struct options o = {.timeout_ms = FSD_ARRIVAL_TIMEOUT_MS};
-	const char *mountpoint;
+	const char *mountpoint = NULL;
 	int c;
 
 	while ((c = fsd_next_option(argc, argv)) != -1) {
@@ -264,11 +340,13 @@ int fsd_cmd_drain(int argc, char **argv)
 			return FSD_EXIT_USAGE;
 		o.undoes |= c == FSD_OPT_UNDO;
 		o.is_forced |= c == FSD_OPT_FORCE;
+		o.is_clients_only |= c == FSD_OPT_CLIENTS_ONLY;
 	}
 	if (!o.undoes)
 		fsd_address_outlast_login();
-	if (optind == argc)
-		return drain_machine(&o);
-	mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
-	return mountpoint ? drain_one(mountpoint, &o) : FSD_EXIT_USAGE;
+	if (optind < argc && !(mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT")))
+		return FSD_EXIT_USAGE;
+	if (o.is_clients_only && !o.undoes)
+		return send_clients_away(mountpoint, &o);
+	return mountpoint ? drain_one(mountpoint, &o) : drain_machine(&o);
 }

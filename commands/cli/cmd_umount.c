@@ -4,7 +4,7 @@
  * The kernel refuses to unmount only while that mount or a propagated copy is busy. A file that is open through another bind
  * mount, as in a container, would keep the daemon running without its mount. So the command first asks the daemon for its open
  * files, and changes nothing while there are any. If `dqlitefs run` has started all users of the mount, the command lets `run`
- * stop them (daemon/leaving.h).
+ * stop them. A load balancer gets its time first (daemon/leaving.h).
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -26,6 +26,7 @@
 #include "client/client.h"
 #include "client/health.h"
 #include "client/layout.h"
+#include "client/move.h"
 #include "client/programs.h"
 #include "client/units.h"
 #include "mount/beneath.h"
@@ -155,6 +156,7 @@ struct usage {
 	bool has_open_files;
 	bool runs_command; /* perhaps one that opens its files for each request */
 	bool has_inner_mount;
+	bool has_clients; /* a load balancer may still send some */
 };
 
 static bool is_working_in(const char *path)
@@ -216,11 +218,12 @@ static int unmount_if_unused(const char *path, const struct fsd_mountinfo *mount
 	u->can_leave = answer;
 	u->has_inner_mount = fsd_mountinfo_has_child(mount->id) && !fsd_bindings_cover(path);
 	u->runs_command = fsd_client_flag(answer, "runs_command");
+	u->has_clients = fsd_client_flag(answer, "has_clients");
 	if (!answer)
 		fsd_users_find(mount->device, &u->users);
 	u->has_open_files =
 		answer ? fsd_client_number(answer, "open_files") : u->users.with_files.count;
-	if (!u->has_open_files && !u->runs_command)
+	if (!u->has_open_files && !u->runs_command && !u->has_clients)
 		rv = fsd_bindings_unmount(path);
 	if (answer && rv == -EBUSY)
 		fsd_users_find(mount->device, &u->users);
@@ -230,7 +233,8 @@ static int unmount_if_unused(const char *path, const struct fsd_mountinfo *mount
 static bool run_can_free_it(const struct usage *u)
 {
 	return u->can_leave && !u->has_inner_mount && !u->users.others.count &&
-	       (u->users.supervised.count || u->runs_command);
+	       (u->users.supervised.count || u->runs_command ||
+		(u->has_clients && !u->has_open_files));
 }
 
 /* Unmounts as soon as nobody uses the file system. False after a line: the node runs as before. */
@@ -239,15 +243,22 @@ static bool take_away(const char *path, const struct fsd_mountinfo *mount)
 	const uint64_t began_ms = rlog_clock_ms();
 	uint64_t until_ms = began_ms + CLOSE_TIMEOUT_MS;
 	struct usage usage;
+	const char *told = "";
 	bool leaves = false;
 	int rv;
 
 	while ((rv = unmount_if_unused(path, mount, leaves, &usage)) == -EBUSY) {
 		const uint64_t now_ms = rlog_clock_ms();
 
-		if (run_can_free_it(&usage) && now_ms < began_ms + RUN_TIMEOUT_MS) {
-			if (!leaves)
-				fsd_complain("waiting for 'dqlitefs run' to stop the application");
+		if ((run_can_free_it(&usage) || (leaves && usage.has_clients)) &&
+		    now_ms < began_ms + RUN_TIMEOUT_MS) {
+			const char *next = usage.has_clients ? FSD_AWAITS_BALANCER : FSD_AWAITS_RUN;
+
+			if (!leaves) /* before the message, which says so */
+				json_decref(ask_to_leave(mount->source, true));
+			if (strcmp(next, told) != 0)
+				fsd_complain("%s", next);
+			told = next;
 			leaves = true;
 			until_ms = now_ms + CLOSE_TIMEOUT_MS;
 		} else if (now_ms >= until_ms) {

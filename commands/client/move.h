@@ -6,6 +6,10 @@
 
 struct fsd_query;
 
+/* What a command says during the steps of daemon/leaving.h. */
+#define FSD_AWAITS_BALANCER "waiting for the load balancer to notice that /readyz fails"
+#define FSD_AWAITS_RUN "waiting for 'dqlitefs run' to stop the application"
+
 /* As fsd_client_call(), for the requests "transfer" and "drain". It repeats the request while the application stops, which only
  * the application's own stop timeout limits. */
 json_t *fsd_client_move(const char *data, json_t *request);

@@ -22,6 +22,7 @@
 #include "daemon/facts.h"
 #include "daemon/follow.h"
 #include "daemon/host.h"
+#include "daemon/leaving.h"
 #include "daemon/lock_mode.h"
 #include "daemon/machine_names.h"
 #include "daemon/own_files.h"
@@ -115,6 +116,7 @@ struct fsd *fsd_new(void)
 					  .read_daemon = read_daemon,
 					  .read_expected = read_expected,
 					  .quorum = fsd_control_quorum,
+					  .why_leaving = fsd_leaving_reason,
 					  .is_revoked_in_use = fsd_revoked_in_use};
 	if (fs->stop && fs->numbers && fs->place && fs->clone && d->revoked && fs->admission &&
 	    fs->inodes && fs->handles && fs->catch_up && fs->refusals && fs->refills && fs->ahead &&

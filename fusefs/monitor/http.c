@@ -3,8 +3,8 @@
  *   /          a page for people (page.html), which asks for what follows
  *   /metrics   numbers for Prometheus
  *   /livez     200 unless a request is stuck, which only a restart ends
- *   /readyz    200 when databases can be opened here, no request is stuck, no revoked handle is in use and the node is not
- *              stale, else 503
+ *   /readyz    200 when programs can read and write here, and the node is not about to stop, else 503. In the mode single, a
+ *              follower need not write. Neither need any node for /readyz/reads.
  *   /leader    200 when they can be opened and this node leads, else 503 with the leader's address between nodes
  *   /status    what `dqlitefs status --json` prints for such a user
  *   /quorum    which voters are healthy, as for `status --check=cluster`; ?after=N: they must have stored entry N
@@ -25,6 +25,7 @@
 #include "base/addr.h"
 #include "base/contact.h"
 #include "base/dl.h"
+#include "monitor/balancers.h"
 #include "monitor/internal.h"
 
 #define SONAME "libmicrohttpd.so.12"
@@ -32,6 +33,7 @@
 	X(MHD_add_response_header)         \
 	X(MHD_create_response_from_buffer) \
 	X(MHD_destroy_response)            \
+	X(MHD_get_connection_info)         \
 	X(MHD_lookup_connection_value)     \
 	X(MHD_queue_response)              \
 	X(MHD_start_daemon)                \
@@ -79,23 +81,39 @@ static bool is_ready(const struct fsd_monitor *m, const struct rlog_status *stat
 	return health.state == WREP_SERVING && fsd_contact_has_leader(status);
 }
 
-static struct answer answer_ready(const struct fsd_monitor *m)
+/* The answer's text if programs cannot write here; or NULL. */
+static const char *why_unwritable(const struct fsd *fs)
 {
+	struct wrep_health health;
+
+	wrep_health(fs->wrep, &health);
+	if (health.disk_full)
+		return "read-only: the disk is full\n";
+	if (fs->follow_writer && (fs->read_only || !wrep_may_write(fs->wrep)))
+		return "read-only: programs cannot write on this node\n";
+	return NULL;
+}
+
+static struct answer answer_ready(const struct fsd_monitor *m, bool needs_writes)
+{
+	const char *why = m->why_leaving(m->fs);
 	struct wrep_reads_status reads;
 	struct rlog_status status;
 	char line[128];
 
 	rlog_status(wrep_log(m->fs->wrep), &status);
-	if (!is_ready(m, &status))
-		return plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
+	if (why || !is_ready(m, &status))
+		return plain(MHD_HTTP_SERVICE_UNAVAILABLE, why ? why : "not ready\n");
 	if (m->is_revoked_in_use(m->fs))
 		return plain(MHD_HTTP_SERVICE_UNAVAILABLE,
 			     "revoked: a process uses revoked file handles or a previous mount\n");
 	wrep_reads_status(m->fs->wrep, &reads);
-	if (reads.staleness == WREP_NOT_STALE || reads.staleness == WREP_STALE_BY_OPTION)
-		return plain(MHD_HTTP_OK, "ready\n");
-	snprintf(line, sizeof(line), "stale: %s\n", fsd_freshness_reason(reads.staleness));
-	return plain(MHD_HTTP_SERVICE_UNAVAILABLE, line);
+	if (reads.staleness != WREP_NOT_STALE && reads.staleness != WREP_STALE_BY_OPTION) {
+		snprintf(line, sizeof(line), "stale: %s\n", fsd_freshness_reason(reads.staleness));
+		return plain(MHD_HTTP_SERVICE_UNAVAILABLE, line);
+	}
+	why = needs_writes && !m->identity->is_tiebreaker ? why_unwritable(m->fs) : NULL;
+	return why ? plain(MHD_HTTP_SERVICE_UNAVAILABLE, why) : plain(MHD_HTTP_OK, "ready\n");
 }
 
 static struct answer answer_live(struct fsd_http *http)
@@ -202,8 +220,11 @@ static struct answer starting(void)
 			       strdup("{\"state\":\"starting\"}")};
 }
 
-static struct answer answer_to(struct fsd_http *http, const char *url, const char *after)
+static struct answer answer_to(struct fsd_http *http, struct MHD_Connection *connection,
+			       const char *url)
 {
+	const char *after =
+		mhd.MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "after");
 	const uint64_t number = after ? strtoull(after, NULL, 10) : 0;
 	const bool serves = atomic_load(&http->serves);
 	const struct fsd_monitor *m = http->monitor;
@@ -212,9 +233,15 @@ static struct answer answer_to(struct fsd_http *http, const char *url, const cha
 		return (struct answer){MHD_HTTP_OK, "text/html; charset=utf-8", strdup(fsd_page)};
 	if (!strcmp(url, "/livez"))
 		return answer_live(http);
-	if (!strcmp(url, "/readyz"))
-		return serves ? answer_ready(m)
-			      : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
+	if (!strcmp(url, "/readyz") || !strcmp(url, "/readyz/reads")) {
+		const union MHD_ConnectionInfo *info =
+			mhd.MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
+		const struct answer a = serves ? answer_ready(m, !strcmp(url, "/readyz"))
+					       : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "not ready\n");
+
+		fsd_balancers_note(info->client_addr, a.code == MHD_HTTP_OK);
+		return a;
+	}
 	if (!strcmp(url, "/leader"))
 		return serves ? answer_leader(m) : plain(MHD_HTTP_SERVICE_UNAVAILABLE, "\n");
 	if (!strcmp(url, "/metrics"))
@@ -244,9 +271,7 @@ static enum MHD_Result fsd_http_handle(void *cls, struct MHD_Connection *connect
 	if (strcmp(method, MHD_HTTP_METHOD_GET) != 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0)
 		a = plain(MHD_HTTP_METHOD_NOT_ALLOWED, "only GET and HEAD\n");
 	else
-		a = answer_to(cls, url,
-			      mhd.MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND,
-							      "after"));
+		a = answer_to(cls, connection, url);
 	if (!a.text)
 		return MHD_NO;
 	response =

@@ -21,6 +21,7 @@ struct fsd_monitor {
 	void (*read_expected)(struct fsd *fs, const struct rlog_status *status,
 			      struct fsd_expected *e);
 	bool (*is_revoked_in_use)(struct fsd *fs);	   /* for /readyz: must not wait */
+	const char *(*why_leaving)(const struct fsd *fs);  /* the same; a line, or NULL */
 	json_t *(*quorum)(struct fsd *fs, uint64_t index); /* for /quorum: waits for the peers */
 
 	/* private */

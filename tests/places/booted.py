@@ -81,7 +81,7 @@ def install(usr, program=PROGRAM, packaging=TOP / "packaging"):
     for helper in ("mount.dqlitefs", "mount.fuse.dqlitefs"):
         (usr / "sbin" / helper).symlink_to("dqlitefs")
     (usr / "lib/systemd/system").mkdir(parents=True)
-    for unit in packaging.glob("*@.*"):
+    for unit in [*packaging.glob("*.service"), *packaging.glob("*.timer")]:
         (usr / "lib/systemd/system" / unit.name).write_text(unit.read_text().replace("@sbindir@", "/usr/sbin"))
     (usr / "lib/systemd/system-generators").mkdir()
     shutil.copy(packaging / "dqlitefs-generator", usr / "lib/systemd/system-generators")

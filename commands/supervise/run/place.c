@@ -73,7 +73,8 @@ static const char *why_down(const struct fsd_run_node *n, const json_t *answer)
 	if (n->order == FSD_ORDER_MAINTENANCE)
 		return "the cluster is in maintenance, which 'dqlitefs app start' ends";
 	if (n->order == FSD_ORDER_UNMOUNT)
-		return "the node is being unmounted";
+		return fsd_flag_at(answer, "aside") ? "the node is drained, or in a drill"
+						    : "the node is being unmounted";
 	return rlog_clock_ms() >= n->believe_from_ms ? not_serving : n->why_down;
 }
 

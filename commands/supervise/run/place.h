@@ -17,8 +17,8 @@ enum fsd_run_place { FSD_RUN_DOWN, FSD_RUN_FOLLOWER, FSD_RUN_LEADER };
 enum fsd_run_order {
 	FSD_ORDER_NONE,
 	FSD_ORDER_MAINTENANCE,
-	FSD_ORDER_UNMOUNT,
-	FSD_ORDER_MOVE, /* the node still leads */
+	FSD_ORDER_UNMOUNT, /* or, in the mode all, a drain or a drill */
+	FSD_ORDER_MOVE,	   /* the node still leads */
 };
 
 /* What the daemon learns about the command. */
@@ -37,7 +37,7 @@ struct fsd_run_node {
 	/* As of the last fsd_run_node_ask(): */
 	enum fsd_run_order order;
 	const char *why_down; /* a constant */
-	bool is_crash;	      /* the move is that of `drill --crash` */
+	bool is_crash;	      /* the order is that of `drill --crash` */
 	bool awaits_claim;    /* a move waits for a call of the --claim command */
 	bool is_single;	      /* only the leader may write */
 	bool rests;	      /* the node is idle, and can tell when that ends */

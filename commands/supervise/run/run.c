@@ -475,7 +475,7 @@ static void follow_node(struct run *r)
 	if (r->waking_order != r->node.start_order)
 		fsd_backoff_wake(&r->backoff);
 	r->waking_order = r->node.start_order;
-	if (r->node.order == FSD_ORDER_MOVE && has_instance(r)) {
+	if ((r->node.order == FSD_ORDER_MOVE || r->node.is_crash) && has_instance(r)) {
 		if (r->board)
 			r->board->crashes = r->node.is_crash;
 		else if (r->node.is_crash)

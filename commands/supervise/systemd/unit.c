@@ -479,10 +479,13 @@ static int hold(struct fsd_workload *w)
 	AUTO_FREE char *reference = NULL;
 	int rv = 0;
 
-	snprintf(text, sizeof(text),
-		 NOTICE "[Unit]\n# The unit starts only where 'dqlitefs run' has started it.\n"
-			"ConditionPathExists=" FSD_PERMITS "/%.255s\n",
-		 FSD_SHELL_WORD(w->id), fsd_unit_release_command(w, by_hand), w->id);
+	snprintf(
+		text, sizeof(text),
+		NOTICE
+		"[Unit]\n# The unit starts only where 'dqlitefs run' has started it.\n"
+		"ConditionPathExists=" FSD_PERMITS "/%.255s\n"
+		"# At shutdown, it stops after its clients have gone.\nBefore=dqlitefs-clients.service\n",
+		FSD_SHELL_WORD(w->id), fsd_unit_release_command(w, by_hand), w->id);
 	for (size_t i = 0; i < count && !rv; i++)
 		rv = fsd_step_write(w, drop_in(w, i, path), text);
 	fsd_strv_addf(

@@ -16,6 +16,7 @@
 #include "daemon/app/reach.h"
 #include "daemon/app/runs.h"
 #include "daemon/facts.h"
+#include "daemon/leaving.h"
 #include "daemon/own_files.h"
 #include "guarded.h"
 #include "scope.h"
@@ -129,6 +130,8 @@ static json_t *perform(struct fsd *fs, const json_t *call)
 		return fsd_move_try_claim(fs, call);
 	if (fsd_says_at(call, "name", "halt"))
 		return fsd_move_halt(fs, call);
+	if (fsd_says_at(call, "name", "leave"))
+		return fsd_leaving_answer(fs, call);
 	if (fsd_says_at(call, "name", "own_files"))
 		return fsd_own_files_perform(fs);
 	if (fsd_says_at(call, "name", "users"))

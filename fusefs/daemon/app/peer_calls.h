@@ -8,6 +8,7 @@
  *   crash        lets the next move kill the application: runs.h
  *   claim        has the leader's `run` repeat its own --claim command: move.h
  *   halt         stops the application for some seconds: move.h
+ *   leave        takes the node out of service for some seconds: leaving.h
  *   own_files    checks the daemon's own files for `verify`: own_files.h
  *   use          returns {"is_unsupervised": B}, whether the node has open files but no `run`: maintenance_request.h
  *   users        names the programs that have files open: file_users.h

@@ -19,6 +19,7 @@
 #include "daemon/app/maintenance.h"
 #include "daemon/app/outdated.h"
 #include "daemon/daemon.h"
+#include "daemon/leaving.h"
 #include "guarded.h"
 #include "rest.h"
 #include "scope.h"
@@ -34,12 +35,12 @@ struct run {
 	uint64_t id, until_ms;
 	int fd;	   /* its connection to the status socket, or -1 */
 	pid_t pid; /* 0: it has such a connection, or is in another PID namespace */
-	bool may_run, moves, is_last;
+	bool may_run, moves, is_last, is_on_leader;
 };
 
 struct orders {
 	const char *maintenance;
-	bool is_leaving, is_moving, is_crash;
+	bool is_leaving, is_aside, is_moving, is_crash;
 };
 
 /* This lock is taken before those of walrepl and application.c. */
@@ -104,6 +105,8 @@ struct fsd_runs_state fsd_runs_state(void)
 		state.runs_command |= r->may_run;
 		state.runs_application |= r->may_run && !r->is_last;
 		state.runs_moving_command |= r->moves && r->may_run;
+		state.runs_everywhere |= r->may_run && !r->is_on_leader;
+		state.has_leaders_run |= r->is_on_leader && !r->is_last;
 	}
 	return state;
 }
@@ -182,7 +185,8 @@ static void note(const json_t *request, const struct fsd_caller *caller, bool ma
 			     .may_run = fsd_flag_at(request, "active") || may_start,
 			     .moves = moves(request) &&
 				      (may_start || !fsd_flag_at(request, "stuck")),
-			     .is_last = fsd_flag_at(request, "last")};
+			     .is_last = fsd_flag_at(request, "last"),
+			     .is_on_leader = fsd_flag_at(request, "on_leader")};
 	if (fsd_flag_at(request, "ends"))
 		slot->until_ms = 0;
 }
@@ -196,11 +200,15 @@ static struct orders admit(struct fsd *fs, const json_t *request, const struct f
 	const bool may_delay = is_run && fsd_application_admits(fs, caller->user.uid);
 	const bool is_last = fsd_flag_at(request, "last");
 	LOCK_SCOPE(lock);
+	const enum fsd_leaving_order order = fsd_leaving_order(fs);
 	struct orders o = {.maintenance = is_last ? NULL : fsd_maintenance_reason(fs),
-			   .is_leaving = rlog_clock_ms() < fs->daemon->leaves_until_ms,
-			   .is_crash = rlog_clock_ms() < armed_until_ms,
+			   .is_aside = order && order != FSD_STOPS_ALL && is_run &&
+				       !fsd_flag_at(request, "on_leader"),
 			   .is_moving = moves(request) && is_moving(led_term)};
 
+	o.is_leaving = o.is_aside || order == FSD_STOPS_ALL;
+	o.is_crash = o.is_aside ? order == FSD_KILLS_INSTANCE
+				: o.is_moving && !o.is_leaving && rlog_clock_ms() < armed_until_ms;
 	if (o.is_leaving && is_last && fsd_flag_at(request, "active") && runs_earlier_command())
 		o = (struct orders){0};
 	if (may_delay)
@@ -255,7 +263,7 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	if (o.is_leaving || (o.maintenance && !fsd_flag_at(request, "of_node")))
 		serves = leads = o.is_moving = false;
 	return json_pack(
-		"{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:b, s:s?, s:o, s:o, s:o, s:b, s:o, s:b, s:b, s:b}",
+		"{s:b, s:b, s:b, s:b, s:b, s:i, s:b, s:b, s:s?, s:o, s:o, s:o, s:b, s:o, s:b, s:b, s:b, s:b}",
 		"single", (int)!fs->follow_writer, "serves", (int)serves, "leads",
 		(int)(leads && !o.is_moving), "has_leader", status.view.leader_id != 0, "forwards",
 		(int)(wrep_delegating(fs->wrep) && wrep_may_write(fs->wrep)), "election_timeout_ms",
@@ -264,6 +272,7 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 		fsd_number_json(fsd_maintenance_start_order(fs)), "activity",
 		fsd_number_json(fsd_activity()), "led_term", fsd_number_json(led_term), "deposed",
 		(int)fsd_deposed_is_awaited(), "outdated", fsd_outdated_json(fs), "rests",
-		(int)rlog_rests_through(wrep_log(fs->wrep), 0), "crash", o.is_moving && o.is_crash,
-		"claim", (int)fsd_clients_await_claim());
+		(int)rlog_rests_through(wrep_log(fs->wrep), 0), "crash",
+		o.is_crash && !o.maintenance, "aside", (int)o.is_aside, "claim",
+		(int)fsd_clients_await_claim());
 }

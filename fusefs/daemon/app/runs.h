@@ -28,7 +28,8 @@
  *   "await_waking"  on the control socket, instead of all others: the answer is empty, and comes when "rests" ends. It may come early.
  *
  * "maintenance", "leaving" and "moving" in the answer are the orders to stop. They also clear "leads", and the first two clear
- * "serves". "crash" turns "moving" into a kill. "start_order" changes with each `app start`, and "activity" while
+ * "serves". "aside": "leaving" concerns only the instance (leaving.h). "crash" turns an order into a kill.
+ * "start_order" changes with each `app start`, and "activity" while
  * programs write to the mount. "led_term" ignores all orders: it is the term in which this node leads, or 0. "deposed": the node
  * waits until a command of an earlier term is killed (deposed.h). "rests": the node is idle; an order or a change of leader ends that.
  * "claim": a move waits for a call of the --claim command (clients.h). */
@@ -51,6 +52,8 @@ struct fsd_runs_state {
 	bool runs_command;	     /* or it has the permission to start one */
 	bool runs_application; /* the same, but the holder of the floating address does not count */
 	bool runs_moving_command; /* the same for a command that moves with leadership */
+	bool runs_everywhere;	  /* the same for a command that runs on followers too */
+	bool has_leaders_run;	  /* one with --on-leader */
 };
 
 /* What this node's `run`s may be doing now. A caller that has given an order misses no permission that preceded the order. */

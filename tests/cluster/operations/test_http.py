@@ -30,7 +30,7 @@ def test_load_balancer_finds_the_leader(workspace):
     served = start_served(workspace)
     leader = served.wait_follows()
     for node in served.nodes:
-        assert get(node.http, "/readyz") == (200, "ready\n")
+        until("it is ready", lambda node=node: get(node.http, "/readyz") == (200, "ready\n"))
         expected = (200, "leader\n") if node is leader else (503, leader.address + "\n")
         assert get(node.http, "/leader") == expected
     leader.kill9()
