@@ -112,6 +112,7 @@ commands_sources = files(
   'cli/drill/drill_node.c',
   'cli/drill/drill_print.c',
   'cli/drill/drill_reach.c',
+  'cli/drill/drill_rounds.c',
   'cli/drill/drill_tour.c',
   'cli/drill/drill_visit.c',
   'cli/drill/drill_visitor.c',

@@ -41,17 +41,6 @@ static bool has_all_data(struct fsd_drill *d)
 	return !entry;
 }
 
-/* Warns if the cluster's check fails. A transfer needs no spare voter, but a real failover does. */
-static void warn_of_risk(const struct fsd_drill *d)
-{
-	const json_t *entry = fsd_conditions_failure(d->status, FSD_CHECK_CLUSTER);
-	char line[FSD_SHOWN_SIZE];
-
-	if (entry)
-		fsd_complain("warning: a drill can pass, but the cluster is at risk: %s",
-			     fsd_condition_line(d->status, entry, line));
-}
-
 /* Appends what to do, unless leadership is known to have left the chosen node. */
 static void explain_way_back(struct fsd_drill *d)
 {
@@ -119,7 +108,7 @@ static enum fsd_drill_result perform(struct fsd_drill *d)
 	if (!fsd_drill_await_start(d, true) || !fsd_drill_prepare(d) || !has_all_data(d) ||
 	    !fsd_drill_try_claim(d))
 		return FSD_DRILL_REFUSED;
-	warn_of_risk(d);
+	fsd_drill_warn_of_risk(d);
 	fsd_drill_find_targets(d);
 	strcpy(why_unchecked, d->move.reason);
 	d->move.reason[0] = '\0';
@@ -196,7 +185,10 @@ int fsd_cmd_drill(int argc, char **argv)
 	if ((d.is_scheduled ? fsd_query_open_or_wait : fsd_query_open)(&d.query, mountpoint))
 		return FSD_EXIT_FAILED;
 	fsd_address_outlast_login();
-	code = d.is_tour ? fsd_drill_in_worker(fsd_drill_tour, &d) : drill_once(&d);
+	if (fsd_drill_makes_rounds(&d))
+		code = fsd_drill_rounds(&d);
+	else
+		code = d.is_tour ? fsd_drill_in_worker(fsd_drill_tour, &d) : drill_once(&d);
 	fsd_query_close(&d.query);
 	fsd_drill_aim(&d, NULL);
 	json_decref(d.status);

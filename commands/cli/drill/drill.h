@@ -9,6 +9,7 @@
  *   drill_visitor.c  does that in a child, which measures the clients' outage
  *   drill_visit.c    one stop of a tour: a move, and all checks
  *   drill_tour.c     the order of a tour's visits, and its result
+ *   drill_rounds.c   the drill of the mode all, which moves no application
  *   drill_worker.c   lets a tour outlive its command
  *   drill_print.c    the output
  *
@@ -59,6 +60,7 @@ struct fsd_drill_move {
 	json_t *left_behind; /* the message of the condition about that */
 	json_t *depends_on; /* the instance's connections to other members, as an array of "HOST:PORT" */
 	bool lacks_condition; /* the visit is skipped for a cause that no condition reports */
+	bool had_balancer;    /* in the mode all: a load balancer has let the machine go */
 	bool is_hurried;      /* the wait for the ports is shorter than `timeout_ms` */
 	char reason[FSD_SHOWN_SIZE];
 };
@@ -145,6 +147,9 @@ bool fsd_drill_await_start(struct fsd_drill *d, bool chooses);
 
 /* Checks that this caller may move the application, and reads this machine's floating addresses and URL. */
 bool fsd_drill_prepare(struct fsd_drill *d);
+
+/* Warns if the cluster's check fails. A transfer needs no spare voter, but a real failover does. */
+void fsd_drill_warn_of_risk(const struct fsd_drill *d);
 
 /* Appends the member's name, and what keeps it from taking over. */
 void fsd_drill_explain_obstacle(struct fsd_drill *d, const json_t *member,
@@ -243,8 +248,20 @@ void fsd_drill_add_last_lines(struct fsd_drill *d, json_t *visit);
 
 /* ---- drill_tour.c ------------------------------------------------------------------------------- */
 
+/* What is wrong with a member of a degraded cluster, or NULL. It needs a survey. */
+const char *fsd_drill_defect_of(const struct fsd_drill *d, const json_t *member);
+bool fsd_drill_leads(struct fsd_drill *d);
+
 /* Makes the tour, and prints its result. Returns the exit code. */
 int fsd_drill_tour(struct fsd_drill *d);
+
+/* ---- drill_rounds.c ----------------------------------------------------------------------------- */
+
+/* Is the mode all, and has no member a `run --on-leader`? */
+bool fsd_drill_makes_rounds(struct fsd_drill *d);
+
+/* Makes that drill, and prints its result. Returns the exit code. */
+int fsd_drill_rounds(struct fsd_drill *d);
 
 /* ---- drill_worker.c ----------------------------------------------------------------------------- */
 
@@ -269,5 +286,10 @@ void fsd_drill_print_visit(const struct fsd_drill *d, const json_t *visit);
 /* Prints the result of a tour, whose reason is that of the move. `home` may be NULL. */
 void fsd_drill_print_tour(const struct fsd_drill *d, enum fsd_drill_result result,
 			  const json_t *home, json_t *visits);
+
+/* In the mode all: prints one machine's visit, and returns it as a new object. */
+json_t *fsd_drill_end_round(const struct fsd_drill *d, enum fsd_drill_result result);
+void fsd_drill_print_rounds(const struct fsd_drill *d, enum fsd_drill_result result,
+			    json_t *visits);
 
 #endif

@@ -3,6 +3,7 @@
 #include "base/application.h"
 #include "cli/cmd_address.h"
 #include "cli/drill/drill.h"
+#include "client/conditions.h"
 
 /* Within this time, a node that has just started hears all reports. */
 #define REPORTS_MS (3 * FSD_APP_REPORT_MS)
@@ -158,4 +159,14 @@ bool fsd_drill_prepare(struct fsd_drill *d)
 		return d->url.port || read_url_of_setup(d);
 	fsd_drill_explain(d, "%s", why);
 	return false;
+}
+
+void fsd_drill_warn_of_risk(const struct fsd_drill *d)
+{
+	const json_t *entry = fsd_conditions_failure(d->status, FSD_CHECK_CLUSTER);
+	char line[FSD_SHOWN_SIZE];
+
+	if (entry)
+		fsd_complain("warning: a drill can pass, but the cluster is at risk: %s",
+			     fsd_condition_line(d->status, entry, line));
 }

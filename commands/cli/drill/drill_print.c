@@ -43,6 +43,17 @@ static void print_json(const json_t *object)
 	putchar('\n');
 }
 
+/* `what` is "drill" or "tour". */
+static void print_no_pass(const struct fsd_drill *d, enum fsd_drill_result result, const char *what)
+{
+	if (result == FSD_DRILL_SKIPPED)
+		fsd_drill_say(d, "no %s now: %s", what, d->move.reason);
+	else if (result == FSD_DRILL_REFUSED)
+		fsd_complain("no %s, and nothing was changed: %s", what, d->move.reason);
+	else
+		fsd_complain("the %s has failed: %s", what, d->move.reason);
+}
+
 /* Did the move kill the previous instance, because its stop had timed out? */
 static bool has_stop_timed_out(const struct fsd_drill *d)
 {
@@ -157,10 +168,7 @@ void fsd_drill_print_single(const struct fsd_drill *d, enum fsd_drill_result res
 	char text[FSD_SHOWN_SIZE];
 
 	if (result != FSD_DRILL_PASSED)
-		fsd_complain("%s: %s",
-			     result == FSD_DRILL_REFUSED ? "no drill, and nothing was changed"
-							 : "the drill has failed",
-			     d->move.reason);
+		print_no_pass(d, result, "drill");
 	else if (fsd_drill_new_failures(d))
 		fsd_complain("warning: the application ran only after a restart: %s",
 			     fsd_client_text(fsd_drill_report(d, d->move.to), "last_failure",
@@ -229,13 +237,8 @@ void fsd_drill_print_tour(const struct fsd_drill *d, enum fsd_drill_result resul
 		fsd_drill_say(d, "the tour has passed on every standby, and has ended on %s",
 			      FSD_DRILL_LABEL(d, home));
 		say_checks(d, true);
-	} else if (result == FSD_DRILL_SKIPPED) {
-		fsd_drill_say(d, "no tour now: %s", d->move.reason);
 	} else {
-		fsd_complain("%s: %s",
-			     result == FSD_DRILL_REFUSED ? "no tour, and nothing was changed"
-							 : "the tour has failed",
-			     d->move.reason);
+		print_no_pass(d, result, "tour");
 	}
 	if (d->outage_ms) /* after a failure, the outage can outlast the tour */
 		fsd_drill_say(d, "in all, %s for %s %.1f s",
@@ -246,4 +249,42 @@ void fsd_drill_print_tour(const struct fsd_drill *d, enum fsd_drill_result resul
 		quote_last_lines(d, visit);
 	if (d->prints_json)
 		print_tour_json(d, result, home, visits);
+}
+
+/* ---- the mode all ------------------------------------------------------------------------------- */
+
+json_t *fsd_drill_end_round(const struct fsd_drill *d, enum fsd_drill_result result)
+{
+	json_t *visit = fsd_drill_move_json(d, result);
+
+	json_object_set(visit, "node", fsd_at(d->move.to, "node"));
+	json_object_set_new(visit, "had_balancer", json_boolean(d->move.had_balancer));
+	if (result == FSD_DRILL_PASSED)
+		fsd_drill_say(d, "passed: %s serves again after %.1f s; %s",
+			      FSD_DRILL_LABEL(d, d->move.to), seconds(d->move.down_ms),
+			      d->move.had_balancer ? "its load balancer has let it go first"
+						   : "no load balancer polls its /readyz");
+	return visit;
+}
+
+void fsd_drill_print_rounds(const struct fsd_drill *d, enum fsd_drill_result result, json_t *visits)
+{
+	json_auto_t *refusal = fsd_drill_move_json(d, result);
+
+	if (result == FSD_DRILL_PASSED) {
+		fsd_drill_say(
+			d, "%s",
+			json_array_size(fsd_at(d->status, "application"))
+				? "checked: that the application starts again, and that its --health command passes, if it has one"
+				: "not checked: the application, as no 'dqlitefs run' reports one, so nothing was stopped");
+		fsd_drill_say(d, "%s",
+			      d->url.port ? "checked: that the URL has answered throughout"
+					  : "not checked: that clients get an answer: give --url");
+	} else {
+		print_no_pass(d, result, "drill");
+	}
+	if (d->prints_json && d->is_tour)
+		print_tour_json(d, result, NULL, visits);
+	else if (d->prints_json)
+		print_json(json_array_size(visits) ? json_array_get(visits, 0) : refusal);
 }

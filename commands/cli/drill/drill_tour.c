@@ -49,8 +49,7 @@ static json_t *standbys_of(const struct fsd_drill *d)
 	return standbys;
 }
 
-/* What is wrong with a member of a degraded cluster, or NULL. */
-static const char *defect_of(const struct fsd_drill *d, const json_t *member)
+const char *fsd_drill_defect_of(const struct fsd_drill *d, const json_t *member)
 {
 	const json_t *unhealthy = fsd_entry_about(fsd_at(d->status, "quorum.unhealthy"), member);
 
@@ -67,9 +66,10 @@ static bool is_whole(struct fsd_drill *d)
 	const json_t *split = fsd_conditions_find(d->status, "split", NULL);
 
 	FSD_EACH(member, fsd_at(d->status, "members")) {
-		if (!defect_of(d, member))
+		if (!fsd_drill_defect_of(d, member))
 			continue;
-		fsd_drill_explain(d, "%s %s", FSD_DRILL_LABEL(d, member), defect_of(d, member));
+		fsd_drill_explain(d, "%s %s", FSD_DRILL_LABEL(d, member),
+				  fsd_drill_defect_of(d, member));
 		return false;
 	}
 	if (split)
@@ -77,7 +77,7 @@ static bool is_whole(struct fsd_drill *d)
 	return !split;
 }
 
-static bool leads(struct fsd_drill *d)
+bool fsd_drill_leads(struct fsd_drill *d)
 {
 	if (!fsd_is_same_node(d->status, fsd_drill_leader(d)))
 		fsd_drill_explain(d, "this node is not the leader");
@@ -86,7 +86,8 @@ static bool leads(struct fsd_drill *d)
 
 static bool may_begin(struct fsd_drill *d)
 {
-	return fsd_drill_await_start(d, false) && (!d->is_scheduled || (leads(d) && is_whole(d)));
+	return fsd_drill_await_start(d, false) &&
+	       (!d->is_scheduled || (fsd_drill_leads(d) && is_whole(d)));
 }
 
 /* Checks that the tour may begin, and takes its lease. FSD_DRILL_PASSED: the tour may continue. */
@@ -97,7 +98,7 @@ static enum fsd_drill_result reserve(struct fsd_drill *d)
 	int rv;
 
 	/* All timers fire at once, and a follower's must not keep the lease from the leader's. */
-	if (!fsd_drill_refresh(d) || (d->is_scheduled && !leads(d)))
+	if (!fsd_drill_refresh(d) || (d->is_scheduled && !fsd_drill_leads(d)))
 		return declined;
 	if (!fsd_drill_prepare(d))
 		return FSD_DRILL_REFUSED;
