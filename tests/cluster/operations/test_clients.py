@@ -24,6 +24,7 @@ import balancer  # noqa: E402
 import packages  # noqa: E402
 
 HAPROXY = (TOP / "packaging/haproxy.cfg").read_text()
+RECIPE = (TOP / "docs/recipes/clients.md").read_text()
 UNIT = (TOP / "packaging/dqlitefs-address@.service").read_text()
 FAULTS = ["drill", "pause", "kill", "partition"]
 
@@ -154,13 +155,18 @@ def test_application_that_binds_the_floating_address_is_found_after_each_fault(s
 
 
 def test_recipe_is_the_shipped_configuration():
-    assert re.sub(r"#.*\n", "", HAPROXY) in (TOP / "docs/recipes/clients.md").read_text()
+    assert re.sub(r"#.*\n", "", HAPROXY) in RECIPE
+
+
+def for_the_mode_single():
+    check = r"    option httpchk GET /{}\n.*\n"
+    return re.sub(check.format("readyz"), re.search(check.format("leader"), RECIPE)[0], HAPROXY)
 
 
 @pytest.mark.soak
 def test_haproxy_finds_the_instance_after_each_fault_and_leaves_no_request_hanging(site, tmp_path):
     balancer.fetch()
-    (tmp_path / "haproxy.cfg").write_text(HAPROXY.replace("10.0.0.", "10.213.7."))
+    (tmp_path / "haproxy.cfg").write_text(for_the_mode_single().replace("10.0.0.", "10.213.7."))
     site.supervise("0.0.0.0")
     site.segment.start(-1, "haproxy", "-db", "-f", tmp_path / "haproxy.cfg", env=packages.environment(balancer.PACKAGE))
     site.survive(FAULTS, ("127.0.0.1", 7800), 30)
