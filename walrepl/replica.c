@@ -23,6 +23,7 @@
 #include "base/report.h"
 #include "base/work.h"
 #include "base/wrep.h"
+#include "carried.h"
 #include "db/backlog.h"
 #include "db/db.h"
 #include "db/difference.h"
@@ -479,7 +480,7 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 		wrep_report_new,      wrep_tables_new,	    wrep_pins_new,     wrep_txns_new,
 		wrep_repair_new,      wrep_delegations_new, wrep_locks_new,    wrep_applier_new,
 		wrep_snapshotter_new, wrep_fresh_new,	    wrep_waits_new,    wrep_previous_new,
-		wrep_unsynced_new,
+		wrep_unsynced_new,    wrep_locks_claim_carried,
 	};
 	struct wrep *w = make(config);
 	bool marked = false;
@@ -537,11 +538,16 @@ int wrep_open(struct wrep **out, const struct wrep_config *config, char errmsg[R
 	return 0;
 }
 
+void wrep_carry_prepare(struct wrep *w)
+{
+	if (wrep_is_ready(w) && w->standing.frost != WREP_FROZEN)
+		wrep_snapshotter_take(w, CLOSE_POINT_MS);
+}
+
 void wrep_stop(struct wrep *w)
 {
 	wrep_txns_hide_uncommitted(w);
-	if (wrep_is_ready(w))
-		wrep_snapshotter_take(w, CLOSE_POINT_MS); /* the next start has less to do */
+	wrep_carry_prepare(w); /* the next start has less to do */
 	stop(w);
 }
 

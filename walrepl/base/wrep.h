@@ -75,6 +75,8 @@ struct wrep_leadership {
 	bool writers_paused;  /* apply/pause.c */
 };
 
+enum wrep_frost { WREP_THAWED, WREP_FREEZING, WREP_FROZEN }; /* of the applier: see wrep_freeze() */
+
 /* What this node may do. Any thread reads it, under any lock. */
 struct wrep_standing {
 	_Atomic int writers;	      /* enum wrep_writers; use the functions of phase.h */
@@ -83,6 +85,7 @@ struct wrep_standing {
 	_Atomic bool unmounted;	      /* see wrep_unmounted() */
 	_Atomic bool read_only;	      /* see wrep_read_only() */
 	_Atomic bool begins_to_serve; /* the delegations may not know yet, so opens still wait */
+	_Atomic enum wrep_frost frost;
 };
 
 /* How far a snapshot transfer is with the files that it keeps (db/difference.h). The steps follow each other in a circle, and

@@ -660,6 +660,17 @@ void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 	free(going);
 }
 
+struct wrep_dir *wrep_dir_by_id(struct wrep *w, uint64_t id, const char *hint)
+{
+	LOCK_SCOPE(w->lock);
+	struct wrep_dir *d = find_shown(w, hint, strlen(hint));
+
+	if (!d || d->id != id)
+		for (d = w->tables->dirs; d && d->id != id;)
+			d = d->hh.next;
+	return d ? wrep_dir_ref(d) : NULL;
+}
+
 uint64_t wrep_dir_id_at(struct wrep *w, const char *path)
 {
 	LOCK_SCOPE(w->lock);

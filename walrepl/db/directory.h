@@ -89,6 +89,8 @@ void wrep_dirs_leave_state(struct wrep *w);
  * Then calls `has_gone` for each hidden one, unless the replica is closed. [applier] */
 void wrep_dirs_retire(struct wrep *w, const struct wrep_manifest *m,
 		      void (*has_gone)(struct wrep *w, const char *path));
+/* The shown directory with this ID, with a reference; or NULL. It is slow unless that has the path `hint`. */
+struct wrep_dir *wrep_dir_by_id(struct wrep *w, uint64_t id, const char *hint);
 /* The ID of the directory that has this path, or had it before it was retired; or 0. */
 uint64_t wrep_dir_id_at(struct wrep *w, const char *path);
 /* The directory ID with which the local files' directory at `path` has yet to be labelled (local/tree.h), or 0. `written`:

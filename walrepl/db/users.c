@@ -115,6 +115,11 @@ void wrep_users_note_header(struct wrep_db *db)
 	db->users.wrote_header = db->opens > 0;
 }
 
+void wrep_users_note_cache(struct wrep_db *db)
+{
+	wrep_db_extra(db)->locked_version = db->state.version + 1;
+}
+
 void wrep_users_note_sqlite(struct wrep_db *db)
 {
 	db->users.by_sqlite = db->opens > 0;

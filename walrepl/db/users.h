@@ -21,6 +21,8 @@ unsigned wrep_users_count_opens(struct wrep_db *db, pid_t tid) REQUIRES(db->lock
 void wrep_users_lose(struct wrep_db *db) REQUIRES(db->lock);
 /* Notes an application's write of page 1. SQLite remembers its change counter even if the write or its commit fails. */
 void wrep_users_note_header(struct wrep_db *db) REQUIRES(db->lock);
+/* Notes that a connection may have cached pages under the present change counter. */
+void wrep_users_note_cache(struct wrep_db *db) REQUIRES(db->lock);
 /* Notes that an application has looked for the empty file's -journal or -wal, as SQLite does before it takes a write lock. */
 void wrep_users_note_sqlite(struct wrep_db *db) REQUIRES(db->lock);
 /* Gives the handle a role, or takes it away, and keeps the counts. The handle is not revoked, and may be NULL. */

@@ -12,6 +12,7 @@
 #include "db/held.h"
 #include "db/journal.h"
 #include "file/file.h"
+#include "local/local.h"
 #include "pages/overlay.h"
 #include "repair/page_check.h"
 #include "repair/round.h"
@@ -78,7 +79,7 @@ static ssize_t read_file(struct wrep_file *f, void *buf, size_t len, uint64_t of
 	}
 	n = rlog_read_some(f->fd, buf, len, off);
 	if (!f->db)
-		return n;
+		return n && wrep_local_is_revoked(f) ? -ESTALE : n;
 	if (n < 0) /* one read proves nothing */
 		n = rlog_read_some(f->fd, buf, len, off);
 	/* Others write to the file then, and what was read may be half of it. Neither error is EIO, which

@@ -31,6 +31,7 @@
 #include "walrepl_host.h"
 
 struct wrep;
+struct wrep_carried_lock;
 struct wrep_file;
 struct wrep_dir;
 struct wrep_request;
@@ -88,6 +89,10 @@ struct wrep_config {
 	bool eventual_reads; /* commits of other nodes do not wait for this one, nor do its lookups for the leader */
 	bool cluster_locks; /* the host forwards fcntl locks, and locks on files hold on all nodes; `follow_writer` needs it */
 	bool strict_reads;  /* reads on a stale node wait */
+	/* The mount continues that of a predecessor (carried.h), whose locks stay the host's until they are given back. */
+	bool is_successor;
+	struct wrep_carried_lock **carried_locks;
+	size_t carried_lock_count;
 	struct rlog_config log; /* without cb and ctx, which walrepl fills */
 	struct wrep_host host;
 	void *host_ctx;

@@ -34,7 +34,7 @@ void wrep_abandoned_remove(struct wrep *w)
 	AUTO_CLOSE const int fd =
 		openat(w->config.state_fd, MARKER, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 
-	w->locals->has_crashed = fd < 0 && errno == EEXIST;
+	w->locals->has_crashed = fd < 0 && errno == EEXIST && !w->config.is_successor;
 	if (w->locals->has_crashed)
 		(void)wrep_local_walk(w->locals->fd, ".", remove_socket, w);
 }

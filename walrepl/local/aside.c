@@ -61,7 +61,8 @@ struct removal {
 
 static bool has_to_leave(struct wrep *w, int dir_fd, const char *path, const struct stat *st)
 {
-	if (wrep_name_is_for_local(w, path) || wrep_names_is_side(path))
+	if (wrep_name_is_for_local(w, path) || wrep_names_is_side(path) ||
+	    wrep_path_is_unnamed(path))
 		return false;
 	return S_ISLNK(st->st_mode) ||
 	       (S_ISREG(st->st_mode) && st->st_size && !wrep_local_is_database(dir_fd, path));

@@ -14,6 +14,7 @@
 #include "local/inside.h"
 #include "locals.h"
 #include "scope.h"
+#include "sqlite/names.h"
 #include "unnamed.h"
 #include "whole.h"
 
@@ -89,6 +90,34 @@ int wrep_local_open(struct wrep_file *f, int flags, bool internal)
 	LOCK_SCOPE(l->lock);
 
 	return wrep_local_open_locked(l, f->local, flags, internal);
+}
+
+int wrep_local_reopen(struct wrep_file *f)
+{
+	LOCK_SCOPE(f->w->locals->lock);
+	const int rc = f->fd < 0 ? open_backing(f->w->locals, f->local, true) : 0;
+
+	f->local->opens += !rc;
+	return rc;
+}
+
+struct wrep_file *wrep_local_nameless(struct wrep *w, const char *name, int fd, bool is_revoked)
+{
+	AUTO_CLOSE int own_fd = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+	char path[WREP_FILE_NAME_SIZE + 1];
+	struct wrep_local *one;
+
+	snprintf(path, sizeof path, "/%s", name); /* so it takes no other file's name */
+	LOCK_SCOPE(w->locals->lock);
+	one = own_fd < 0 ? NULL : wrep_local_add(w->locals, path, WREP_LOCAL_ORDINARY);
+	if (!one)
+		return NULL;
+	wrep_local_unlist(w->locals, one);
+	one->is_revoked = is_revoked;
+	one->pins = 1;
+	one->file->name++;
+	one->file->fd = TAKE_FD(own_fd);
+	return one->file;
 }
 
 int wrep_local_pin(struct wrep_locals *l, struct wrep_local *one)

@@ -73,6 +73,10 @@ int wrep_local_exchange(struct wrep_file *a, struct wrep_file *b, struct wrep_op
 
 /* Opens `f->fd` until the release. `internal`: the daemon opens it. 0 or -errno; -ESTALE: the file has lost its name. */
 int wrep_local_open(struct wrep_file *f, int flags, bool internal);
+/* As wrep_local_open(), for a handle that a predecessor has admitted. */
+int wrep_local_reopen(struct wrep_file *f);
+/* Makes an ordinary file that has lost the name `name`, with a copy of `fd` as its backing file. NULL: no memory or descriptor. */
+struct wrep_file *wrep_local_nameless(struct wrep *w, const char *name, int fd, bool is_revoked);
 /* Ends a wrep_local_open(). False: the file has become a replicated one, and the caller has to release that. */
 bool wrep_local_release(struct wrep_file *f, bool internal);
 int wrep_local_stat(struct wrep_file *f, struct stat *st);

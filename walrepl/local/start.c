@@ -203,7 +203,8 @@ static int prepare(struct wrep_locals *l)
 	l->fd = open_directory(l->w->config.state_fd);
 	if (l->fd < 0)
 		return -errno;
-	remove_unnamed(l);
+	if (!l->w->config.is_successor) /* else they are still open */
+		remove_unnamed(l);
 	wrep_local_set_aside(l);
 	return load_orphans(l);
 }

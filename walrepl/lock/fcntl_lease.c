@@ -12,6 +12,7 @@
  */
 #include <assert.h>
 #include "base/phase.h"
+#include "carried.h"
 #include "lock/fcntl_state.h"
 #include "lock/flock.h"
 #include "txn/waits.h"
@@ -112,6 +113,13 @@ static void call(struct wrep_lease *l, int operation)
 		call_ended(&l->op, rc);
 }
 
+static void enlist(struct wrep_leases *all, struct wrep_lease *l)
+{
+	all->count++;
+	LOCK_SCOPE(all->lock);
+	LIST_INSERT_HEAD(&all->buckets[l->number % WREP_LEASE_BUCKETS], l, link);
+}
+
 /* Begins to get a new lease for the request. `operation` is that of wrep_range_lease(). 0 or -ENOLCK. */
 static int ask(struct wrep *w, struct wrep_lock_request *r, const struct wrep_op *op, int operation)
 {
@@ -128,13 +136,35 @@ static int ask(struct wrep *w, struct wrep_lock_request *r, const struct wrep_op
 				 .is_exclusive = operation & LOCK_EX,
 				 .pins = r->lease_step == PINS,
 				 .refs = 2};
-	w->leases->count++;
-	pthread_mutex_lock(&w->leases->lock);
-	LIST_INSERT_HEAD(&w->leases->buckets[l->number % WREP_LEASE_BUCKETS], l, link);
-	pthread_mutex_unlock(&w->leases->lock);
+	enlist(w->leases, l);
 	r->lease = l;
 	call(l, operation);
 	return 0;
+}
+
+struct wrep_lock_owner wrep_lease_owner(const struct wrep_handle *name)
+{
+	return ((const struct wrep_lease *)((const char *)name - offsetof(struct wrep_lease, name)))
+		->owner;
+}
+
+const struct wrep_handle *wrep_lease_inherit(struct wrep *w, const struct wrep_carried_lock *c,
+					     struct wrep_file *file, uint64_t number)
+{
+	struct wrep_lease *l = malloc(sizeof *l);
+
+	if (!l)
+		return NULL;
+	*l = (struct wrep_lease){.op = {.done = call_ended, .tid = c->lock.process},
+				 .w = w,
+				 .file = wrep_file_ref(file),
+				 .number = number,
+				 .state = HELD,
+				 .owner = {.id = c->owner, .handle = c->handle},
+				 .is_exclusive = c->lock.type == F_WRLCK,
+				 .refs = 1};
+	enlist(w->leases, l);
+	return &l->name;
 }
 
 /* ---- giving back --------------------------------------------------------------------------------- */

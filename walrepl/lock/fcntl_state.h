@@ -60,6 +60,11 @@ int wrep_lock(struct wrep *w, struct wrep_lock_request *r, struct wrep_op *op);
 void wrep_lock_end(struct wrep *w, struct wrep_lock_request *r);
 /* Sets a lock of the daemon's connection on a database or its -shm, without waiting. 0, -EBUSY or -ENOLCK. [no lock held] */
 int wrep_lock_own(struct wrep_file *f, int type, struct wrep_bytes bytes);
+/* The owner of the range lease that has this name, while no call is under way. */
+struct wrep_lock_owner wrep_lease_owner(const struct wrep_handle *name);
+/* Adds a range lease that a predecessor has held, and returns its name. NULL: out of memory. */
+const struct wrep_handle *wrep_lease_inherit(struct wrep *w, const struct wrep_carried_lock *c,
+					     struct wrep_file *file, uint64_t number);
 /* Frees all range leases, and their references to files. */
 void wrep_leases_clear(struct wrep *w);
 

@@ -10,6 +10,8 @@ static void flock_changed(void *ctx, struct wrep_flock_claim *claim, int result)
 {
 	struct wrep_flock *l = (struct wrep_flock *)claim;
 
+	if (!l->file) /* see carried.c */
+		return;
 	if (claim->state == WREP_FLOCK_NONE)
 		l->result = result;
 	l->is_behind |= result == -ENOLCK;

@@ -23,6 +23,8 @@
 
 /* Allocates the state of all locks. Call it after wrep_delegations_new(). 0 or -ENOMEM. */
 int wrep_locks_new(struct wrep *w);
+/* Claims the flocks and range leases of a predecessor. Call it before the Raft log opens. 0 or -ENOMEM. */
+int wrep_locks_claim_carried(struct wrep *w);
 /* Ends every call for an flock or a range lease with -EIO. No lock held. */
 void wrep_locks_stop(struct wrep *w);
 /* Frees all flocks and range leases, and their references to files. Call it when the log and the applier have stopped. */

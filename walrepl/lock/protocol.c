@@ -1179,6 +1179,16 @@ void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_clai
 	answer_probes(all);
 }
 
+void wrep_flock_claims_inherit(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			       uint64_t until_ms)
+{
+	all->until_ms = until_ms;
+	c->state = WREP_FLOCK_HELD;
+	HASH_ADD(hh, all->by_ticket, ticket, sizeof c->ticket, c);
+	if (!c->hh.tbl)
+		abort();
+}
+
 void wrep_flock_claims_reclaim(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			       uint64_t now_ms)
 {

@@ -285,6 +285,9 @@ struct wrep_flock_claims {
 /* Requests the lock `c`, which is NONE, or HELD and to be converted. `changed` may be called before this returns. */
 void wrep_flock_claims_ask(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			   uint64_t now_ms);
+/* Makes `c`, which is NONE, HELD under the ticket and the lease of this node's previous process. Call it before the first report. */
+void wrep_flock_claims_inherit(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
+			       uint64_t until_ms);
 /* Asks for a LOST lock again, which must have `held.serial`. Does nothing while the node's disk stalls. */
 void wrep_flock_claims_reclaim(struct wrep_flock_claims *all, struct wrep_flock_claim *c,
 			       uint64_t now_ms);

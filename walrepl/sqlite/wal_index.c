@@ -43,6 +43,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include "bytes.h"
@@ -257,18 +258,34 @@ void wrep_wal_index_move_mark(int shm_fd, unsigned mark)
 			     offsetof(struct shm_head, marks) + mark * sizeof(uint32_t));
 }
 
-void wrep_wal_index_begin(int shm_fd)
+static int write_empty(int shm_fd, const uint32_t salt[2])
 {
-	struct shm_head index = {.h[0] = {.version = VERSION, .is_init = 1},
+	struct shm_head index = {.h[0] = {.version = VERSION, .is_init = 1, .salt = {salt[0], salt[1]}},
 				 .marks = {0, NOT_USED, NOT_USED, NOT_USED, NOT_USED}};
-	struct stat st;
 
 	header_checksum(&index.h[0], index.h[0].checksum);
 	index.h[1] = index.h[0];
+	return rlog_write_all(shm_fd, &index, sizeof(index), 0);
+}
+
+void wrep_wal_index_begin(int shm_fd)
+{
+	struct stat st;
+
 	/* SQLite maps the region as soon as the file is that long, so a full disk must show here. */
-	if (!fstat(shm_fd, &st) && st.st_size < (off_t)sizeof(index.h) &&
+	if (!fstat(shm_fd, &st) && st.st_size < WREP_WAL_INDEX_HEADERS_BYTES &&
 	    !fallocate(shm_fd, 0, 0, REGION_BYTES))
-		(void)rlog_write_all(shm_fd, &index, sizeof(index), 0);
+		(void)write_empty(shm_fd, (uint32_t[2]){});
+}
+
+int wrep_wal_index_renew(int shm_fd)
+{
+	uint32_t salt[2];
+	struct stat st;
+
+	if (fstat(shm_fd, &st) || getrandom(salt, sizeof(salt), 0) < 0)
+		return -errno;
+	return st.st_size < REGION_BYTES ? 0 : write_empty(shm_fd, salt); /* else nobody has mapped it */
 }
 
 int wrep_wal_index_spoil(int shm_fd)

@@ -51,6 +51,9 @@ void wrep_wal_index_move_mark(int shm_fd, unsigned mark);
 /* Gives an emptied -shm the wal-index of an empty -wal. Hold the locks of a recovery. An error leaves it to SQLite. */
 void wrep_wal_index_begin(int shm_fd);
 
+/* The same for a -shm in use, with a salt that no connection knows. Nobody may hold a lock of a transaction. 0 or -errno. */
+int wrep_wal_index_renew(int shm_fd);
+
 /* Makes all read marks unused. Hold locks that keep them from changing. 0 or -errno. */
 int wrep_wal_index_clear_marks(int shm_fd);
 

@@ -583,17 +583,21 @@ void wrep_plain_prepare_open(struct wrep_db *db, int flags, struct wrep_op *op)
 
 bool wrep_plain_settle(struct wrep_db *db)
 {
+	if (wrep_db_may_go_on(db))
+		return wrep_plain_commit(db);
+	/* Without the delegation the writes stay: it may come back. A commit of another node would take them back. */
+	if (!wrep_delegating(db->w) || !wrep_writers_may_go_on(db->w))
+		wrep_txn_abort_plain(db);
+	return false;
+}
+
+bool wrep_plain_commit(struct wrep_db *db)
+{
 	bool is_written, is_due;
 
-	/* Without the delegation the writes stay: it may come back. A commit of another node would take them back. */
-	if (!wrep_db_may_go_on(db)) {
-		if (!wrep_delegating(db->w) || !wrep_writers_may_go_on(db->w))
-			wrep_txn_abort_plain(db);
-		return false;
-	}
 	pthread_mutex_lock(&db->lock);
 	is_written = wrep_txn_is_plain(db) && !wrep_retry_must_wait(db);
-	is_due = is_written && !awaits_piece(db);
+	is_due = is_written && !awaits_piece(db) && wrep_db_may_go_on(db);
 	pthread_mutex_unlock(&db->lock);
 	if (is_due)
 		commit(db);

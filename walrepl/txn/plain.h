@@ -79,6 +79,8 @@ void wrep_plain_lend_pages(struct wrep_db *db, struct wrep_spool *spool) REQUIRE
 /* Commits the file's writes when nobody may begin to write it here, or discards them if this node may not write at all.
  * True: call again, because the commit is on its way or waits for the rest of an append. No lock held. [applier] */
 bool wrep_plain_settle(struct wrep_db *db);
+/* The same, but it never discards. No lock held. [any thread] */
+bool wrep_plain_commit(struct wrep_db *db);
 /* Commits the regular files that are closed, or whose commit interval has passed. No lock held. */
 void wrep_plain_tick(struct wrep *w);
 

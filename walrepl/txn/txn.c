@@ -272,3 +272,9 @@ void wrep_txns_free(struct wrep *w)
 	pthread_mutex_destroy(&w->txns->lost_lock);
 	free(w->txns);
 }
+
+void wrep_txn_inherit_loss(struct wrep_db *db, bool is_unreported, bool bars_rename)
+{
+	db->sender.unreported_loss = is_unreported;
+	db->sender.loss_bars_rename = bars_rename;
+}

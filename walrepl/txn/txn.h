@@ -66,4 +66,8 @@ void wrep_txn_was_in_time(struct wrep_db *db) REQUIRES(db->lock);
  * transaction has a journal, or connections may have cached its pages. SQLite would mix those pages with the previous content. */
 void wrep_txn_removed(struct wrep_db *db) REQUIRES(db->lock);
 
+/* Notes lost writes that the previous process has not reported: see struct wrep_db_sender. */
+void wrep_txn_inherit_loss(struct wrep_db *db, bool is_unreported, bool bars_rename)
+	REQUIRES(db->lock);
+
 #endif
