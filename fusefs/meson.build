@@ -83,6 +83,7 @@ fusefs_sources = files(
   'core/signals.c',
   'core/size.c',
   'core/top.c',
+  'core/waiters.c',
   'daemon/app/address.c',
   'daemon/app/application.c',
   'daemon/app/clients.c',
@@ -201,6 +202,9 @@ fusefs_sources = files(
   'placement/leader.c',
   'placement/rank.c',
   'placement/turn.c',
+  'reload/adopt.c',
+  'reload/gate.c',
+  'reload/record.c',
 )
 
 page = custom_target('page.c',

@@ -15,6 +15,7 @@
 #include "core/inode.h"
 #include "core/pages.h"
 #include "core/pending.h"
+#include "core/waiters.h"
 #include "mount/guard.h"
 #include "mount/session.h"
 
@@ -103,7 +104,7 @@ static void close_beside_write(const struct fsd *fs, int fd)
 	pthread_t thread;
 
 	// NOLINTNEXTLINE(performance-no-int-to-ptr): it only carries the number
-	if (!fs->can_omit_flush && !pthread_create(&thread, NULL, close_main, (void *)(intptr_t)fd))
+	if (!fs->can_omit_flush && !fsd_waiter_create(&thread, close_main, (void *)(intptr_t)fd))
 		pthread_detach(thread);
 	else
 		close(fd);

@@ -39,6 +39,7 @@
 #include "core/inode.h"
 #include "core/pages.h"
 #include "core/settle.h"
+#include "core/waiters.h"
 #include "guarded.h"
 #include "mount/session.h"
 #include "scope.h"
@@ -342,7 +343,7 @@ static struct dropper *dropper_start(struct fsd *fs, const struct fsd_inode *ino
 		return NULL;
 	*d = (struct dropper){fs, fsd_inode_find(fs, inode->id),
 			      fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0), is_done};
-	if (d->device_fd >= 0 && !pthread_create(&thread, NULL, run, d)) {
+	if (d->device_fd >= 0 && !fsd_waiter_create(&thread, run, d)) {
 		pthread_detach(thread);
 		return d;
 	}

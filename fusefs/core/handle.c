@@ -36,16 +36,12 @@ struct fsd_handles *fsd_handles_new(void)
 	return all;
 }
 
-/* A record that has its number; NULL: out of memory. */
-static struct fsd_handle *take_unused(struct fsd_handles *all) REQUIRES(all->lock)
+/* Adds a record with the next number in front of the unused ones. NULL: out of memory. */
+static struct fsd_handle *add_unused(struct fsd_handles *all) REQUIRES(all->lock)
 {
 	const uint64_t number = all->last_number + 1, block = number / BLOCK_HANDLES;
-	struct fsd_handle *handle = LIST_FIRST(&all->unused);
+	struct fsd_handle *handle;
 
-	if (handle) {
-		LIST_REMOVE(handle, entry);
-		return handle;
-	}
 	if (block == MAX_BLOCKS)
 		return NULL;
 	if (!all->blocks[block])
@@ -54,6 +50,7 @@ static struct fsd_handle *take_unused(struct fsd_handles *all) REQUIRES(all->loc
 		return NULL;
 	handle = &all->blocks[block][number % BLOCK_HANDLES];
 	handle->number = all->last_number = number;
+	LIST_INSERT_HEAD(&all->unused, handle, entry);
 	return handle;
 }
 
@@ -63,11 +60,14 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 	struct fsd_handle *handle;
 
 	pthread_mutex_lock(&all->lock);
-	handle = take_unused(all);
-	if (handle) /* fsd_handles_next() reads every record */
+	handle = LIST_EMPTY(&all->unused) ? add_unused(all) : LIST_FIRST(&all->unused);
+	if (handle) { /* fsd_handles_next() reads every record */
+		LIST_REMOVE(handle, entry);
 		*handle = (struct fsd_handle){.number = handle->number,
 					      .opener = opener,
+					      .is_used = true,
 					      .wrep.flags = flags};
+	}
 	pthread_mutex_unlock(&all->lock);
 	if (!handle)
 		return NULL;
@@ -78,16 +78,45 @@ struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int fl
 	return handle;
 }
 
-struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi)
+int fsd_handle_reserve(struct fsd *fs, uint64_t number, enum fsd_opener opener, int flags) UNCHECKED
+{
+	assert(number > fs->handles->last_number);
+	while (fs->handles->last_number < number)
+		if (!add_unused(fs->handles))
+			return -ENOMEM;
+	return fsd_handle_new(fs, opener, flags) ? 0 : -ENOMEM;
+}
+
+struct fsd_handle *fsd_handle_at(struct fsd *fs, uint64_t number)
 {
 	struct fsd_handle *handle;
-	uint64_t number;
+	uint64_t own;
 
-	assert(fi->fh / BLOCK_HANDLES < MAX_BLOCKS);
-	handle = &fs->handles->blocks[fi->fh / BLOCK_HANDLES][fi->fh % BLOCK_HANDLES];
-	number = atomic_load_explicit(&handle->number, memory_order_acquire);
-	assert(number && number == fi->fh);
+	assert(number / BLOCK_HANDLES < MAX_BLOCKS);
+	handle = &fs->handles->blocks[number / BLOCK_HANDLES][number % BLOCK_HANDLES];
+	own = atomic_load_explicit(&handle->number, memory_order_acquire);
+	assert(own && own == number);
 	return handle;
+}
+
+struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi)
+{
+	return fsd_handle_at(fs, fi->fh);
+}
+
+const struct fsd_handle *fsd_handle_around(const struct wrep_handle *wrep)
+{
+	return (const struct fsd_handle *)((const char *)wrep - offsetof(struct fsd_handle, wrep));
+}
+
+const struct fsd_handle *fsd_handle_after(struct fsd *fs, uint64_t number)
+{
+	LOCK_SCOPE(fs->handles->lock);
+
+	while (++number <= fs->handles->last_number)
+		if (fsd_handle_at(fs, number)->is_used)
+			return fsd_handle_at(fs, number);
+	return NULL;
 }
 
 void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi)
@@ -130,7 +159,7 @@ void fsd_handle_note_use(struct fsd_handle *handle)
 
 bool fsd_is_closed_database(const struct fsd_inode *inode)
 {
-	return !inode->handles && wrep_file_is_database(inode->file);
+	return (!inode->handles || inode->is_unannounced) && wrep_file_is_database(inode->file);
 }
 
 void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
@@ -156,6 +185,7 @@ void fsd_handle_close(struct fsd *fs, struct fsd_handle *handle, fuse_req_t req)
 	if (handle->inode)
 		fsd_inode_unref(fs, handle->inode);
 	pthread_mutex_lock(&all->lock);
+	handle->is_used = false;
 	LIST_INSERT_HEAD(&all->unused, handle, entry);
 	pthread_mutex_unlock(&all->lock);
 	if (of_app && atomic_fetch_sub(&all->of_apps, 1) == 1 &&

@@ -31,6 +31,7 @@ enum fsd_io {
 struct fsd_handle {
 	_Atomic uint64_t number; /* never 0 */
 	enum fsd_opener opener;
+	bool is_used;		 /* handle.c's alone */
 	struct wrep_handle wrep; /* has the flags of open(2) */
 	enum fsd_io io;
 	bool drops_cache;	 /* the kernel's pages may be outdated at the open: cache.h */
@@ -63,6 +64,13 @@ struct fsd_handles *fsd_handles_new(void);
 struct fsd_handle *fsd_handle_new(struct fsd *fs, enum fsd_opener opener, int flags);
 /* The handle that a request names. Takes no lock. [any thread] */
 struct fsd_handle *fsd_handle_of(struct fsd *fs, const struct fuse_file_info *fi);
+struct fsd_handle *fsd_handle_at(struct fsd *fs, uint64_t number);
+/* The handle of which this is the field `wrep`. */
+const struct fsd_handle *fsd_handle_around(const struct wrep_handle *wrep);
+/* The next handle by number, or NULL. It lasts only while no RELEASE is served. */
+const struct fsd_handle *fsd_handle_after(struct fsd *fs, uint64_t number);
+/* As fsd_handle_new(), with a number above all earlier ones. 0 or -ENOMEM. [before the first request] */
+int fsd_handle_reserve(struct fsd *fs, uint64_t number, enum fsd_opener opener, int flags);
 /* The handle is complete: tell the kernel its number, and how to treat the file. */
 void fsd_handle_describe(struct fsd_handle *handle, struct fuse_file_info *fi);
 /* Is the file a database of which no application has a handle, not even a revoked one? Commits may not wait for this node then. */

@@ -138,6 +138,31 @@ struct fsd_inode *fsd_inode_of_dir(struct fsd *fs, struct wrep_dir *dir)
 	return inode_of(fs, fsd_inode_number_of_dir(fs, dir), NULL, dir);
 }
 
+struct fsd_inode *fsd_inode_adopt(struct fsd *fs, uint64_t id, struct wrep_file *file,
+				  struct wrep_dir *dir, uint64_t lookups)
+{
+	struct fsd_inode *inode;
+
+	*(file ? wrep_file_host_data(file) : wrep_dir_host_data(dir)) = (void *)(uintptr_t)id;
+	inode = inode_of(fs, id, file, dir);
+	LOCK_SCOPE(fs->inodes->lock);
+	if (inode)
+		inode->lookups = lookups;
+	return inode;
+}
+
+struct fsd_inode *fsd_inodes_next(struct fsd *fs, uint32_t *cursor, uint64_t *lookups)
+{
+	LOCK_SCOPE(fs->inodes->lock);
+	struct fsd_inode *inode = wrep_map_next(&fs->inodes->by_id, cursor);
+
+	if (inode) {
+		inode->refs++;
+		*lookups = inode->lookups;
+	}
+	return inode;
+}
+
 /* Takes the inode out of the table when nobody refers to it any more. */
 static struct fsd_inode *unlink_if_unused(struct fsd *fs, struct fsd_inode *inode)
 	REQUIRES(fs->inodes->lock)

@@ -36,6 +36,8 @@ struct fsd_inode {
 	_Atomic uint32_t move;
 	_Atomic bool misleads_unseen; /* moved.c's alone */
 	_Atomic bool is_known; /* the kernel has asked for its attributes, so it knows the inode */
+	_Atomic bool
+		is_unannounced; /* its handles are from before a reload, and other nodes do not know of them yet */
 	_Atomic bool has_had_flock; /* so its closes are to be reported (ops/open.c) */
 	/* How often a write from a mapping has failed, and how often when a rename last reported that. */
 	_Atomic unsigned store_losses, reported_store_losses;
@@ -72,6 +74,12 @@ uint64_t fsd_inode_number_of_dir(struct fsd *fs, struct wrep_dir *dir);
  * out of memory. */
 struct fsd_inode *fsd_inode_of(struct fsd *fs, struct wrep_file *file);
 struct fsd_inode *fsd_inode_of_dir(struct fsd *fs, struct wrep_dir *dir);
+
+/* As those two, for a file or directory that the kernel has got as `id` from a previous daemon, `lookups` times. */
+struct fsd_inode *fsd_inode_adopt(struct fsd *fs, uint64_t id, struct wrep_file *file,
+				  struct wrep_dir *dir, uint64_t lookups);
+/* Walks the inodes, each with a reference, while none comes or goes. `*cursor` begins as 0. NULL: there are no more. */
+struct fsd_inode *fsd_inodes_next(struct fsd *fs, uint32_t *cursor, uint64_t *lookups);
 
 /* The inode that the kernel calls `id`, with a reference; NULL when there is none. */
 struct fsd_inode *fsd_inode_find(struct fsd *fs, uint64_t id);

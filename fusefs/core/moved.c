@@ -28,6 +28,7 @@
 #include "core/caller.h"
 #include "core/inode.h"
 #include "core/reparent.h"
+#include "core/waiters.h"
 #include "guarded.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
@@ -162,7 +163,7 @@ static int lane_start(struct fsd *fs, uint64_t parent, struct lane **out) REQUIR
 		rv = -errno;
 	else
 		rv = lane->top_fd < 0 ? lane->top_fd
-				      : -pthread_create(&thread, NULL, lane_main, lane);
+				      : -fsd_waiter_create(&thread, lane_main, lane);
 	if (rv) {
 		lane_free(lane);
 		return rv;

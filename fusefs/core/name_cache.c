@@ -162,6 +162,28 @@ void fsd_name_cache_resume(uint64_t dir_id)
 	slot_of(dir_id)->suspensions--;
 }
 
+void fsd_name_cache_set_emptying(bool on)
+{
+	LOCK_SCOPE(fsd_names.lock);
+
+	fsd_names.is_emptying = on;
+	for (struct slot *slot = fsd_names.slots;
+	     on && fsd_names.fs && slot < fsd_names.slots + WREP_WATCH_SLOTS; slot++) {
+		slot->recalls++;
+		outdate_slot(slot);
+	}
+}
+
+bool fsd_name_cache_is_empty(void)
+{
+	LOCK_SCOPE(fsd_names.lock);
+
+	for (unsigned i = 0; i < WREP_WATCH_SLOTS; i++)
+		if (fsd_names.slots[i].outdated)
+			return false;
+	return !fsd_names.names.count;
+}
+
 /* ---- names -------------------------------------------------------------------------------------- */
 
 /* Returns a look that has only the directory's number and ID, and says nothing of a watch. Its number is 0 if nothing may be
@@ -193,7 +215,7 @@ struct fsd_look fsd_name_cache_look(struct fsd *fs, fuse_ino_t directory)
 		return look;
 	look.recalls = slot_of(look.dir_id)->recalls;
 	look.side_changes = fsd_names.side_changes;
-	if (slot_of(look.dir_id)->suspensions)
+	if (slot_of(look.dir_id)->suspensions || fsd_names.is_emptying)
 		return look;
 	watch = wrep_watch_look(fs->wrep, look.dir_id, fs->name_cache_ms);
 	look.is_watched = watch != WREP_UNWATCHED;
@@ -222,7 +244,9 @@ static struct dir *dir_of_side_file(const struct fsd_look *look) REQUIRES(fsd_na
 static struct fsd_kept_name *record_to_keep(struct dir *dir, const char *text)
 	REQUIRES(fsd_names.lock)
 {
-	struct fsd_kept_name *name = dir && !fsd_names.keeps_none ? fsd_names_add(dir, text) : NULL;
+	struct fsd_kept_name *name = dir && !fsd_names.keeps_none && !fsd_names.is_emptying
+					     ? fsd_names_add(dir, text)
+					     : NULL;
 
 	return name && name->state < OUTDATED ? name : NULL;
 }
@@ -768,6 +792,18 @@ uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_inf
 	fi->cache_readdir = 1;
 	fi->keep_cache = dir->listing == LISTING_KEPT;
 	return dir->generation;
+}
+
+uint32_t fsd_name_cache_listing_inherit(fuse_ino_t directory, uint64_t dir_id)
+{
+	LOCK_SCOPE(fsd_names.lock);
+	struct dir *dir =
+		fsd_names_add_dir(&(struct fsd_look){.number = directory, .dir_id = dir_id});
+
+	if (!dir)
+		return 0;
+	dir->old_handles++;
+	return UINT32_MAX;
 }
 
 void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation)

@@ -35,6 +35,9 @@ bool fsd_name_cache_recall(unsigned slot, uint64_t name, bool is_urgent);
  * That must follow in any case. False: it has not forgotten within a second. [a thread that may wait] */
 bool fsd_name_cache_suspend(uint64_t dir_id);
 void fsd_name_cache_resume(uint64_t dir_id);
+/* Sets whether the kernel is to keep nothing at all. The second function returns whether it has forgotten everything. */
+void fsd_name_cache_set_emptying(bool on);
+bool fsd_name_cache_is_empty(void);
 /* Is it a request of a worker of the name cache? Such a request must wait for nothing. */
 bool fsd_name_cache_is_own(fuse_req_t req);
 
@@ -138,6 +141,8 @@ bool fsd_name_cache_attributes(const struct fsd_look *look);
 /* Sets the flags for the kernel's cache at a directory's open. Returns the handle's generation; 0:
  * it does not use the cache. */
 uint32_t fsd_name_cache_listing_opens(fuse_ino_t directory, struct fuse_file_info *fi);
+/* The same for a handle that has used the cache under a previous daemon. 0: out of memory. */
+uint32_t fsd_name_cache_listing_inherit(fuse_ino_t directory, uint64_t dir_id);
 void fsd_name_cache_listing_closes(fuse_ino_t directory, uint32_t generation);
 /* Notes that a listing shows the directory, so a program may enter it soon. No lock of walrepl may be held. */
 void fsd_name_cache_expects(struct fsd *fs, uint64_t dir_id);

@@ -13,6 +13,7 @@
 #include "core/leased.h"
 #include "core/name_cache_state.h"
 #include "core/request.h"
+#include "core/waiters.h"
 #include "mount/clone.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
@@ -114,7 +115,7 @@ static bool worker_start(struct fsd *fs) REQUIRES(fsd_names.lock)
 		worker_device_fd = fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0);
 	}
 	if (worker_top_fd < 0 || worker_device_fd < 0 ||
-	    pthread_create(&thread, NULL, worker_main, place)) {
+	    fsd_waiter_create(&thread, worker_main, place)) {
 		if (!fsd_names.worker_count)
 			close_descriptors();
 		return false;

@@ -97,6 +97,7 @@ extern struct fsd_names {
 	struct fsd_task task;
 	_Atomic uint32_t side_changes;
 	_Atomic unsigned bars;
+	_Atomic bool is_emptying;
 	_Atomic bool keeps_none; /* reads are strict, and an unseen thread has looked up a name */
 
 	/* It also guards the slots, directories and names. Only the locks of the tasks and of own_change.c come after it. */

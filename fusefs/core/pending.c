@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/inode.h"
+#include "core/waiters.h"
 #include "guarded.h"
 
 /* ---- the record --------------------------------------------------------------------------------- */
@@ -152,6 +153,7 @@ static int serve_all(void *arg)
 		pthread_mutex_unlock(&e->lock);
 		e->serve(pend);
 		fsd_pend_unref(pend);
+		fsd_waiters--;
 		pthread_mutex_lock(&e->lock);
 	}
 	pthread_mutex_unlock(&e->lock);
@@ -180,6 +182,7 @@ bool fsd_errands_push(struct fsd_errands *e, struct fsd_pend *pend)
 	takes = !e->is_stopped;
 	if (takes) {
 		fsd_pend_ref(pend);
+		fsd_waiters++;
 		STAILQ_INSERT_TAIL(&e->queue, pend, queued);
 	}
 	pthread_mutex_unlock(&e->lock);

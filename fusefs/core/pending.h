@@ -59,6 +59,7 @@ struct fsd_flock_wait {
 	LIST_ENTRY(fsd_pend) unseen;
 	bool listens;	     /* a handled signal may end its wait ... */
 	bool has_ended_wait; /* ... and has */
+	bool is_withdrawn;   /* see fsd_signals_withdraw_locks() */
 };
 
 /* An attempt of a removal or rename. The lock of own_change.c guards it. */

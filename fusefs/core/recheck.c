@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/name_cache.h"
+#include "core/waiters.h"
 #include "guarded.h"
 #include "mount/clone.h"
 #include "scope.h"
@@ -90,7 +91,7 @@ void fsd_recheck_begin(const struct fsd_pend *pend, fuse_ino_t parent, const cha
 	LIST_INSERT_HEAD(&running, r, link);
 	running_count++;
 	pthread_mutex_unlock(&lock);
-	if (r->top_fd < 0 || pthread_create(&thread, NULL, recheck_main, r))
+	if (r->top_fd < 0 || fsd_waiter_create(&thread, recheck_main, r))
 		finish(r);
 	else
 		pthread_detach(thread);

@@ -9,6 +9,7 @@
 #include <sys/queue.h>
 #include "clock.h"
 #include "core/inode.h"
+#include "core/waiters.h"
 #include "mount/mountinfo.h"
 #include "mount/numbers.h"
 #include "mount/session.h"
@@ -108,7 +109,7 @@ static bool start_drop(struct fsd *fs, struct move *m) REQUIRES(lock)
 		return false;
 	m->since_ms = rlog_clock_ms();
 	m->device_fd = fcntl(fsd_session_device(fs->session), F_DUPFD_CLOEXEC, 0);
-	if (m->device_fd < 0 || pthread_create(&thread, NULL, drop_main, m))
+	if (m->device_fd < 0 || fsd_waiter_create(&thread, drop_main, m))
 		return false;
 	pthread_detach(thread);
 	return true;

@@ -36,6 +36,7 @@
 #include <unistd.h>
 #include "core/admission.h"
 #include "core/inode.h"
+#include "core/waiters.h"
 
 #define SECOND_NS 1000000000
 #define PATIENCE_NS (SECOND_NS / 4) /* twice that is less than the applier waits in cache.c */
@@ -150,7 +151,7 @@ static int probe(struct fsd *fs, struct fsd_inode *inode, int fd, const struct t
 	}
 	*p = (struct probe){.fs = fs, .told = atomic_load(&inode->told), .fd = fd};
 	p->inode = fsd_inode_find(fs, inode->id);
-	rv = p->inode ? -pthread_create(&thread, NULL, probe_main, p) : -ESTALE;
+	rv = p->inode ? -fsd_waiter_create(&thread, probe_main, p) : -ESTALE;
 	if (!rv) {
 		if (!deadline || pthread_timedjoin_np(thread, NULL, deadline))
 			pthread_detach(thread);

@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 #include "base/log.h"
 #include "core/inode.h"
@@ -83,6 +84,13 @@ void fsd_shm_release(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode)
 		inode->backing_id = 0;
 	}
 	pthread_mutex_unlock(&lock);
+}
+
+void fsd_shm_forget(struct fsd *fs, int backing_id)
+{
+	/* FUSE_DEV_IOC_BACKING_CLOSE, for which libfuse needs a request */
+	if (backing_id > 0)
+		ioctl(fsd_session_device(fs->session), _IOW(229, 2, uint32_t), &backing_id);
 }
 
 void fsd_cached_shm_read(fuse_req_t req, const struct fsd_inode *inode, size_t size, off_t off)

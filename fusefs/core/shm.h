@@ -20,6 +20,8 @@ int fsd_shm_open(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode,
 		 struct fuse_file_info *fi);
 /* Ends an open of the -shm. Without `req` a backing id stays for the next open, or until the connection ends. */
 void fsd_shm_release(struct fsd *fs, fuse_req_t req, struct fsd_inode *inode);
+/* Closes a backing id that a previous daemon has left without a handle. 0 is none. */
+void fsd_shm_forget(struct fsd *fs, int backing_id);
 
 /* Answer a request on a -shm without passthrough. */
 void fsd_cached_shm_read(fuse_req_t req, const struct fsd_inode *inode, size_t size, off_t off);

@@ -8,6 +8,7 @@
 #include "base/process.h"
 #include "core/handle.h"
 #include "guarded.h"
+#include "mount/connection.h"
 #include "mount/kernel.h"
 #include "scope.h"
 
@@ -17,6 +18,8 @@
 #define LAST_ATTEMPT_S 5U /* is left of the kernel's request timeout when a wait ends */
 
 static _Atomic unsigned request_timeout_s; /* or 0 */
+static _Atomic bool withdraws_locks;
+static _Atomic unsigned withdrawn_count;
 
 static struct {
 	pthread_mutex_t lock; /* a leaf */
@@ -102,6 +105,10 @@ int fsd_signals_end(struct fsd_pend *pend, int result)
 			"to 0, and mount again timeout_s=%u thread=%d",
 			request_timeout_s, pend->tid);
 	}
+	if (pend->flock.is_withdrawn && result == -EINTR)
+		return result;
+	withdrawn_count -= pend->flock.is_withdrawn;
+	pend->flock.is_withdrawn = false;
 	adjust_patience(pend->handle, result);
 	return result;
 }
@@ -118,8 +125,43 @@ static bool is_interrupted(struct fsd_pend *pend)
 	return pend->flock.is_interrupted || fsd_process_has_signal(pend->tid);
 }
 
+void fsd_signals_withdraw_locks(bool on)
+{
+	LOCK_SCOPE(listeners.lock);
+
+	withdraws_locks = on;
+}
+
+bool fsd_signals_have_withdrawn(void)
+{
+	return withdrawn_count;
+}
+
+static bool is_withdrawn(struct fsd_pend *pend)
+{
+	if (withdraws_locks && pend->flock.listens && pend->handle->opener == FSD_BY_APPLICATION) {
+		LOCK_SCOPE(listeners.lock);
+		if (withdraws_locks && !pend->flock.is_withdrawn) {
+			pend->flock.is_withdrawn = pend->flock.has_ended_wait = true;
+			withdrawn_count++;
+		}
+	}
+	return pend->flock.is_withdrawn;
+}
+
+void fsd_signals_reply(struct fsd_pend *pend, int result)
+{
+	if (!pend->flock.is_withdrawn)
+		fuse_reply_err(pend->req, -result);
+	else if (fsd_connection_put_back(pend->fs, pend->req))
+		fuse_reply_err(pend->req, ENOLCK);
+	withdrawn_count -= pend->flock.is_withdrawn;
+}
+
 bool fsd_signals_has(struct fsd_pend *pend)
 {
+	if (is_withdrawn(pend))
+		return true;
 	if (!pend->flock.listens ||
 	    rlog_clock_ms() < pend->request.arrived_ms + pend->handle->lock_patience_ms)
 		return fsd_process_has_fatal_signal(pend->tid);

@@ -20,4 +20,11 @@ bool fsd_signals_has(struct fsd_pend *pend);
 /* Would the kernel soon abort the whole connection for this request? */
 bool fsd_signals_is_overdue(const struct fsd_pend *pend);
 
+/* Sets whether blocking lock calls end their waits as after a signal, to be held and dispatched again (mount/connection.h). */
+void fsd_signals_withdraw_locks(bool on);
+/* Is a call that was withdrawn not held or answered yet? */
+bool fsd_signals_have_withdrawn(void);
+/* Answers a lock call with `result`, 0 or -errno; or holds it, if it was withdrawn. */
+void fsd_signals_reply(struct fsd_pend *pend, int result);
+
 #endif

@@ -80,6 +80,22 @@ static void note_cut(struct fsd_size *size, pid_t tid, uint64_t bytes) REQUIRES(
 	size->padded_from = 0;
 }
 
+int64_t fsd_size_known(const struct fsd_inode *inode)
+{
+	const struct fsd_size *size = &inode->cache.size;
+	LOCK_SCOPE(lock);
+
+	return size->state == KNOWN && !size->openings ? (int64_t)size->bytes : -1;
+}
+
+void fsd_size_inherit(struct fsd_inode *inode, int64_t bytes)
+{
+	LOCK_SCOPE(lock);
+
+	inode->cache.size.state = bytes < 0 ? UNKNOWN : KNOWN;
+	inode->cache.size.bytes = bytes < 0 ? 0 : (uint64_t)bytes;
+}
+
 void fsd_size_doubt(struct fsd_inode *inode)
 {
 	LOCK_SCOPE(lock);

@@ -100,6 +100,9 @@ void fsd_size_changing(struct fsd_inode *inode);
 void fsd_size_learn(struct fsd_inode *inode, int fd);
 /* Sets whether the applier is opening the database. It excludes no writer yet, so a reply with another size is voided. [applier] */
 void fsd_size_set_applier_opens(struct fsd_inode *inode, bool opens);
+/* The kernel's size in bytes, or -1 if that is not known; and the same for the successor of a reload. */
+int64_t fsd_size_known(const struct fsd_inode *inode);
+void fsd_size_inherit(struct fsd_inode *inode, int64_t bytes);
 /* Marks the kernel's size as unknown, because it may differ from the file's. */
 void fsd_size_doubt(struct fsd_inode *inode);
 

@@ -48,7 +48,7 @@ static void listing_clear(struct fsd_listing *listing)
 	listing->count = listing->room = 0;
 }
 
-static int listing_add(void *arg, const char *name, mode_t type)
+int fsd_listing_add(void *arg, const char *name, mode_t type)
 {
 	struct fsd_listing *listing = arg;
 
@@ -101,6 +101,26 @@ static size_t position_of(const struct fsd_listing *listing, uint64_t off)
 static fuse_ino_t number_of(const struct fsd_handle *handle)
 {
 	return handle->inode ? handle->inode->id : FUSE_ROOT_ID;
+}
+
+bool fsd_listing_is_cached(const struct fsd_handle *handle)
+{
+	return handle->listing->generation;
+}
+
+void fsd_listing_each(const struct fsd_handle *handle, wrep_list_fn *each, void *arg)
+{
+	for (size_t i = 0; i < handle->listing->count; i++)
+		each(arg, handle->listing->names[i].text, handle->listing->names[i].type);
+}
+
+int fsd_listing_inherit(struct fsd_handle *handle, bool is_cached)
+{
+	handle->listing = calloc(1, sizeof(*handle->listing));
+	if (handle->listing && is_cached)
+		handle->listing->generation = fsd_name_cache_listing_inherit(
+			number_of(handle), wrep_dir_id(handle->inode ? handle->inode->dir : NULL));
+	return handle->listing && is_cached == fsd_listing_is_cached(handle) ? 0 : -ENOMEM;
 }
 
 static void close_dir(struct fsd *fs, struct fsd_handle *handle)
@@ -264,11 +284,11 @@ static int listing_fill(struct fsd *fs, const struct fsd_handle *handle)
 	listing_clear(listing);
 	if (handle->inode && wrep_dir_is_gone(handle->inode->dir))
 		return 0; /* nothing is in it any more */
-	rv = listing_add(listing, ".", S_IFDIR);
+	rv = fsd_listing_add(listing, ".", S_IFDIR);
 	if (!rv)
-		rv = listing_add(listing, "..", S_IFDIR);
+		rv = fsd_listing_add(listing, "..", S_IFDIR);
 	if (!rv)
-		rv = wrep_list(fs->wrep, path_of(handle), listing_add, listing);
+		rv = wrep_list(fs->wrep, path_of(handle), fsd_listing_add, listing);
 	if (!rv && listing->generation)
 		qsort(listing->names, listing->count, sizeof(listing->names[0]), compare_hashes);
 	return rv;

@@ -47,7 +47,7 @@ static void reply_lock(struct fsd_pend *pend, int result)
 	if (pend->lock.command == WREP_LOCK_TEST && (!result || result == -EAGAIN))
 		reply_test(pend, result);
 	else
-		fuse_reply_err(pend->req, result == -EROFS ? ENOLCK : -result);
+		fsd_signals_reply(pend, result == -EROFS ? -ENOLCK : result);
 }
 
 static int start_lock(struct fsd_pend *pend)
@@ -217,7 +217,8 @@ void fsd_fcntl_release(fuse_req_t req, const struct fsd_handle *handle)
 {
 	struct fsd *fs = fsd_of(req);
 
-	if (!fs->cluster_locks || !fsd_enter_as(fs, req, false))
+	/* A handle of the previous daemon itself has no inode. */
+	if (!fs->cluster_locks || !handle->inode || !fsd_enter_as(fs, req, false))
 		return;
 	wrep_locks_release(fs->wrep, handle->inode->id, &handle->wrep);
 	wrep_leases_trim(fs->wrep, handle->inode->id);

@@ -48,7 +48,7 @@ static void reply_flock(struct fsd_pend *pend, int result)
 			"flock refused: the file is new, and this node cannot create it on the "
 			"other nodes now; create it on a node that may write name=%s",
 			wrep_file_name(file));
-	fuse_reply_err(pend->req, result == -EROFS ? ENOLCK : -result);
+	fsd_signals_reply(pend, result == -EROFS ? -ENOLCK : result);
 }
 
 static void reply_uncommitted(struct fsd_pend *pend, int result)

@@ -29,6 +29,14 @@ void fsd_op_releasedir(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi
 void fsd_op_readdir(fuse_req_t req, fuse_ino_t ino, size_t size, off_t off,
 		    struct fuse_file_info *fi);
 
+/* A directory's handle has the names that its reader sees. The successor of a reload gives it an empty listing, and adds them. */
+struct fsd_handle;
+bool fsd_listing_is_cached(const struct fsd_handle *handle);
+void fsd_listing_each(const struct fsd_handle *handle,
+		      int (*each)(void *arg, const char *name, mode_t type), void *arg);
+int fsd_listing_inherit(struct fsd_handle *handle, bool is_cached); /* 0 or -ENOMEM, like the next */
+int fsd_listing_add(void *listing, const char *name, mode_t type);
+
 /* attr.c: attributes */
 void fsd_op_getattr(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi);
 void fsd_op_setattr(fuse_req_t req, fuse_ino_t ino, struct stat *st, int valid,
@@ -70,7 +78,6 @@ void fsd_op_locked_release(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info
 
 /* ---- fcntl.c ------------------------------------------------------------------------------------ */
 
-struct fsd_handle;
 struct fsd_pend;
 
 void fsd_op_getlk(fuse_req_t req, fuse_ino_t ino, struct fuse_file_info *fi, struct flock *lock);

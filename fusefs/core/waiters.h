@@ -1,0 +1,13 @@
+/* Counts the daemon's threads and errands that may wait for a lock of the kernel's, which a request keeps until its answer. Such a
+ * wait cannot be interrupted, so execve(2) would not return while that request is held. [any thread] */
+#ifndef FUSEFS_CORE_WAITERS_H
+#define FUSEFS_CORE_WAITERS_H
+
+#include <pthread.h>
+
+extern _Atomic unsigned fsd_waiters;
+
+/* As pthread_create(), and counts the thread until `run` returns. */
+int fsd_waiter_create(pthread_t *thread, void *(*run)(void *arg), void *arg);
+
+#endif
