@@ -18,7 +18,7 @@ HOLD = """
 import sqlite3, sys
 with open("/proc/self/comm", "w") as comm:
     comm.write(sys.argv[2])
-db = sqlite3.connect(sys.argv[1], 60)
+db = sqlite3.connect(sys.argv[1], timeout=60)
 db.execute("BEGIN IMMEDIATE")
 print(flush=True)
 sys.stdin.read()
@@ -29,7 +29,7 @@ sys.stdin.read()
 def nodes():
     with Workspace() as workspace:
         workspace.base.chmod(0o755)
-        cluster = Cluster(workspace)
+        cluster = Cluster(workspace, options=["--election-timeout=2000"])
         for node in cluster.nodes:
             with_http(node)
         cluster.start().wait_voters()
