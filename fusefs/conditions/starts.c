@@ -52,6 +52,14 @@ static char *log_command(const struct fsd_inquiry *q, const json_t *member, enum
 	return rv < 0 ? NULL : command;
 }
 
+static char *reload_command(const char *mountpoint)
+{
+	char *command;
+
+	return asprintf(&command, "dqlitefs reload %s", FSD_SHELL_WORD(mountpoint)) < 0 ? NULL
+											: command;
+}
+
 json_t *fsd_start_command(const struct fsd_inquiry *q, const json_t *member, const char *command)
 {
 	const json_t *start = start_of(q->status, member);
@@ -60,7 +68,10 @@ json_t *fsd_start_command(const struct fsd_inquiry *q, const json_t *member, con
 	const char *mountpoint = fsd_start_mountpoint(q, member);
 	AUTO_FREE char *text = NULL;
 
-	if (!strcmp(command, "{start}") || !strcmp(command, "{restart}"))
+	if (!strcmp(command, "{reload}"))
+		text = fsd_flag_at(start, "reloads") ? reload_command(mountpoint)
+						     : fsd_starter_command(by, mountpoint, true);
+	else if (!strcmp(command, "{start}") || !strcmp(command, "{restart}"))
 		text = fsd_starter_command(by, mountpoint, !strcmp(command, "{restart}"));
 	else if (!strcmp(command,
 			 "{remount}")) /* only the unit can stop a daemon without a mount */

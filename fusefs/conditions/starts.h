@@ -12,7 +12,7 @@
 const char *fsd_start_mountpoint(const struct fsd_inquiry *q, const json_t *member);
 
 /* The member's command for a row's `command`, as a new string; null if the member has none. NULL if `command` is none of
- * {start}, {restart}, {remount} and {log}. */
+ * {start}, {restart}, {reload}, {remount} and {log}. {reload} is a restart for a member that cannot reload. */
 json_t *fsd_start_command(const struct fsd_inquiry *q, const json_t *member, const char *command);
 
 /* Is it known that `setup` has not made this node? */

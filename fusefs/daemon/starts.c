@@ -4,6 +4,7 @@
 #include "base/values.h"
 #include "daemon/daemon.h"
 #include "daemon/facts.h"
+#include "mount/fuse.h"
 
 #define TOPIC "start"
 
@@ -11,9 +12,10 @@ static json_t *own_fact(const struct fsd *fs)
 {
 	const struct fsd_daemon *d = fs->daemon;
 
-	return json_pack("{s:s, s:b, s:o, s:o}", "by", fsd_starter_name(d->starter), "setup",
+	return json_pack("{s:s, s:b, s:o, s:o, s:b}", "by", fsd_starter_name(d->starter), "setup",
 			 (int)d->is_of_setup, "mountpoint", fsd_bytes_json(fs->mountpoint), "log",
-			 d->log_path[0] ? fsd_bytes_json(d->log_path) : json_null());
+			 d->log_path[0] ? fsd_bytes_json(d->log_path) : json_null(), "reloads",
+			 FSD_LIBFUSE_IS_PATCHED && fs->follow_writer && !d->identity.is_tiebreaker);
 }
 
 void fsd_starts_publish(const struct fsd *fs)

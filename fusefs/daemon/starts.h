@@ -1,7 +1,7 @@
 /* How each member was started, so that a remedy can name the command that works for that member, even after it has stopped.
  *
- * A node tells it as the fact "start": {"by": NAME of base/starter.h, "setup": BOOL, "mountpoint": PATH, "log": PATH or null}.
- * [any thread]
+ * A node tells it as the fact "start": {"by": NAME of base/starter.h, "setup": BOOL, "mountpoint": PATH, "log": PATH or null,
+ * "reloads": BOOL}. [any thread]
  */
 #ifndef FUSEFS_DAEMON_STARTS_H
 #define FUSEFS_DAEMON_STARTS_H

@@ -51,6 +51,13 @@ static void unknown_member_is_like_this_node(void **state)
 	check("{}", 2, "{restart}", "dqlitefs umount /own && dqlitefs mount /own");
 }
 
+static void member_that_cannot_reload_is_to_restart(void **state)
+{
+	check("{\"node\": 1, \"by\": \"unit\", \"reloads\": true}", 1, "{reload}",
+	      "dqlitefs reload /own");
+	check("{\"node\": 1, \"by\": \"unit\"}", 1, "{reload}", "systemctl restart dqlitefs@own");
+}
+
 static void status_without_starts_gets_the_commands_of_the_unit(void **state)
 {
 	json_auto_t *status = json_object();
@@ -67,6 +74,7 @@ int main(void)
 		{cmocka_unit_test(log_is_shown_where_the_member_writes_it),
 		 cmocka_unit_test(odd_text_of_a_member_gets_into_no_command),
 		 cmocka_unit_test(unknown_member_is_like_this_node),
+		 cmocka_unit_test(member_that_cannot_reload_is_to_restart),
 		 cmocka_unit_test(status_without_starts_gets_the_commands_of_the_unit)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
