@@ -74,7 +74,7 @@ void fsd_leased_begin(fuse_req_t req, fuse_ino_t number)
 	const uint64_t ticket = next_ticket++;
 	struct answer *answer = &answers[ticket % ANSWERS];
 
-	if (fsd_connection_runs_held() || /* the timer's signal needs a thread that lasts */
+	if (fsd_connection_held_since_ms() || /* the timer's signal needs a thread that lasts */
 	    !atomic_compare_exchange_strong(&answer->state, &(uint64_t){FREE}, VOID))
 		return;
 	answer->number = number;

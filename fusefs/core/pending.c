@@ -11,6 +11,7 @@
 #include "core/inode.h"
 #include "core/waiters.h"
 #include "guarded.h"
+#include "mount/connection.h"
 
 /* ---- the record --------------------------------------------------------------------------------- */
 
@@ -36,6 +37,7 @@ static struct fsd_pend *init(struct fsd_pend *pend, fuse_req_t req, const struct
 	pend->tid = fuse_req_ctx(req)->pid;
 	pend->request.tid = pend->tid;
 	pend->request.arrived_ms = rlog_clock_ms();
+	pend->flock.held_since_ms = fsd_connection_held_since_ms();
 	fsd_pend_count(pend, true);
 	atomic_init(&pend->refs, 1);
 	return pend;

@@ -57,9 +57,10 @@ struct fsd_flock_wait {
 	uint64_t unique;	     /* the kernel's number, if its interrupt matters; else 0 */
 	_Atomic bool is_interrupted; /* that has come */
 	LIST_ENTRY(fsd_pend) unseen;
-	bool listens;	     /* a handled signal may end its wait ... */
-	bool has_ended_wait; /* ... and has */
-	bool is_withdrawn;   /* see fsd_signals_withdraw_locks() */
+	uint64_t held_since_ms; /* of mount/connection.h; or 0 */
+	bool listens;		/* a handled signal may end its wait ... */
+	bool has_ended_wait;	/* ... and has */
+	bool is_withdrawn;	/* see fsd_signals_withdraw_locks() */
 };
 
 /* An attempt of a removal or rename. The lock of own_change.c guards it. */

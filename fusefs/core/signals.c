@@ -37,9 +37,15 @@ void fsd_signals_init(struct fuse_conn_info *conn)
 #endif
 }
 
+/* The kernel's timeout runs on through a reload. */
+static uint64_t first_arrival_ms(const struct fsd_pend *pend)
+{
+	return pend->flock.held_since_ms ? pend->flock.held_since_ms : pend->request.arrived_ms;
+}
+
 bool fsd_signals_is_overdue(const struct fsd_pend *pend)
 {
-	return request_timeout_s && rlog_clock_ms() - pend->request.arrived_ms >=
+	return request_timeout_s && rlog_clock_ms() - first_arrival_ms(pend) >=
 					    1000ULL * (request_timeout_s - LAST_ATTEMPT_S);
 }
 
@@ -153,7 +159,8 @@ void fsd_signals_reply(struct fsd_pend *pend, int result)
 {
 	if (!pend->flock.is_withdrawn)
 		fuse_reply_err(pend->req, -result);
-	else if (fsd_connection_put_back(pend->fs, pend->req))
+	else if (fsd_connection_put_back(pend->fs, pend->req, first_arrival_ms(pend),
+					 pend->flock.is_interrupted))
 		fuse_reply_err(pend->req, ENOLCK);
 	withdrawn_count -= pend->flock.is_withdrawn;
 }

@@ -11,11 +11,11 @@
 #include "mount/clone.h"
 #include "mount/session.h"
 
-static thread_local bool runs_held;
+static thread_local uint64_t runs_held_since_ms;
 
-bool fsd_connection_runs_held(void)
+uint64_t fsd_connection_held_since_ms(void)
 {
-	return runs_held;
+	return runs_held_since_ms;
 }
 
 #if FSD_LIBFUSE_IS_PATCHED
@@ -46,17 +46,18 @@ struct description {
 };
 
 struct saved {
-	uint64_t buffers[2];
+	uint64_t buffers[2], since_ms;
 	uint32_t arg_size, payload_size;
 	int32_t qid;
 	uint32_t is_interrupted;
 };
 
-static_assert(sizeof(struct description) == 88 && sizeof(struct saved) == 32);
+static_assert(sizeof(struct description) == 88 && sizeof(struct saved) == 40);
 
 struct held {
 	TAILQ_ENTRY(held) link;
 	pthread_t thread; /* that runs it, or 0 */
+	uint64_t since_ms;
 	struct fuse_raw raw;
 	struct fuse_in_header in; /* the argument and the payload follow */
 };
@@ -74,14 +75,14 @@ static int plug_fd = -1;
 /* ---- holding ------------------------------------------------------------------------------------ */
 
 /* Appends a copy of `raw`. NULL: out of memory. */
-static struct held *hold(const struct fuse_raw *raw) REQUIRES(lock)
+static struct held *hold(const struct fuse_raw *raw, uint64_t since_ms) REQUIRES(lock)
 {
 	struct held *h = malloc(sizeof(*h) + raw->arg_size + raw->payload_size);
 	char *arg;
 
 	if (!h)
 		return NULL;
-	*h = (struct held){.raw = *raw, .in = *raw->in};
+	*h = (struct held){.since_ms = since_ms, .raw = *raw, .in = *raw->in};
 	h->raw.in = &h->in;
 	h->raw.arg = arg = memcpy(h + 1, raw->arg, raw->arg_size);
 	h->raw.payload = arg + raw->arg_size;
@@ -117,12 +118,18 @@ static bool is_wanted(const struct fuse_raw *raw) REQUIRES(lock)
 					    is_name && raw->qid >= 0 ? raw->payload : raw->arg});
 }
 
-/* Is it as if the caller had been killed just before this request? The kernel does not repeat one that closes a file. */
-static bool may_drop(const struct held *h)
+/* Answers for a killed caller, as if it had ended just before this request. Not one that closes a file or releases a lock, and not
+ * while saving: that would free an entry of a plugged ring. */
+static void drop_if_killed(struct held *h) REQUIRES(lock)
 {
-	return h->raw.is_interrupted && h->in.opcode != FUSE_FLUSH &&
-	       h->in.opcode != FUSE_RELEASE && h->in.opcode != FUSE_RELEASEDIR &&
-	       fsd_process_has_fatal_signal((pid_t)h->in.pid);
+	const uint32_t opcode = h->in.opcode;
+	const struct fuse_lk_in *call = h->raw.arg;
+
+	if (!is_saving && opcode != FUSE_FLUSH && opcode != FUSE_RELEASE &&
+	    opcode != FUSE_RELEASEDIR &&
+	    ((opcode != FUSE_SETLK && opcode != FUSE_SETLKW) || call->lk.type != F_UNLCK) &&
+	    h->in.pid && fsd_process_has_fatal_signal((pid_t)h->in.pid))
+		answer(h, EINTR);
 }
 
 static void interrupt(uint64_t unique) REQUIRES(lock)
@@ -135,8 +142,7 @@ static void interrupt(uint64_t unique) REQUIRES(lock)
 	if (!h)
 		return;
 	h->raw.is_interrupted = true;
-	if (!is_saving && may_drop(h)) /* an answer would free a plugged ring's entry */
-		answer(h, EINTR);
+	drop_if_killed(h);
 }
 
 static bool looks_for_plug_file(const struct fuse_raw *raw)
@@ -165,20 +171,24 @@ static bool take(const struct fuse_raw *raw)
 	if (raw->in->opcode == FUSE_NOTIFY_REPLY ? !is_saving || raw->qid < 0
 						 : !is_saving && !is_wanted(raw))
 		return false;
-	if (hold(raw))
-		return true;
-	if (raw->in->opcode == FUSE_FORGET || raw->in->opcode == FUSE_BATCH_FORGET)
+	struct held *h = hold(raw, rlog_clock_ms());
+
+	if (h)
+		drop_if_killed(h); /* its interrupt may have overtaken it */
+	else if (raw->in->opcode == FUSE_FORGET || raw->in->opcode == FUSE_BATCH_FORGET)
 		fuse_reply_none(raw->req);
 	else
 		fuse_reply_err(raw->req, ENOMEM);
 	return true;
 }
 
-static void *run(void *raw)
+static void *run(void *arg)
 {
-	runs_held = true;
-	fuse_raw_dispatch(raw);
-	runs_held = false;
+	const struct held *h = arg;
+
+	runs_held_since_ms = h->since_ms;
+	fuse_raw_dispatch(&h->raw);
+	runs_held_since_ms = 0;
 	return NULL;
 }
 
@@ -189,9 +199,9 @@ static void run_all(const struct fsd *fs, struct held_list *passed)
 
 	TAILQ_FOREACH(h, passed, link)
 		if (!fs->cached_shm || h->in.opcode == FUSE_FORGET ||
-		    pthread_create(&h->thread, NULL, run, &h->raw)) {
+		    pthread_create(&h->thread, NULL, run, h)) {
 			h->thread = 0;
-			run(&h->raw);
+			run(h);
 		}
 	while ((h = TAILQ_FIRST(passed))) {
 		if (h->thread)
@@ -230,12 +240,18 @@ void fsd_connection_filter(struct fsd *fs, fsd_filter *new_filter, void *arg)
 		use_plug_file(fs, -1);
 }
 
-int fsd_connection_put_back(struct fsd *fs, fuse_req_t req)
+int fsd_connection_put_back(struct fsd *fs, fuse_req_t req, uint64_t since_ms, bool is_interrupted)
 {
-	const struct fuse_raw raw = fuse_raw_of_lock(req);
+	struct fuse_raw raw = fuse_raw_of_lock(req);
 
+	raw.is_interrupted = is_interrupted;
 	LOCK_SCOPE(lock);
-	return !filter ? -EAGAIN : hold(&raw) ? 0 : -ENOMEM;
+	struct held *h = filter ? hold(&raw, since_ms) : NULL;
+
+	if (!h)
+		return filter ? -ENOMEM : -EAGAIN;
+	drop_if_killed(h);
+	return 0;
 }
 
 bool fsd_connection_is_idle(struct fsd *fs)
@@ -370,6 +386,7 @@ int fsd_connection_save(struct fsd *fs, int fd, char errmsg[FSD_ERRMSG_SIZE])
 	LOCK_SCOPE(lock);
 	for (struct held *h = TAILQ_FIRST(&list); h && !rv; h = TAILQ_NEXT(h, link)) {
 		const struct saved s = {{h->raw.buffers[0], h->raw.buffers[1]},
+					h->since_ms,
 					(uint32_t)h->raw.arg_size,
 					(uint32_t)h->raw.payload_size,
 					h->raw.qid,
@@ -435,7 +452,8 @@ static int read_held(int fd) REQUIRES(lock)
 						    s.payload_size,
 						    s.qid,
 						    {s.buffers[0], s.buffers[1]},
-						    s.is_interrupted}))
+						    s.is_interrupted},
+				 s.since_ms))
 			return -ENOMEM;
 	}
 	return got ? -EBADMSG : 0;
@@ -456,8 +474,10 @@ static int inherit(struct fsd *fs, int fd) REQUIRES(lock)
 				 count);
 	for (h = TAILQ_FIRST(&list); h && !rv; h = next) {
 		next = TAILQ_NEXT(h, link);
-		if (h->in.opcode == FUSE_NOTIFY_REPLY || may_drop(h))
-			answer(h, EINTR);
+		if (h->in.opcode == FUSE_NOTIFY_REPLY)
+			answer(h, 0);
+		else
+			drop_if_killed(h);
 	}
 	return rv;
 }
@@ -510,7 +530,7 @@ void fsd_connection_filter(struct fsd *fs, fsd_filter *filter, void *arg)
 {
 }
 
-int fsd_connection_put_back(struct fsd *fs, fuse_req_t req)
+int fsd_connection_put_back(struct fsd *fs, fuse_req_t req, uint64_t since_ms, bool is_interrupted)
 {
 	return -EAGAIN;
 }

@@ -31,15 +31,16 @@ int fsd_connection_prepare(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE]);
 
 /* Sets the filter, and shows it the held requests in their order. The handlers of those that it passes run in this thread,
  * so hold no lock. NULL passes all, and undoes fsd_connection_prepare(). A held request whose caller is killed is answered
- * with EINTR, unless it closes a file. [any thread that serves no request] */
+ * with EINTR, unless it closes a file or releases a lock. [any thread that serves no request] */
 void fsd_connection_filter(struct fsd *fs, fsd_filter *filter, void *arg);
 
 /* Holds an unanswered SETLK or SETLKW as if its handler had never run. 0: the caller forgets `req`. It stays the
  * caller's after -ENOMEM, and after -EAGAIN: no filter is set. [any thread] */
-int fsd_connection_put_back(struct fsd *fs, fuse_req_t req);
+int fsd_connection_put_back(struct fsd *fs, fuse_req_t req, uint64_t since_ms, bool is_interrupted);
 
-/* Does this thread run the handler of a held request? It may then end soon after. */
-bool fsd_connection_runs_held(void);
+/* If this thread runs the handler of a held request: when that first arrived, by rlog_clock_ms(). Otherwise 0. Such a thread
+ * may end soon after. */
+uint64_t fsd_connection_held_since_ms(void);
 
 /* Has every request that is not held been answered, and has its handler returned? [any thread] */
 bool fsd_connection_is_idle(struct fsd *fs);
