@@ -28,6 +28,7 @@ uint64_t fsd_connection_held_since_ms(void)
 #include "base/carry.h"
 #include "base/process.h"
 #include "mount/kernel.h"
+#include "mount/status_socket.h"
 #include "scope.h"
 #include "whole.h"
 
@@ -37,8 +38,10 @@ uint64_t fsd_connection_held_since_ms(void)
 #define PLUG_BIT (1ULL << 61)	   /* in the number of a plug */
 #define OVER_IO_URING (1ULL << 41) /* FUSE_OVER_IO_URING */
 /* A retrieve needs a regular file that the kernel knows. This one exists only here. */
-#define PLUG_FILE_ID 3
-#define PLUG_FILE_NAME "3"
+#define PLUG_FILE_ID 4
+#define PLUG_FILE_NAME "4"
+
+static_assert(PLUG_FILE_ID > FSD_STATUS_SOCKET_ID && PLUG_FILE_ID > FSD_BY_NUMBER_ID);
 
 struct description {
 	uint64_t version;
