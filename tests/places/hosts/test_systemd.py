@@ -92,7 +92,7 @@ def test_application_by_the_recipe_writes_again_after_each_crash(systemd):
 def test_plain_units_write_again_after_a_crash(systemd):
     """No unit names the node. `deaf` ignores errors, and exits with 0 at SIGTERM. `frail` exits at each error, and
     uses up its start limit. `inside` keeps no file open, but its working directory. `broken` asks for no restart."""
-    node, db = "dqlitefs@srv-plain.service", "/srv/plain/app.db"
+    node, db = "dqlitefs@srv-lone.service", "/srv/lone/app.db"
     insert = "INSERT INTO t VALUES('$INVOCATION_ID');"
     scripts = {
         "deaf": f'trap "exit 0" TERM; exec 3<{db}; while :; do sqlite3 {db} "{insert}"; sleep 0.2; done',
@@ -101,11 +101,11 @@ def test_plain_units_write_again_after_a_crash(systemd):
         "broken": "exit 1",
     }
     for name, script in scripts.items():
-        lines = {"inside": "WorkingDirectory=/srv/plain", "broken": ""}.get(name, "Restart=on-failure")
+        lines = {"inside": "WorkingDirectory=/srv/lone", "broken": ""}.get(name, "Restart=on-failure")
         systemd.write(f"/srv/{name}.sh", script)
         systemd.write(f"/etc/systemd/system/{name}.service", f"[Service]\nExecStart=/bin/sh /srv/{name}.sh\n{lines}\n")
-    systemd.write("/etc/dqlitefs/srv-plain.conf", "listen = 127.0.0.1:7050\n")
-    systemd.sh(f"mkdir /srv/plain; systemctl enable --now {node}")
+    systemd.write("/etc/dqlitefs/srv-lone.conf", "listen = 127.0.0.1:7050\n")
+    systemd.sh(f"mkdir /srv/lone; systemctl enable --now {node}")
     sql(systemd, db, "PRAGMA journal_mode=WAL; CREATE TABLE t(run)")
     systemd.sh(f"systemctl start {' '.join(scripts)}")
 
