@@ -91,6 +91,7 @@ commands_sources = files(
   'cli/cmd_mount.c',
   'cli/cmd_notify.c',
   'cli/cmd_recover.c',
+  'cli/cmd_reload.c',
   'cli/cmd_restore.c',
   'cli/cmd_run.c',
   'cli/cmd_secret.c',

@@ -135,6 +135,7 @@ fusefs_sources = files(
   'daemon/policy_request.c',
   'daemon/probe.c',
   'daemon/questions.c',
+  'daemon/reload.c',
   'daemon/revoked.c',
   'daemon/run.c',
   'daemon/self_check.c',

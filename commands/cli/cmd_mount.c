@@ -20,6 +20,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 #include "base/addr.h"
+#include "base/carry.h"
 #include "base/json.h"
 #include "base/log.h"
 #include "base/mode_values.h"
@@ -29,6 +30,7 @@
 #include "base/privileges.h"
 #include "base/secret.h"
 #include "base/text.h"
+#include "base/version.h"
 #include "cli/cmd_mount.h"
 #include "cli/command.h"
 #include "cli/config.h"
@@ -41,6 +43,7 @@
 #include "client/client.h"
 #include "client/layout.h"
 #include "client/units.h"
+#include "daemon/last_mount.h"
 #include "daemon/run.h"
 #include "daemon/start.h"
 #include "daemon/tiebreaker.h"
@@ -694,6 +697,9 @@ static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks
 	o->replica.strict_reads = true;
 	o->lasting = json_array();
 	o->shared = json_object();
+	o->words = json_array();
+	for (int i = 0; i < argc; i++) /* parsing overwrites some */
+		fsd_words_add(o->words, "", argv[i]);
 	if (take_command_line(argc, argv, &p))
 		o->mountpoint = fsd_only_argument(argc, argv, "MOUNTPOINT");
 	if (!o->mountpoint)
@@ -715,6 +721,9 @@ static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks
 	}
 	if (o->foreground && o->starter == FSD_BY_HAND)
 		o->starter = FSD_BY_OTHER;
+	if (getenv(FSD_STARTER_VARIABLE))
+		o->starter = fsd_starter_named(getenv(FSD_STARTER_VARIABLE), o->starter);
+	o->starter = fsd_starter_named(fsd_text_at(fsd_carried("node"), "starter"), o->starter);
 	*only_checks = p.only_checks;
 	return take_defaults(&p) ? 0 : FSD_EXIT_USAGE;
 }
@@ -755,11 +764,15 @@ static void become_quiet(void)
 		close(fd);
 }
 
-/* `arg` points to the pipe to the parent, or to -1 in the foreground. */
+#define IN_BACKGROUND (-2) /* already, as the successor of a daemon that has forked */
+
+/* `arg` points to the pipe to the parent, to -1 in the foreground, or to IN_BACKGROUND. */
 static void tell_parent(void *arg)
 {
 	const int ready_fd = *(int *)arg;
 
+	if (ready_fd == IN_BACKGROUND)
+		become_quiet();
 	if (ready_fd < 0)
 		return;
 	/* Not earlier: autofs lets only the caller's process group reach the mount point. */
@@ -805,6 +818,14 @@ static int wait_until_ready(pid_t child, int ready_fd)
 	return FSD_EXIT_FAILED;
 }
 
+/* Prints the verdict for a daemon that wants to reload. Daemons of earlier releases read it, so its form stays. */
+static int tell_predecessor(const char *key, const char *value)
+{
+	json_auto_t *verdict = json_pack("{s:s}", key, value);
+
+	return json_dumpfd(verdict, STDOUT_FILENO, 0) ? FSD_EXIT_FAILED : 0;
+}
+
 static int check(const struct fsd_options *options)
 {
 	static char shown[FSD_ESCAPED_SIZE(FSD_ERRMSG_SIZE)];
@@ -814,12 +835,18 @@ static int check(const struct fsd_options *options)
 	if (options->missing_config) /* a line has said so */
 		return FSD_EXIT_FAILED;
 	signal(SIGPIPE, SIG_IGN); /* a peer may hang up */
-	if (fsd_start_preview(options, &tls, line)) {
+	const int rv = fsd_start_preview(options, &tls, line);
+
+	if (rv == FSD_NEEDS_RESTART)
+		return tell_predecessor("needs_restart", line);
+	if (rv) {
 		fsd_complain("%s", line);
 		return FSD_EXIT_FAILED;
 	}
 	if (fsd_client_check_secrets(options->mountpoint, &tls))
 		return FSD_EXIT_FAILED;
+	if (fsd_is_successor())
+		return tell_predecessor("version", FSD_VERSION);
 	fsd_escape(FSD_FOR_PEOPLE, line, shown, sizeof(shown));
 	printf("ok: %s\n", shown);
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;
@@ -841,11 +868,15 @@ static int start_node(int argc, char **argv, enum fsd_starter starter)
 	int rv, pipe_fds[2];
 	pid_t child;
 
+	if (fsd_carried_load()) {
+		fsd_complain("DQLITEFS_RELOAD is for the daemon's own use: unset it");
+		return FSD_EXIT_USAGE;
+	}
 	options.starter = starter;
 	rv = parse(argc, argv, &options, &only_checks);
 	if (rv)
 		return rv;
-	if (only_checks || !options.foreground || options.log)
+	if (only_checks || ((!options.foreground || options.log) && !fsd_is_successor()))
 		options.tell = fsd_complain;
 	fsd_tiebreaker_settle_options(&options);
 	if (must_mount && options.member.role == FSD_ROLE_TIEBREAKER) {
@@ -855,6 +886,8 @@ static int start_node(int argc, char **argv, enum fsd_starter starter)
 	}
 	if (only_checks)
 		return check(&options);
+	if (fsd_is_successor())
+		return run(&options, options.foreground ? -1 : IN_BACKGROUND);
 	/* A joiner gets its files from the cluster, so a mistyped path hides nothing. A list of nodes may found a cluster. */
 	const bool joins = options.member.token.address_count ||
 			   (options.member.join[0] && !options.member.join[1]);

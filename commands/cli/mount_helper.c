@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/auxv.h>
 #include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -30,9 +31,11 @@
 #include "cli/cmd_mount.h"
 #include "cli/command.h"
 #include "client/cli.h"
+#include "daemon/last_mount.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
 #include "mount/syscalls.h"
+#include "scope.h"
 
 /* ---- the options -------------------------------------------------------------------------------- */
 
@@ -264,6 +267,27 @@ bool fsd_fstab_add_options(struct fsd_fstab *line, char *list, bool sloppy)
 	return good;
 }
 
+bool fsd_fstab_node_options(const char *mountpoint, json_t *words)
+{
+	AUTO_FREE char *list = fsd_starter_fstab_options(mountpoint);
+	static struct fsd_fstab line; /* its arguments last as long as the process */
+
+	if (!list) {
+		fsd_complain("/etc/fstab no longer has a line for %s: add it again", mountpoint);
+		return false;
+	}
+	if (!fsd_fstab_init(&line) || !fsd_fstab_add_options(&line, list, false))
+		return false;
+	if (line.unknown) {
+		fsd_complain("/etc/fstab has the unknown option '%s': correct it", line.unknown);
+		return false;
+	}
+	for (int i = 1; i < line.argc; i++)
+		if (!fsd_word_sets(line.argv[i], "o"))
+			fsd_words_add(words, "", line.argv[i]);
+	return true;
+}
+
 /* ---- the supervisor ----------------------------------------------------------------------------- */
 
 /* Restarts the daemon of an fstab mount after a crash. No service manager does: to systemd and to
@@ -284,6 +308,7 @@ bool fsd_fstab_add_options(struct fsd_fstab *line, char *list, bool sloppy)
 struct supervisor {
 	const struct fsd_fstab *line;
 	const char *mountpoint;
+	const char *program;	    /* the path by which the helper was started */
 	char directory[PATH_MAX];   /* where relative paths in the options start */
 	struct fsd_mountinfo mount; /* the daemon's */
 };
@@ -341,6 +366,23 @@ static bool add_restrictions(struct fsd_fstab *line, const char *mountpoint)
 	return good;
 }
 
+/* Becomes the installed `dqlitefs mount`, with the options that the node has recorded: a reload may have changed both since this
+ * process began. Returns if that is not possible, as when a full disk has lost the record. */
+static void become_installed(const struct supervisor *s)
+{
+	struct fsd_last_mount last;
+	struct fsd_fstab line = {0};
+
+	if (!fsd_last_mount_read(s->mount.source, &last))
+		return;
+	setenv(FSD_STARTER_VARIABLE, fsd_starter_name(last.starter), 1);
+	fsd_last_mount_free(&last);
+	if (fstab_add(&line, "", "dqlitefs") && fstab_add(&line, "", "mount") &&
+	    fstab_add(&line, "", s->mountpoint) && fstab_add(&line, "--data=", s->mount.source) &&
+	    add_restrictions(&line, s->mountpoint))
+		execv(s->program, line.argv);
+}
+
 /* Mounts the crashed node again, and returns the exit code. It never starts an empty node. */
 static int run_mount_again(const struct supervisor *s)
 {
@@ -355,6 +397,7 @@ static int run_mount_again(const struct supervisor *s)
 	}
 	if (chdir(s->directory))
 		fsd_complain("cannot return to %s: %s", s->directory, strerror(errno));
+	become_installed(s);
 	/* A line without options repeats the last mount, whose data directory the dead mount names. */
 	if (((line.data || line.has_node_options) &&
 	     !fstab_add(&line, "--data=", s->mount.source)) ||
@@ -487,7 +530,8 @@ static int supervisor_main(struct supervisor *s, int ready_fd)
  * without leaving a dead mount. The caller must have no other thread. */
 static int supervisor_mount(const struct fsd_fstab *line, const char *mountpoint)
 {
-	struct supervisor s = {.line = line, .mountpoint = mountpoint};
+	// NOLINTNEXTLINE(performance-no-int-to-ptr): getauxval() returns an address as a number
+	struct supervisor s = {line, mountpoint, .program = (const char *)getauxval(AT_EXECFN)};
 	int ready[2], code;
 	pid_t child;
 	char byte;
@@ -646,7 +690,7 @@ static int remount(const struct request *r, const char *mountpoint)
 	}
 	if (r->line.has_node_options)
 		fsd_complain("%s: a remount changes only mount flags such as noexec; to change the "
-			     "node's options, unmount it and mount it again",
+			     "node's options, use 'dqlitefs reload'",
 			     mountpoint);
 	return 0;
 }

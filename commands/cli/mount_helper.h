@@ -2,6 +2,8 @@
 #ifndef COMMANDS_CLI_MOUNT_HELPER_H
 #define COMMANDS_CLI_MOUNT_HELPER_H
 
+#include <jansson.h>
+
 /* ---- the options -------------------------------------------------------------------------------- */
 
 /* Translates the option list of fstab(5) and mount(8) into a command line of `dqlitefs mount`. */
@@ -27,6 +29,10 @@ bool fsd_fstab_init(struct fsd_fstab *line);
  * quotes. With `sloppy` (mount -s) an unknown option is dropped with a warning; otherwise it is
  * left for libfuse to accept or refuse. False after an error message. */
 bool fsd_fstab_add_options(struct fsd_fstab *line, char *list, bool sloppy);
+
+/* Appends the node's options in the mount point's line of /etc/fstab to a list of words (daemon/last_mount.h), without the mount
+ * flags. False after an error message. */
+bool fsd_fstab_node_options(const char *mountpoint, json_t *words);
 
 /* ---- the program -------------------------------------------------------------------------------- */
 

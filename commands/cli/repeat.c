@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include "base/carry.h"
 #include "base/json.h"
 #include "base/paths.h"
 #include "base/strv.h"
@@ -357,7 +358,7 @@ int fsd_repeat_complete(struct fsd_options *options, char ***argv)
 	shown = fsd_words_quoted(last.words);
 	if (shown[0])
 		count = make_command_line(&last, command, argv);
-	if (count > 0)
+	if (count > 0 && !fsd_is_successor())
 		fsd_complain(
 			"keeping these options of the last mount, unless --forget names them:%s",
 			shown);

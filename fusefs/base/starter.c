@@ -34,7 +34,7 @@ enum fsd_starter fsd_starter_named(const char *name, enum fsd_starter otherwise)
 	return otherwise;
 }
 
-static bool is_in_fstab(const char *mountpoint)
+char *fsd_starter_fstab_options(const char *mountpoint)
 {
 	FILE *table = setmntent("/etc/fstab", "re");
 	char text[2 * PATH_MAX], path[PATH_MAX];
@@ -42,16 +42,17 @@ static bool is_in_fstab(const char *mountpoint)
 	bool is_found = false;
 
 	if (!table)
-		return false;
+		return NULL;
 	while (!is_found && getmntent_r(table, &line, text, sizeof(text)))
 		is_found = strstr(line.mnt_type, "dqlitefs") &&
 			   !fsd_path_resolve(line.mnt_dir, path) && !strcmp(path, mountpoint);
 	endmntent(table);
-	return is_found;
+	return is_found ? strdup(line.mnt_opts) : NULL;
 }
 
 enum fsd_starter fsd_starter_of_helper(const char *mountpoint)
 {
+	AUTO_FREE char *options = fsd_starter_fstab_options(mountpoint);
 	char unit[FSD_UNITS_INSTANCE_SIZE + 32];
 
 	/* systemd prefers such a file to a line of fstab. */
@@ -59,7 +60,7 @@ enum fsd_starter fsd_starter_of_helper(const char *mountpoint)
 		 FSD_UNITS_INSTANCE(mountpoint));
 	if (!access(unit, F_OK))
 		return FSD_BY_MOUNT_UNIT;
-	return is_in_fstab(mountpoint) ? FSD_BY_FSTAB : FSD_BY_MOUNT_TYPE;
+	return options ? FSD_BY_FSTAB : FSD_BY_MOUNT_TYPE;
 }
 
 char *fsd_starter_command(enum fsd_starter starter, const char *mountpoint, bool is_restart)

@@ -11,11 +11,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 #include "base/addr.h"
+#include "base/carry.h"
+#include "base/json.h"
 #include "base/log.h"
 #include "base/paths.h"
 #include "base/split.h"
 #include "base/systemd.h"
 #include "base/text.h"
+#include "base/values.h"
 #include "daemon/bare.h"
 #include "daemon/daemon.h"
 #include "daemon/data_disk.h"
@@ -27,6 +30,7 @@
 #include "daemon/probe.h"
 #include "daemon/tokens.h"
 #include "migrate/migration.h"
+#include "mount/connection.h"
 #include "mount/guard.h"
 #include "mount/mountinfo.h"
 #include "mount/place.h"
@@ -634,11 +638,11 @@ static int find_cluster(struct fsd_start *st)
 	return rv ? rv : gather(st, &gathering);
 }
 
-static int listen_for_http(struct fsd_start *st)
+int fsd_start_http(struct fsd *fs, const struct fsd_options *options, char errmsg[FSD_ERRMSG_SIZE])
 {
-	const char *address = st->options->http;
+	struct fsd_daemon *d = fs->daemon;
 
-	return address ? fsd_http_start(&st->fs->daemon->monitor, address, st->errmsg) : 0;
+	return options->http ? fsd_http_start(&d->monitor, options->http, &d->http_fd, errmsg) : 0;
 }
 
 static int check_network(struct fsd_start *st)
@@ -648,7 +652,7 @@ static int check_network(struct fsd_start *st)
 	if (!rv)
 		rv = fsd_encryption_open(st->fs, st->options, st->data, st->errmsg);
 	if (!rv)
-		rv = listen_for_http(st);
+		rv = fsd_start_http(st->fs, st->options, st->errmsg);
 	if (!rv)
 		rv = check_moved(st);
 	if (!rv)
@@ -719,6 +723,13 @@ static int check_machine(struct fsd_start *st, struct fsd_findings *f)
 	return rv || is_tiebreaker(st) ? rv : choose_paths(st, fuse.no_passthrough);
 }
 
+static int prepare_session(struct fsd_start *st)
+{
+	return fsd_session_prepare(
+		st->fs, st->options->replica.strict_reads ? fsd_strict_ops(&fsd_ops) : &fsd_ops,
+		st->options->mount_options, st->errmsg);
+}
+
 /* The network comes last: asking the cluster can already make this node a member again. */
 int fsd_start_check(struct fsd_start *st)
 {
@@ -739,9 +750,63 @@ int fsd_start_check(struct fsd_start *st)
 	fs->shm_fd = fsd_kernel_tmpfs(st->errmsg);
 	if (fs->shm_fd < 0)
 		return fs->shm_fd;
-	rv = fsd_session_prepare(fs, st->options->replica.strict_reads ? fsd_strict_ops(&fsd_ops) : &fsd_ops,
-				 st->options->mount_options, st->errmsg);
+	rv = prepare_session(st);
 	return rv ? rv : check_network(st);
+}
+
+static int inherit_session(struct fsd_start *st)
+{
+	const json_t *node = fsd_carried("node");
+	struct fsd *fs = st->fs;
+
+	fs->mountpoint = fsd_bytes_of(fsd_at(node, "mountpoint"));
+	fs->data_path = fsd_bytes_of(fsd_at(node, "data"));
+	fs->uring = fsd_flag_at(node, "uring");
+	fs->cached_shm = fsd_flag_at(node, "cached_shm");
+	return fs->mountpoint && fs->data_path ? prepare_session(st)
+					       : fsd_fail(st->errmsg, -ENOMEM, "out of memory");
+}
+
+static bool keeps_http(const struct fsd_start *st)
+{
+	return st->options->http && fsd_says_at(fsd_carried("node"), "http", st->options->http);
+}
+
+int fsd_start_check_successor(struct fsd_start *st)
+{
+	const int rv = inherit_session(st);
+
+	if (rv)
+		return rv;
+	if (fsd_connection_check(st->fs, fsd_carried_fd("connection"), st->errmsg))
+		return FSD_NEEDS_RESTART;
+	return keeps_http(st) ? 0 : fsd_start_http(st->fs, st->options, st->errmsg);
+}
+
+int fsd_start_inherit(struct fsd_start *st)
+{
+	struct fsd *fs = st->fs;
+	struct fsd_daemon *d = fs->daemon;
+	AUTO_CLOSE int http_fd = fsd_carried_fd("http");
+	int rv = inherit_session(st);
+
+	if (rv)
+		return rv;
+	snprintf(st->mountpoint, sizeof(st->mountpoint), "%s", fs->mountpoint);
+	snprintf(st->data, sizeof(st->data), "%s", fs->data_path);
+	snprintf(st->raft, sizeof(st->raft), "%s/%s/%s", st->data, FSD_STATE_DIR, FSD_LOG_DIR);
+	st->has_identity = st->has_raft = true;
+	fs->data_fd = fsd_carried_fd("data");
+	fs->shm_fd = fsd_carried_fd("shm");
+	d->state_fd = fsd_carried_fd("state");
+	d->lock_fd = fsd_carried_fd("lock");
+	if (keeps_http(st))
+		d->http_fd = TAKE_FD(http_fd);
+	if ((rv = fsd_identity_read(d->state_fd, &d->identity, st->errmsg)) ||
+	    (rv = fsd_plain_check(st, true)) ||
+	    (rv = fsd_encryption_open(fs, st->options, st->data, st->errmsg)))
+		return rv;
+	return listen_at(st);
 }
 
 static int read_identity_beside(struct fsd_start *st)

@@ -30,6 +30,14 @@ struct fsd_start {
  * (plain.h). */
 int fsd_start_check(struct fsd_start *st);
 
+/* In their place in a successor (reload.h), which must not touch its mount yet. Both continue with what the predecessor has found.
+ * The first is for the process that only checks, after fsd_start_check_beside(). */
+int fsd_start_check_successor(struct fsd_start *st);
+int fsd_start_inherit(struct fsd_start *st);
+
+/* Serves --http, if that is given. 0, or -errno with one line. */
+int fsd_start_http(struct fsd *fs, const struct fsd_options *options, char errmsg[FSD_ERRMSG_SIZE]);
+
 /* After a start: warns if the node's address is a name that this machine resolves to its loopback interface. */
 void fsd_start_warn_of_loopback(const struct fsd_start *st);
 

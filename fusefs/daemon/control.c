@@ -29,6 +29,7 @@
  *                                          "force": true, no claim is tried; "to" then counts as having the clients,
  *                                          and without "to" no other node needs a `run`
  *   {"command": "leave", "on": true}       see leaving.h
+ *   {"command": "reload", ...}             see fsd_reload_answer()
  *   {"command": "stop"}                    {}: the daemon ends as after SIGTERM; only for a tiebreaker
  *   {"command": "list", "to": "DIR"}       see fsd_tiebreaker_list()
  *   {"command": "stand_by", "on": true}    {}: what --role says, until the next mount
@@ -94,6 +95,7 @@
 #include "daemon/plain.h"
 #include "daemon/policy_request.h"
 #include "daemon/questions.h"
+#include "daemon/reload.h"
 #include "daemon/revoked.h"
 #include "daemon/settings.h"
 #include "daemon/store.h"
@@ -974,6 +976,8 @@ static json_t *answer_root(struct fsd *fs, json_t *request, const struct fsd_cal
 	char *to = NULL;
 	int keep_ms = 0;
 
+	if (is_command(request, "reload"))
+		return fsd_reload_answer(fs, request, caller);
 	if (json_unpack(request, "{s:s, s?o, s?i}", "command", &command, "to", &to_json, "keep_ms",
 			&keep_ms) ||
 	    (to_json && !(to = fsd_bytes_of(to_json))))

@@ -90,6 +90,7 @@ struct fsd *fsd_new(void)
 	}
 	fs->daemon = d;
 	fs->data_fd = fs->top_fd = d->state_fd = fs->shm_fd = d->lock_fd = fs->status_fd = -1;
+	d->http_fd = -1;
 	fs->stop = fsd_stop_new();
 	fs->numbers = fsd_numbers_new();
 	fs->place = fsd_place_new();
@@ -126,7 +127,7 @@ struct fsd *fsd_new(void)
 	return NULL; /* and with it the process ends */
 }
 
-void fsd_end_session(struct fsd *fs)
+void fsd_end_errands(struct fsd *fs)
 {
 	fsd_name_cache_stop(fs);
 	fsd_errands_stop(fs->refusals); /* while the requests are served that they may wait for */
@@ -135,6 +136,11 @@ void fsd_end_session(struct fsd *fs)
 	fsd_errands_stop(fs->caught_up);
 	fsd_readers_stop();
 	fsd_mapped_stop();
+}
+
+void fsd_end_session(struct fsd *fs)
+{
+	fsd_end_errands(fs);
 	fsd_status_socket_close(fs);
 	fsd_clone_drop(fs->clone);
 	fsd_session_stop(fs);

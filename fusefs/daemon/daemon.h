@@ -13,7 +13,9 @@ struct fsd_daemon {
 	bool is_config_empty, is_of_setup;   /* the same */
 	enum fsd_starter starter;
 	char log_path[2 * PATH_MAX]; /* of the daemon log; empty: standard error */
+	const struct fsd_options *options;
 	int state_fd, lock_fd;
+	int http_fd; /* listens for --http; or -1 */
 	unsigned election_timeout_ms;
 	struct fsd_mode_choice mode;
 	struct fsd_identity identity;
@@ -36,6 +38,9 @@ struct fsd_daemon {
 
 /* With all its rooms. NULL: out of memory. It lives as long as the process. */
 struct fsd *fsd_new(void);
+
+/* Stops the threads that go through the mount, while the session still serves. [main thread] */
+void fsd_end_errands(struct fsd *fs);
 
 /* End the session, and what goes through the mount. The stop has been asked for. [main thread] */
 void fsd_end_session(struct fsd *fs);

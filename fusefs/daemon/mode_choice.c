@@ -7,6 +7,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 #include "banner.h"
+#include "base/carry.h"
 #include "base/json.h"
 #include "base/log.h"
 #include "base/mode_values.h"
@@ -216,6 +217,8 @@ int fsd_mode_choose(struct fsd_start *st, bool may_join)
 		json_object_set_new(choice->copy, "peers", json_pack("[s]", st->peer));
 	if (banner)
 		json_object_set_new(choice->copy, "record", fsd_mode_record(banner));
+	else if (may_join && fsd_is_successor()) /* the copy is current, and applications wait */
+		c.has_leader = true;
 	else if (fsd_at(choice->copy, "record"))
 		c.has_leader = ask_members(st, choice->copy);
 	c.is_alone = !json_array_size(fsd_at(choice->copy, "peers"));

@@ -16,10 +16,13 @@
  * The visible mount goes that late because of rollback journals. SQLite finds them by their path. A reader
  * that does not see a -journal takes what a writer left half done for committed, and a writer whose -journal has gone cannot
  * finish. So the names stay until walrepl has rolled back whatever is not committed.
+ *
+ * A reload (reload.h) leaves out the steps 1 and 5, and keeps the clone, the session and the listening sockets.
  */
 #include "daemon/serve.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stddef.h>
@@ -28,6 +31,7 @@
 #include <sys/eventfd.h>
 #include <sys/signalfd.h>
 #include <unistd.h>
+#include "base/carry.h"
 #include "base/log.h"
 #include "base/stop.h"
 #include "base/systemd.h"
@@ -57,6 +61,7 @@
 #include "daemon/own_files.h"
 #include "daemon/plain.h"
 #include "daemon/questions.h"
+#include "daemon/reload.h"
 #include "daemon/self_check.h"
 #include "daemon/starts.h"
 #include "mount/guard.h"
@@ -139,6 +144,14 @@ static void start_servers(struct fsd *fs, struct serving *s)
 	}
 }
 
+static void resume_http(struct fsd *fs)
+{
+	char errmsg[FSD_ERRMSG_SIZE];
+
+	if (fsd_start_http(fs, fs->daemon->options, errmsg))
+		fsd_log('E', "%s", errmsg);
+}
+
 static void start_threads(struct fsd *fs, struct serving *s)
 {
 	if (fs->cluster_locks)
@@ -165,20 +178,22 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_shared_options_start(fs);
 	if (s->is_ready) /* whoever gets a status may ask HTTP next */
 		fsd_http_note_serving(&fs->daemon->monitor);
+	if (fsd_is_successor()) /* requests have waited in the socket, and get no "not ready" */
+		resume_http(fs);
 	start_servers(fs, s);
 	fsd_own_files_start(fs, s->control, s->control_fd, fsd_control_listen);
 }
 
-static void shut_down(struct fsd *fs, const struct serving *s)
+/* Stops all that start_threads() has started. The listening sockets of the control and status servers stay open. */
+static void stop_threads(struct fsd *fs, const struct serving *s, bool reloads)
 {
 	struct rlog_status status;
 
-	fsd_log('I', "shutting down");
 	deadline_set(fs);
 	/* From here on the node does not pass leadership on, except in the handover below. */
 	fsd_application_stop();
 	rlog_status(wrep_log(fs->wrep), &status);
-	if (!fsd_stop_exit_code(fs->stop))
+	if (!fsd_stop_exit_code(fs->stop) && !reloads)
 		fsd_move_await_standby(fs, &status);
 	fsd_address_facts_stop();
 	fsd_plain_stop();
@@ -193,7 +208,7 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	fsd_shared_options_stop();
 	fsd_machine_names_stop();
 	fsd_follow_stop(fs->daemon->follow);
-	if (!fsd_stop_exit_code(fs->stop))
+	if (!fsd_stop_exit_code(fs->stop) && !reloads)
 		fsd_hand_over(fs, "handed over because this node is stopping");
 	fsd_own_files_stop(fs);
 	fsd_self_check_stop();
@@ -203,10 +218,32 @@ static void shut_down(struct fsd *fs, const struct serving *s)
 	/* Their threads use walrepl. */
 	fsd_http_stop(&fs->daemon->monitor);
 	fsd_server_stop(s->status);
-	fsd_status_socket_close(fs);
 	fsd_server_stop(s->control);
-	close(s->control_fd);
 	fsd_handover_stop();
+}
+
+[[noreturn]] static void reload(struct fsd *fs, const struct serving *s)
+{
+	fsd_log('I', "reloading");
+	fsd_carry_fd("control", s->control_fd);
+	fsd_carry_fd("http", fcntl(fs->daemon->http_fd, F_DUPFD_CLOEXEC, 0));
+	fsd_http_stop(&fs->daemon->monitor); /* so that no request sees the node stop */
+	fsd_stop_ask(fs->stop, 0);
+	stop_threads(fs, s, true);
+	fsd_admission_restrict(fs, FSD_ADMITS_READING);
+	wrep_stop(fs->wrep);
+	fsd_admission_restrict(fs, FSD_ADMITS_NONE);
+	wrep_close(fs->wrep);
+	fsd_end_errands(fs);
+	fsd_reload_exec(fs);
+}
+
+static void shut_down(struct fsd *fs, const struct serving *s)
+{
+	fsd_log('I', "shutting down");
+	stop_threads(fs, s, false);
+	fsd_status_socket_close(fs);
+	close(s->control_fd);
 	fsd_admission_restrict(fs, FSD_ADMITS_READING);
 	wrep_stop(fs->wrep);
 	if (fsd_app_opens(fs))
@@ -322,7 +359,8 @@ int fsd_serve(struct fsd *fs, int control_fd)
 	fsd_serve_early(fs, control_fd);
 	fsd_http_note_serving(&fs->daemon->monitor); /* after an import */
 	fsd_systemd_notify("READY=1");
-	while (!fsd_stop_is_asked(fs->stop)) {
+	fsd_reload_done(fs);
+	while (!fsd_stop_is_asked(fs->stop) && !fsd_reload_is_due()) {
 		if (!visible && !fsd_app_opens_watch(fs)) {
 			fsd_log('I', "unmounted");
 			fsd_stop_ask(fs->stop, 0);
@@ -344,6 +382,8 @@ int fsd_serve(struct fsd *fs, int control_fd)
 		if ((fds[MOUNTS].revents & (POLLPRI | POLLERR)) && visible)
 			visible = look_at_mount(fs);
 	}
+	if (fsd_reload_settle(fs))
+		reload(fs, &serving);
 	fsd_systemd_notify("STOPPING=1");
 	if (visible)
 		stop_application(fs);

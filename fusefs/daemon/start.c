@@ -21,6 +21,7 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#include "base/carry.h"
 #include "base/json.h"
 #include "base/log.h"
 #include "base/mode_values.h"
@@ -31,6 +32,7 @@
 #include "base/systemd.h"
 #include "base/task.h"
 #include "base/text.h"
+#include "base/values.h"
 #include "base/version.h"
 #include "daemon/bare.h"
 #include "daemon/checks.h"
@@ -47,14 +49,19 @@
 #include "daemon/notice.h"
 #include "daemon/own_files.h"
 #include "daemon/plain.h"
+#include "daemon/reload.h"
 #include "daemon/revoked.h"
 #include "migrate/migration.h"
 #include "mount/beneath.h"
+#include "mount/clone.h"
+#include "mount/connection.h"
 #include "mount/former.h"
 #include "mount/lost_commits.h"
 #include "mount/numbers.h"
 #include "mount/place.h"
 #include "mount/session.h"
+#include "reload/reload.h"
+#include "scope.h"
 #include "tls.h"
 
 #define REPLACE_AFTER_MS 600000
@@ -397,7 +404,7 @@ static int open_replica(void *arg)
 	struct fsd_start *st = arg;
 	struct fsd *fs = st->fs;
 	char policy_file[PATH_MAX + 32];
-	const struct wrep_config config = {
+	struct wrep_config config = {
 		.data_fd = fs->data_fd,
 		.state_fd = fs->daemon->state_fd,
 		.log_bytes = st->options->replica.log_bytes,
@@ -444,6 +451,7 @@ static int open_replica(void *arg)
 
 	snprintf(policy_file, sizeof(policy_file), "%s/%s/%s", st->data, FSD_STATE_DIR,
 		 FSD_POLICY_FILE);
+	fsd_adopt_configure(&config);
 	return wrep_open(&fs->wrep, &config, st->errmsg);
 }
 
@@ -458,11 +466,15 @@ static int open_own_shm(struct fsd_start *st)
 
 static int start_replication(struct fsd_start *st)
 {
+	const json_t *before = fsd_carried("node"); /* what commands have told a predecessor */
 	struct fsd *fs = st->fs;
 	int rv;
 
-	fs->daemon->stands_by = st->options->member.role == FSD_ROLE_STANDBY;
-	fs->daemon->drained = fs->daemon->identity.is_tiebreaker;
+	fs->daemon->options = st->options;
+	fs->daemon->stands_by = before && fsd_number_at(before, "role") == st->options->member.role
+					? fsd_flag_at(before, "stands_by")
+					: st->options->member.role == FSD_ROLE_STANDBY;
+	fs->daemon->drained = fs->daemon->identity.is_tiebreaker || fsd_flag_at(before, "drained");
 	snprintf(fs->daemon->zone, sizeof(fs->daemon->zone), "%s",
 		 st->options->member.zone ? st->options->member.zone : "");
 	fs->keeps_names = st->options->name_cache_ms != WREP_NEVER;
@@ -587,30 +599,41 @@ static void remember(const struct fsd_start *st, int beneath_fd)
 	fsd_data_disk_note(st->fs, st->options, st->peers, beneath_fd);
 }
 
+/* Log entries of about a MiB pass between threads. This returns their memory to the system, not to the allocator's arena. */
+static void tune_memory(void)
+{
+	mallopt(M_MMAP_THRESHOLD, 256 << 10);
+	rlog_buf_recycle();
+}
+
+static int load_notes(struct fsd_start *st)
+{
+	const int rv = fsd_lost_commits_open(st->fs->daemon->state_fd);
+
+	if (rv)
+		return fsd_fail(st->errmsg, rv,
+				"cannot read %s/.dqlitefs/lost-commits (%s): end the applications "
+				"and remove it",
+				st->data, strerror(-rv));
+	fsd_missed_bar_load(st->fs);
+	return 0;
+}
+
 int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd,
 	      char errmsg[FSD_ERRMSG_SIZE])
 {
 	struct fsd_start st = {.fs = fs, .options = options, .errmsg = errmsg, .listen_fd = -1};
 	int rv, beneath_fd;
 
-	/* Log entries of about a MiB pass between threads. This returns their memory to the system,
-	 * not to the allocator's arena. */
-	mallopt(M_MMAP_THRESHOLD, 256 << 10);
-	rlog_buf_recycle();
+	tune_memory();
 	if ((rv = check_log_backend(&st)) || (rv = fsd_start_check(&st)) ||
 	    (rv = fsd_bare_check(&st)) || (rv = fsd_mode_choose(&st, true)) ||
 	    (rv = make_directories(&st)) || (rv = check_sectors(&st)) || (rv = open_log(&st)) ||
 	    (rv = fsd_systemd_extend_during(migrate, &st)) || (rv = fsd_bare_begin(&st)) ||
 	    (rv = make_node(&st)) || (rv = top_open(fs, errmsg)) ||
-	    (fs->daemon->identity.is_tiebreaker && (rv = open_own_shm(&st))))
+	    (fs->daemon->identity.is_tiebreaker && (rv = open_own_shm(&st))) ||
+	    (rv = load_notes(&st)))
 		return rv;
-	rv = fsd_lost_commits_open(fs->daemon->state_fd);
-	if (rv)
-		return fsd_fail(errmsg, rv,
-				"cannot read %s/.dqlitefs/lost-commits (%s): end the applications "
-				"and remove it",
-				fs->data_path, strerror(-rv));
-	fsd_missed_bar_load(fs);
 	*control_fd = st.control_fd = fsd_control_listen(fs->daemon->state_fd, errmsg);
 	if (*control_fd < 0)
 		return *control_fd;
@@ -652,23 +675,74 @@ int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd
 	return rv;
 }
 
+/* Serves the predecessor's mount, and ends the pause. */
+static int continue_mount(struct fsd_start *st)
+{
+	struct fsd *fs = st->fs;
+	AUTO_CLOSE const int record_fd = fsd_carried_fd("record");
+	AUTO_CLOSE const int connection_fd = fsd_carried_fd("connection");
+	int rv;
+
+	fsd_place_inherit(fs);
+	if ((rv = fsd_adopt_begin(fs, record_fd, st->errmsg)) || (rv = start_replication(st)))
+		return rv;
+	if ((rv = fsd_tasks_start()))
+		return fsd_fail(st->errmsg, rv, "cannot start a thread: %s", strerror(-rv));
+	if ((rv = fsd_connection_resume(fs, connection_fd, fsd_gate_filter, fs, st->errmsg)) ||
+	    (rv = fsd_session_start(fs, st->errmsg)))
+		return rv;
+	fsd_clone_resume(fs);
+	fsd_place_look(fs);
+	if ((rv = fsd_adopt(fs, st->errmsg)))
+		return rv;
+	fsd_gate_open(fs);
+	fsd_log('I', "reloaded version=" FSD_VERSION " previous=%s pause_ms=%" PRIu64,
+		fsd_text_at(fsd_carried("node"), "version"),
+		rlog_clock_ms() - fsd_number_of(fsd_carried("paused_ms")));
+	return 0;
+}
+
+int fsd_start_again(struct fsd *fs, const struct fsd_options *options, int *control_fd,
+		    char errmsg[FSD_ERRMSG_SIZE])
+{
+	struct fsd_start st = {.fs = fs, .options = options, .errmsg = errmsg, .listen_fd = -1};
+	int rv, beneath_fd;
+
+	tune_memory();
+	if ((rv = fsd_start_inherit(&st)) || (rv = open_log(&st)) ||
+	    (rv = fsd_mode_choose(&st, true)) || (rv = fsd_reload_check(&st)) ||
+	    (rv = make_node(&st)) || (rv = top_open(fs, errmsg)) || (rv = load_notes(&st)) ||
+	    (rv = continue_mount(&st)))
+		return rv;
+	*control_fd = fsd_carried_fd("control");
+	fsd_revoked_start(fs->daemon->revoked, options);
+	beneath_fd = fsd_beneath_open(fs->mountpoint);
+	remember(&st, beneath_fd);
+	fsd_bare_settle(&st, beneath_fd);
+	fsd_former_locals_replicate(fs, options);
+	return 0;
+}
+
 int fsd_start_preview(const struct fsd_options *options, struct rlog_tls_state *tls,
 		      char line[FSD_ERRMSG_SIZE])
 {
-	struct fsd fs = {.daemon = &(struct fsd_daemon){0}};
-	struct fsd_start st = {.fs = &fs, .options = options, .errmsg = line};
-	int rv = check_log_backend(&st);
+	static struct fsd *fs; /* it lives as long as the process */
+	struct fsd_start st = {.fs = fs = fsd_new(), .options = options, .errmsg = line};
+	int rv = fs ? check_log_backend(&st) : fsd_fail(line, -ENOMEM, "out of memory");
 
 	if (!rv)
 		rv = fsd_start_check_beside(&st);
 	if (!rv)
 		rv = fsd_mode_choose(&st, false);
+	if (!rv && fsd_is_successor() && !(rv = fsd_reload_check(&st)) &&
+	    !(rv = fsd_start_check_successor(&st)))
+		rv = open_log(&st);
 	if (rv)
 		return rv;
-	rlog_tls_state(fs.daemon->tls, tls);
+	rlog_tls_state(fs->daemon->tls, tls);
 	if (st.has_identity)
 		snprintf(line, FSD_ERRMSG_SIZE, "node %08" PRIx32 " would start from %s%s",
-			 fs.daemon->identity.node, st.data,
+			 fs->daemon->identity.node, st.data,
 			 fsd_migration_is_due(st.data) ? ", which it would migrate first" : "");
 	else
 		snprintf(line, FSD_ERRMSG_SIZE, "a new, empty node in %s would %s", st.data,

@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/values.h"
 #include "guarded.h"
+#include "raftlog.h"
 
 struct told {
 	struct timespec at;
@@ -31,7 +32,7 @@ struct fsd_events {
 UNCHECKED static void init_numbers(struct fsd_events *e)
 {
 	/* Above all of the daemon before this one, unless that told a thousand a second. */
-	e->begin = e->first = e->next = (uint64_t)time(NULL) * 1000;
+	e->begin = e->first = e->next = rlog_clock_read_ns(CLOCK_REALTIME) / RLOG_NS_PER_MS;
 }
 
 struct fsd_events *fsd_events_new(void)

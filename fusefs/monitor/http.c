@@ -27,6 +27,7 @@
 #include "base/dl.h"
 #include "monitor/balancers.h"
 #include "monitor/internal.h"
+#include "scope.h"
 
 #define SONAME "libmicrohttpd.so.12"
 #define FUNCTIONS(X)                       \
@@ -55,7 +56,6 @@ static struct {
 struct fsd_http {
 	const struct fsd_monitor *monitor;
 	struct MHD_Daemon *daemon;
-	_Atomic bool serves;	 /* false: the node is starting */
 	pthread_mutex_t listing; /* held while an answer with all databases is made */
 };
 
@@ -120,7 +120,7 @@ static struct answer answer_live(struct fsd_http *http)
 {
 	struct fsd_trouble trouble = {0};
 
-	if (atomic_load(&http->serves))
+	if (http->monitor->serves)
 		fsd_monitor_trouble(http->monitor, &trouble);
 	return trouble.stuck_seconds ? plain(MHD_HTTP_SERVICE_UNAVAILABLE, "a request is stuck\n")
 				     : plain(MHD_HTTP_OK, "alive\n");
@@ -226,7 +226,7 @@ static struct answer answer_to(struct fsd_http *http, struct MHD_Connection *con
 	const char *after =
 		mhd.MHD_lookup_connection_value(connection, MHD_GET_ARGUMENT_KIND, "after");
 	const uint64_t number = after ? strtoull(after, NULL, 10) : 0;
-	const bool serves = atomic_load(&http->serves);
+	const bool serves = http->monitor->serves;
 	const struct fsd_monitor *m = http->monitor;
 
 	if (!strcmp(url, "/"))
@@ -288,28 +288,30 @@ static enum MHD_Result fsd_http_handle(void *cls, struct MHD_Connection *connect
 	return result;
 }
 
-int fsd_http_start(struct fsd_monitor *m, const char *address, char errmsg[FSD_ERRMSG_SIZE])
+int fsd_http_start(struct fsd_monitor *m, const char *address, int *listen_fd,
+		   char errmsg[FSD_ERRMSG_SIZE])
 {
 	/* Without MHD_USE_ITC, closed connections count against the limits until the next one has been refused. */
 	const unsigned flags = MHD_USE_THREAD_PER_CONNECTION | MHD_USE_INTERNAL_POLLING_THREAD |
 			       MHD_USE_POLL | MHD_USE_ITC;
 	char actual[FSD_ADDRESS_SIZE];
 	struct fsd_http *http;
-	int listen_fd, error;
+	int error;
 
 	error = fsd_dl_load(SONAME, (const char *[]){FUNCTIONS(FSD_DL_NAME) NULL}, &mhd, errmsg);
 	if (error)
 		return error;
-	listen_fd = fsd_addr_listen("http", address, false, actual, errmsg);
-	if (listen_fd < 0)
-		return listen_fd;
+	if (*listen_fd < 0)
+		*listen_fd = fsd_addr_listen("http", address, false, actual, errmsg);
+	if (*listen_fd < 0)
+		return *listen_fd;
 	http = calloc(1, sizeof(*http));
 	if (http) {
 		http->monitor = m;
 		pthread_mutex_init(&http->listing, NULL);
 		http->daemon =
 			mhd.MHD_start_daemon(flags, 0, NULL, NULL, fsd_http_handle, http,
-					     MHD_OPTION_LISTEN_SOCKET, listen_fd,
+					     MHD_OPTION_LISTEN_SOCKET, *listen_fd,
 					     MHD_OPTION_CONNECTION_LIMIT, CLIENTS_MAX,
 					     MHD_OPTION_PER_IP_CONNECTION_LIMIT, CLIENTS_MAX_EACH,
 					     MHD_OPTION_CONNECTION_TIMEOUT, CLIENT_SECONDS,
@@ -321,20 +323,19 @@ int fsd_http_start(struct fsd_monitor *m, const char *address, char errmsg[FSD_E
 		return 0;
 	}
 	error = errno ? errno : ENOMEM;
-	close(listen_fd);
+	close(TAKE_FD(*listen_fd));
 	free(http);
 	return fsd_fail(errmsg, -error, "cannot serve HTTP at %s: %s", address, strerror(error));
 }
 
 void fsd_http_note_serving(struct fsd_monitor *m)
 {
-	if (m->http)
-		atomic_store(&m->http->serves, true);
+	m->serves = true;
 }
 
 void fsd_http_stop(struct fsd_monitor *m)
 {
 	if (m->http)
 		mhd.MHD_stop_daemon(m->http->daemon); /* and its socket */
-	free(m->http);
+	free(TAKE_POINTER(m->http));
 }

@@ -1,4 +1,4 @@
-/* The installed program's version. The daemon never runs the file, but searches it for the marker below, as what(1) does. */
+/* The installed program's version. The daemon does not run the file for that, but searches it for the marker below, as what(1) does. */
 #include <fcntl.h>
 #include <limits.h>
 #include <pthread.h>
@@ -41,6 +41,11 @@ void fsd_installed_init(void)
 	if (!stat("/proc/self/exe", &known_file))
 		snprintf(known.version, sizeof(known.version), "%s", FSD_VERSION);
 	pthread_mutex_unlock(&lock);
+}
+
+const char *fsd_installed_path(void)
+{
+	return path;
 }
 
 /* Finds the version behind the marker in a chunk. `chunk[size]` must be a character that no version has, other than zero. */

@@ -32,6 +32,7 @@ struct fsd_monitor {
 	struct fsd_expectations *expectations;
 	struct fsd_history *history;
 	struct fsd_http *http;
+	_Atomic bool serves; /* false: the node is starting */
 };
 
 /* Allocates the monitor's parts. Call it before any other thread exists. False: out of memory. */
@@ -48,10 +49,15 @@ void fsd_monitor_gives(struct fsd_monitor *m, const char *why);
 bool fsd_monitor_trouble(const struct fsd_monitor *m, struct fsd_trouble *out);
 
 /* Listens at `address`, and reports that the node is starting until fsd_http_note_serving(). Returns 0, or -errno with one
- * line. Without a start, the other two do nothing. [main thread] */
-int fsd_http_start(struct fsd_monitor *m, const char *address, char errmsg[FSD_ERRMSG_SIZE]);
+ * line. `*listen_fd` is a socket that listens there already, or -1; the server's socket is left in it, and fsd_http_stop() closes
+ * that. Without a start, the stop does nothing. [main thread] */
+int fsd_http_start(struct fsd_monitor *m, const char *address, int *listen_fd,
+		   char errmsg[FSD_ERRMSG_SIZE]);
 void fsd_http_note_serving(struct fsd_monitor *m);
 void fsd_http_stop(struct fsd_monitor *m);
+
+/* The path by which the daemon was started, where an upgrade puts the next program. */
+const char *fsd_installed_path(void);
 
 /* Answers the request "status". May wait for a peer. */
 json_t *fsd_status_answer(const struct fsd_monitor *m, const json_t *request);

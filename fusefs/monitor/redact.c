@@ -139,6 +139,7 @@ static const char *const public_kinds[] = {
 	"opens-work",
 	"port-closed",
 	"ready",
+	"reloaded",
 	"removed",
 	"requests-answered",
 	"requests-stuck",

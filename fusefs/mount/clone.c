@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "base/carry.h"
 #include "base/log.h"
 #include "guarded.h"
 #include "mount/guard.h"
@@ -96,6 +97,24 @@ int fsd_clone_open(struct fsd *fs, const char *path)
 			strerror(-rv));
 	is_there(fs->clone, fd, dir_fd, by_number_fd);
 	return 0;
+}
+
+void fsd_clone_carry(struct fsd_clone *c)
+{
+	pthread_mutex_lock(&c->lock);
+	fsd_carry_fd("clone", c->fd);
+	fsd_carry_fd("clone_top", c->dir_fd);
+	fsd_carry_fd("clone_by_number", c->by_number_fd);
+	fsd_carry("expires_names", json_boolean(c->expires_names));
+	pthread_mutex_unlock(&c->lock);
+}
+
+void fsd_clone_resume(struct fsd *fs)
+{
+	fs->clone->session = fs->session;
+	fs->clone->expires_names = json_is_true(fsd_carried("expires_names"));
+	is_there(fs->clone, fsd_carried_fd("clone"), fsd_carried_fd("clone_top"),
+		 fsd_carried_fd("clone_by_number"));
 }
 
 void fsd_clone_drop(struct fsd_clone *c)

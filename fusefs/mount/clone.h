@@ -28,6 +28,10 @@ struct fsd_clone *fsd_clone_new(void);
  * way is open. 0 or -errno. [main thread] */
 int fsd_clone_open(struct fsd *fs, const char *path);
 
+/* A successor continues with its predecessor's, in place of fsd_clone_open(): base/carry.h. [main thread] */
+void fsd_clone_carry(struct fsd_clone *c);
+void fsd_clone_resume(struct fsd *fs);
+
 /* Let go of those who wait for it, and of it. [main thread] */
 void fsd_clone_drop(struct fsd_clone *c);
 

@@ -147,6 +147,8 @@ bool fsd_former_mounted(struct fsd_former *f, int state_fd, const struct fsd_mou
 	struct statx about = {0};
 
 	read_records(f, state_fd);
+	if (f->count && f->records[f->count - 1].first == mounted->first) /* after a reload */
+		f->count--;
 	r = &f->records[f->count++];
 	*r = (struct record){.device = mounted->device, .first = mounted->first};
 	if (!statx(AT_FDCWD, mounted->mountpoint, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT,

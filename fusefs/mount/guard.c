@@ -25,6 +25,9 @@
  * not been told yet, ends with that thread, and that one waits for the dump, which waits for the thread of
  * the daemon's that made the request (seen on Linux 6.18). So where the limit on core files says that no core
  * is wanted, none is dumped: the threads die at once.
+ *
+ * The execve(2) of a reload ends the thread that forked. So from the message RELOAD on, the guard heeds only the socket, which the
+ * successor inherits. The successor makes a guard of its own program, and then relieves this one with the byte RELIEVED.
  */
 #include "mount/guard.h"
 
@@ -50,9 +53,11 @@
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
+#include "base/carry.h"
 #include "base/identity.h"
 #include "base/log.h"
 #include "base/process.h"
+#include "base/values.h"
 #include "mount/kernel.h"
 #include "mount/mountinfo.h"
 #include "mount/numbers.h"
@@ -60,15 +65,17 @@
 #define ANSWER_TIMEOUT_MS 5000
 #define PARENT_CHECK_MS 500
 #define BYPASS_TIMEOUT_S 2
+#define RELIEF_MS 20000
 /* In a fork of a process with threads, ThreadSanitizer runs only the handlers of synchronous signals. */
 #define DEATH_SIGNAL SIGPIPE
 #define SOCKET 0 /* the guard's only descriptor, at first */
 
 /* The first byte of the daemon's messages to it. Others are an enum fsd_guarded, and come with the descriptor. */
-enum { CRASHING = 100, ABORT, STOPPED, WATCH, PROBE, BYPASS, UNDO_BYPASS, URING_ON, URING_OFF };
+enum { CRASHING = 100, ABORT, STOPPED, WATCH, PROBE, BYPASS, UNDO_BYPASS, URING_ON, URING_OFF, RELOAD };
+enum { RELIEVED = 200 }; /* comes from another release, so it never changes */
 
-/* The guard answers WATCH, PROBE, URING_ON and URING_OFF with the same `number`, and with a `result`. For WATCH, `off` is the
- * connection's number. */
+/* The guard answers WATCH, PROBE, URING_ON, URING_OFF and RELOAD with the same `number`, and with a `result`. For WATCH, `off` is
+ * the connection's number. */
 struct message {
 	uint8_t kind;
 	int result;
@@ -245,6 +252,20 @@ static void answer(struct message *message, int result)
 	send(SOCKET, message, sizeof(*message), MSG_NOSIGNAL);
 }
 
+/* Ends the process if the successor relieves it. One that does not report would keep applications waiting, and is killed. */
+static void await_relief(struct message *message)
+{
+	uint8_t byte = 0;
+
+	prctl(PR_SET_PDEATHSIG, 0);
+	answer(message, 0);
+	if (poll(&(struct pollfd){.fd = SOCKET, .events = POLLIN}, 1, RELIEF_MS) == 1 &&
+	    read(SOCKET, &byte, 1) == 1 && byte == RELIEVED)
+		_exit(0);
+	if (getppid() == all_files.daemon)
+		kill(all_files.daemon, SIGKILL);
+}
+
 /* Until the daemon stops, or is dead. Which? */
 static bool hold_until_dead(void)
 {
@@ -261,6 +282,9 @@ static bool hold_until_dead(void)
 			answer(&message, fd < 0 ? -EMFILE : fsd_kernel_switch_uring(true));
 		} else if (kind == URING_OFF) {
 			answer(&message, restore_uring());
+		} else if (kind == RELOAD) {
+			await_relief(&message);
+			return true;
 		} else if (kind == PROBE) {
 			probe(&message, fd);
 		} else if (kind == BYPASS || kind == UNDO_BYPASS) {
@@ -556,6 +580,22 @@ void fsd_guard_abort(struct fsd_guard *guard)
 	static const uint8_t abort_ = ABORT;
 
 	send(guard->fd, &abort_, 1, MSG_NOSIGNAL);
+}
+
+void fsd_guard_carry(struct fsd_guard *guard)
+{
+	ask(guard, RELOAD, 0, -1); /* a guard that has died needs no relief */
+	fsd_carry_fd("guard", guard->fd);
+	fsd_carry("guard", fsd_number_json((uint64_t)guard->pid));
+}
+
+void fsd_guard_relieve_previous(void)
+{
+	const int fd = fsd_carried_fd("guard");
+
+	if (send(fd, &(uint8_t){RELIEVED}, 1, MSG_NOSIGNAL) == 1)
+		waitpid((pid_t)fsd_number_of(fsd_carried("guard")), NULL, 0);
+	close(fd);
 }
 
 void fsd_guard_stop(struct fsd_guard *guard)

@@ -22,7 +22,9 @@
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
+#include "base/carry.h"
 #include "base/process.h"
+#include "base/values.h"
 #include "scope.h"
 #include "walrepl.h"
 
@@ -47,8 +49,18 @@ struct fsd_numbers *fsd_numbers_new(void)
 
 	if (n == MAP_FAILED)
 		return NULL;
-	n->first = LOWEST + rlog_clock_ns() / TICK_NS;
+	n->first = fsd_carried("numbers") ? fsd_number_of(fsd_carried("numbers.first"))
+					  : LOWEST + rlog_clock_ns() / TICK_NS;
+	n->databases = fsd_number_of(fsd_carried("numbers.databases"));
+	n->others = fsd_number_of(fsd_carried("numbers.others"));
 	return n;
+}
+
+void fsd_numbers_carry(const struct fsd_numbers *n)
+{
+	fsd_carry("numbers",
+		  json_pack("{s:o, s:o, s:o}", "first", fsd_number_json(n->first), "databases",
+			    fsd_number_json(n->databases), "others", fsd_number_json(n->others)));
 }
 
 uint64_t fsd_numbers_next(struct fsd_numbers *n, bool database)

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
+#include "base/carry.h"
 #include "base/log.h"
 #include "mount/aside.h"
 #include "mount/clone.h"
@@ -74,12 +75,14 @@ static int read_mount_id(int dir_fd, const char *path, unsigned *connection)
 	return (int)stx.stx_mnt_id;
 }
 
-static void start_guarding(struct fsd *fs, unsigned connection)
+static void start_guarding(struct fsd *fs, int device_fd)
 {
+	const unsigned connection = fs->place->device;
+	uint64_t first;
 	int rv = fsd_guard_watch(fs->guard, connection);
 
 	if (!rv)
-		rv = fsd_guard_hold(fs->guard, FSD_GUARDED_DEVICE, fsd_session_device(fs->session));
+		rv = fsd_guard_hold(fs->guard, FSD_GUARDED_DEVICE, device_fd);
 	if (!rv)
 		rv = fsd_guard_hold(fs->guard, FSD_GUARDED_SHM, fs->shm_fd);
 	/* All works without it, so this does not stop the mount. */
@@ -88,6 +91,8 @@ static void start_guarding(struct fsd *fs, unsigned connection)
 			"the mount has no guard error=%s: if the daemon is killed and does not "
 			"exit, write 1 to /sys/fs/fuse/connections/%u/abort (type fusectl)",
 			strerror(-rv), connection);
+	fsd_numbers_of_databases(fs->numbers, &first);
+	fsd_lost_commits_mounted(fs->data_path, connection, first, !fs->cluster_locks);
 }
 
 /* Take the place of the mount that a killed daemon left: first beneath it, then it goes. At no moment
@@ -164,15 +169,12 @@ static int mount_by_way_of(struct fsd *fs, const char *aside, fsd_fill_fn *fill,
 {
 	struct fsd_place *p = fs->place;
 	int rv = fsd_session_mount(fs->session, aside);
-	uint64_t first;
 
 	if (rv)
 		return fsd_fail(errmsg, rv, "cannot mount at %s: %s", fs->mountpoint,
 				fsd_session_complaint("libfuse gave no reason"));
 	p->mount_id = read_mount_id(AT_FDCWD, aside, &p->device);
-	start_guarding(fs, p->device);
-	fsd_numbers_of_databases(fs->numbers, &first);
-	fsd_lost_commits_mounted(fs->data_path, p->device, first, !fs->cluster_locks);
+	start_guarding(fs, fsd_session_device(fs->session));
 	rv = fsd_session_start(fs, errmsg);
 	if (rv)
 		return rv;
@@ -229,6 +231,25 @@ int fsd_place_mount(struct fsd *fs, fsd_fill_fn *fill, void *arg, char errmsg[FS
 		fs->data_path, fsd_session_is_over_uring(fs->session) ? "io_uring" : "/dev/fuse",
 		fs->cached_shm ? "cached" : "passthrough");
 	return 0;
+}
+
+void fsd_place_carry(const struct fsd *fs)
+{
+	fsd_carry("mount_id", json_integer(fs->place->mount_id));
+	fsd_carry("device", json_integer(fs->place->device));
+	fsd_carry_fd("device", fsd_session_device(fs->session));
+	fsd_carry_fd("status", fs->status_fd);
+	fsd_clone_carry(fs->clone);
+}
+
+void fsd_place_inherit(struct fsd *fs)
+{
+	fs->place->mount_id = (int)json_integer_value(fsd_carried("mount_id"));
+	fs->place->device = (unsigned)json_integer_value(fsd_carried("device"));
+	fs->status_fd = fsd_carried_fd("status");
+	start_guarding(fs, fsd_carried_fd("device"));
+	fsd_guard_hold(fs->guard, FSD_GUARDED_MOUNT, fsd_carried_fd("clone"));
+	fsd_guard_relieve_previous();
 }
 
 /* No other file system gets our device number while the clone or the guard holds ours. */

@@ -21,6 +21,10 @@ typedef int fsd_fill_fn(void *arg, const char *aside);
  * session is to be stopped. [main thread] */
 int fsd_place_mount(struct fsd *fs, fsd_fill_fn *fill, void *arg, char errmsg[FSD_ERRMSG_SIZE]);
 
+/* A successor finds the mount in its place, and has its own guard watch it, before its session starts: base/carry.h. [main thread] */
+void fsd_place_carry(const struct fsd *fs);
+void fsd_place_inherit(struct fsd *fs);
+
 /* The minor number of the file system's device (its major is 0), which is its FUSE connection's number. */
 unsigned fsd_place_device(const struct fsd_place *p);
 

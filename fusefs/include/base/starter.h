@@ -17,6 +17,9 @@ const char *fsd_starter_name(enum fsd_starter starter);
 /* The reverse. Any other name gives `otherwise`. */
 enum fsd_starter fsd_starter_named(const char *name, enum fsd_starter otherwise);
 
+/* The options in the line of /etc/fstab for `mountpoint`, which is absolute and resolved; or NULL. The caller frees them. */
+char *fsd_starter_fstab_options(const char *mountpoint);
+
 /* Tells how the mount helper was called for `mountpoint`, which is absolute and resolved, by the files in /etc. */
 enum fsd_starter fsd_starter_of_helper(const char *mountpoint);
 

@@ -84,6 +84,7 @@ struct fsd_options {
 	bool is_of_setup; /* `setup` has a record of the mount point */
 	/* The words of the command line that a bare mount repeats, without the address (last_mount.h). */
 	json_t *lasting;
+	json_t *words;	       /* the whole command line, from "mount" on */
 	bool is_address_typed; /* the command line has --listen or --advertise */
 	bool is_repeated;      /* the options are those of the mount point's last mount */
 	/* Tells the user who typed the command; NULL: the daemon log does. */
@@ -99,6 +100,13 @@ struct fsd_options {
  * Otherwise -errno with one line that names the remedy: nothing is mounted, and a failed check has changed nothing on disk. */
 int fsd_start(struct fsd *fs, const struct fsd_options *options, int *control_fd,
 	      char errmsg[FSD_ERRMSG_SIZE]);
+
+/* As fsd_start(), in the successor of a reload (base/carry.h). After a failure the process must end at once. */
+int fsd_start_again(struct fsd *fs, const struct fsd_options *options, int *control_fd,
+		    char errmsg[FSD_ERRMSG_SIZE]);
+
+/* The error of a reload that only a new mount could achieve. */
+#define FSD_NEEDS_RESTART (-EREMCHG)
 
 /* Those checks of a start that can run beside the node: no lock and no port is taken, and nothing changes. 0 with
  * what a start would do in `line` and its secrets in `tls`, or -errno with the cause and the remedy in `line`. */

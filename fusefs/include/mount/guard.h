@@ -72,6 +72,11 @@ bool fsd_guard_has_thread(const struct fsd_guard *guard, pid_t tid);
 /* Abort the connection, and make the kernel forget the databases: now. [any thread] */
 void fsd_guard_abort(struct fsd_guard *guard);
 
+/* Just before the execve(2) of a reload: makes the guard wait for the successor (base/carry.h). [main thread] */
+void fsd_guard_carry(struct fsd_guard *guard);
+/* In the successor, once its own guard holds everything: ends the predecessor's. [main thread] */
+void fsd_guard_relieve_previous(void);
+
 /* End the guard, and wait until it is gone. The connection is aborted, if it is still there. Does
  * nothing to NULL. [main thread] */
 void fsd_guard_stop(struct fsd_guard *guard);

@@ -25,6 +25,9 @@ struct fsd_numbers;
 /* Makes the counters in shared memory. Call it before the guard is forked. NULL: out of memory. */
 struct fsd_numbers *fsd_numbers_new(void);
 
+/* Lets the counters of the successor go on from these (base/carry.h). */
+void fsd_numbers_carry(const struct fsd_numbers *n);
+
 /* Returns a new inode number, from the databases' range or from that of all other files. [any thread] */
 uint64_t fsd_numbers_next(struct fsd_numbers *n, bool database);
 
