@@ -9,7 +9,7 @@ import subprocess
 import time
 from collections.abc import Callable
 from contextlib import closing
-from itertools import count
+from itertools import count, pairwise
 from pathlib import Path
 
 import peers
@@ -17,7 +17,7 @@ import pytest
 from application import RAILS_MMAP_SIZE, measure
 from figures import Run
 from fuse_requests import recorded
-from harness import PROGRAM, TOP, Cluster, Connection, Node
+from harness import PROGRAM, TOP, Cluster, Connection, Node, Writer
 from jobs import ROW_BYTES, connect, create
 from media import failover_ms, seconds_of, write_tree
 from places import DEFAULT, DISK, FLOOR, SINGLE, build, system_sqlite
@@ -312,5 +312,32 @@ def failover(stage: Stage) -> None:
         show(stage, "from kill -9 of the leader to a commit elsewhere", run, unit="ms")
 
 
+def reload(stage: Stage) -> None:
+    """The longest time between two commits of a program while a node reloads. Each node has a writer and a database."""
+    cluster = stage.three_nodes()
+    writers = [Writer([node], f"{node.name}.db", "--once", "--rows", 1, "--pause-ms", 4) for node in cluster.nodes]
+    for _ in stage.runs:
+        spans = []
+        for turn in range(stage.scaled(3, 100)):
+            node = cluster.wait_follows() if turn % 2 else cluster.followers()[0]
+            began = time.monotonic()
+            succeed(PROGRAM, "reload", node.mnt)
+            for writer in writers:
+                writer.wait_acks(2)
+            spans.append((cluster.nodes.index(node), began, time.monotonic()))
+        commits = [[ack[3] for ack in writer.acks()] for writer in writers]
+        pauses = {"on that node": [], "on the other nodes": []}
+        for reloaded, began, ended in spans:
+            gaps = [max(b - a for a, b in pairwise(at) if began < b and a < ended) for at in commits]
+            pauses["on that node"].append(1000 * gaps.pop(reloaded))
+            pauses["on the other nodes"].append(1000 * max(gaps))
+        for place, values in pauses.items():
+            values.sort()
+            stage.sheet.record(f"a reload's pause {place}, p50", statistics.median(values), "ms")
+            stage.sheet.record(f"a reload's pause {place}, p99", values[len(values) * 99 // 100], "ms", at_most=1000)
+    for writer in writers:
+        writer.stop()
+
+
 PARTS = (commits, selects, requests, files, writers, nodes, busy, speedtest, applications, site, commands)
-MAIN = {part.__name__: part for part in (*PARTS, large_import, failover)}
+MAIN = {part.__name__: part for part in (*PARTS, large_import, failover, reload)}
