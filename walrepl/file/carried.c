@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include "apply/opening.h"
 #include "base/attr.h"
 #include "base/report.h"
 #include "db/announce.h"
@@ -13,13 +12,11 @@
 #include "db/sides.h"
 #include "db/table.h"
 #include "db/users.h"
-#include "file/file.h"
 #include "local/local.h"
 #include "scope.h"
 #include "sqlite/formats.h"
 #include "sqlite/names.h"
 #include "sqlite/wal_index.h"
-#include "txn/sender.h"
 #include "txn/txn.h"
 #include "whole.h"
 
@@ -266,38 +263,39 @@ struct wrep_dir *wrep_carried_dir(struct wrep *w, const struct wrep_carried_file
 
 /* ---- the successor: opening --------------------------------------------------------------------- */
 
+/* As the end of wrep_file_opened(). The predecessor has admitted the handle, and the right to write is not needed to keep it. */
+static int count_user(struct wrep_db *db, const struct wrep_carried_file *c,
+		      struct wrep_handle *handle) REQUIRES(db->lock)
+{
+	const unsigned roles = handle->roles;
+
+	handle->roles = 0;
+	handle->opener = handle->opener_process ? handle->opener_process : handle->opener;
+	wrep_users_add(db, handle->flags);
+	if (handle->opener_process)
+		wrep_users_note_opener(db, handle);
+	for (unsigned role = 1; role <= WREP_ROLE_HEADER_WRITER; role *= 2)
+		wrep_users_set_role(db, handle, role, roles & role);
+	if (c->is_database && !c->is_unread && counter_of(db) == c->counter)
+		wrep_users_note_cache(db);
+	wrep_copiers_outdate(db); /* so the kernel's size does not decide where an append goes */
+	return wrep_copiers_open(db, handle->opener, handle->flags, true);
+}
+
 int wrep_carried_open(struct wrep_file *f, const struct wrep_carried_file *c,
 		      struct wrep_handle *handle)
 {
-	const struct wrep_handle before = *handle;
-	struct wrep_op op = {.handle = handle,
-			     .tid = handle->opener_process ? handle->opener_process
-							   : handle->opener};
-	const int flags = handle->flags & ~(O_CREAT | O_EXCL | O_TRUNC);
-	struct wrep_db *db = f->db;
-	int rc;
-
 	if (f->kind == WREP_LOCAL)
 		return wrep_local_reopen(f);
-	handle->roles = 0;
-	handle->opener_process = 0;
-	pthread_mutex_lock(&db->lock);
-	wrep_copiers_outdate(db); /* so the kernel's size does not decide where an append goes */
+	LOCK_SCOPE(f->db->lock);
+	const int rc = wrep_db_pin(f->db, true);
+
 	f->was_invalidated = true;
-	rc = wrep_file_opened(f, flags, false, &op);
-	if (!rc && f->kind != WREP_DB) {
-		wrep_side_opened(f, flags);
-		f->side_opens += f->side_opens < UINT8_MAX;
-	}
-	if (!rc && c->is_database && !c->is_unread && counter_of(db) == c->counter)
-		wrep_users_note_cache(db);
-	for (unsigned role = 1; !rc && f->kind == WREP_DB && role <= WREP_ROLE_HEADER_WRITER;
-	     role *= 2)
-		wrep_users_set_role(db, handle, role, before.roles & role);
-	wrep_txn_unlock(db);
-	handle->opener = before.opener;
-	handle->opened_version = before.opened_version;
-	return rc;
+	if (rc || f->kind == WREP_DB)
+		return rc ? rc : count_user(f->db, c, handle);
+	wrep_side_opened(f, handle->flags);
+	f->side_opens += f->side_opens < UINT8_MAX;
+	return 0;
 }
 
 void wrep_carried_invalidate(struct wrep *w, struct wrep_file *f, const struct wrep_carried_file *c)
