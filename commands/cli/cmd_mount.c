@@ -688,7 +688,8 @@ static bool is_run_by_unit(const struct parsed *p)
 	return !strcmp(p->config + (p->config[0] == '-'), file);
 }
 
-/* Sets `o`, whose starter is FSD_BY_HAND unless the mount helper calls. Returns an exit code. */
+/* Sets `o`, whose starter is FSD_BY_HAND unless the mount helper calls. Returns an exit code. It must look at nothing inside the mount
+ * point: in a reload, this very process would have to answer. */
 static int parse(int argc, char **argv, struct fsd_options *o, bool *only_checks)
 {
 	struct parsed p = {.options = o, .is_bare = true, .is_helper = o->starter != FSD_BY_HAND};
@@ -876,7 +877,9 @@ static int start_node(int argc, char **argv, enum fsd_starter starter)
 	rv = parse(argc, argv, &options, &only_checks);
 	if (rv)
 		return rv;
-	if (only_checks || ((!options.foreground || options.log) && !fsd_is_successor()))
+	if (fsd_is_successor() && !only_checks)
+		return run(&options, options.foreground ? -1 : IN_BACKGROUND);
+	if (only_checks || !options.foreground || options.log)
 		options.tell = fsd_complain;
 	fsd_tiebreaker_settle_options(&options);
 	if (must_mount && options.member.role == FSD_ROLE_TIEBREAKER) {
@@ -886,8 +889,6 @@ static int start_node(int argc, char **argv, enum fsd_starter starter)
 	}
 	if (only_checks)
 		return check(&options);
-	if (fsd_is_successor())
-		return run(&options, options.foreground ? -1 : IN_BACKGROUND);
 	/* A joiner gets its files from the cluster, so a mistyped path hides nothing. A list of nodes may found a cluster. */
 	const bool joins = options.member.token.address_count ||
 			   (options.member.join[0] && !options.member.join[1]);
