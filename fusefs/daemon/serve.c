@@ -117,6 +117,8 @@ static void deadline_met(void)
 
 /* ---- the loop ----------------------------------------------------------------------------------- */
 
+#define READY_MS 1500 /* less than `run` waits for an answer */
+
 /* The sockets that the daemon serves besides the mount. */
 struct serving {
 	int control_fd;
@@ -144,10 +146,16 @@ static void start_servers(struct fsd *fs, struct serving *s)
 	}
 }
 
+/* After a reload, requests wait in the sockets. They should find the node as ready as it was, or their senders would take it out of
+ * service. */
 static void resume_http(struct fsd *fs)
 {
+	const uint64_t until_ms = rlog_clock_ms() + READY_MS;
 	char errmsg[FSD_ERRMSG_SIZE];
 
+	while (!fsd_leaving_reason(fs) && !fsd_http_is_ready(&fs->daemon->monitor) &&
+	       rlog_clock_ms() < until_ms)
+		usleep(1000);
 	if (fsd_start_http(fs, fs->daemon->options, errmsg))
 		fsd_log('E', "%s", errmsg);
 }
@@ -178,7 +186,7 @@ static void start_threads(struct fsd *fs, struct serving *s)
 	fsd_shared_options_start(fs);
 	if (s->is_ready) /* whoever gets a status may ask HTTP next */
 		fsd_http_note_serving(&fs->daemon->monitor);
-	if (fsd_is_successor()) /* requests have waited in the socket, and get no "not ready" */
+	if (fsd_is_successor())
 		resume_http(fs);
 	start_servers(fs, s);
 	fsd_own_files_start(fs, s->control, s->control_fd, fsd_control_listen);

@@ -328,6 +328,14 @@ int fsd_http_start(struct fsd_monitor *m, const char *address, int *listen_fd,
 	return fsd_fail(errmsg, -error, "cannot serve HTTP at %s: %s", address, strerror(error));
 }
 
+bool fsd_http_is_ready(const struct fsd_monitor *m)
+{
+	const struct answer a = answer_ready(m, false);
+
+	free(a.text);
+	return a.code == MHD_HTTP_OK;
+}
+
 void fsd_http_note_serving(struct fsd_monitor *m)
 {
 	m->serves = true;

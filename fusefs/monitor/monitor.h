@@ -55,6 +55,8 @@ int fsd_http_start(struct fsd_monitor *m, const char *address, int *listen_fd,
 		   char errmsg[FSD_ERRMSG_SIZE]);
 void fsd_http_note_serving(struct fsd_monitor *m);
 void fsd_http_stop(struct fsd_monitor *m);
+/* Would /readyz/reads pass? It needs no server, but fsd_monitor_start(). */
+bool fsd_http_is_ready(const struct fsd_monitor *m);
 
 /* The path by which the daemon was started, where an upgrade puts the next program. */
 const char *fsd_installed_path(void);
