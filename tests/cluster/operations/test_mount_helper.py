@@ -114,7 +114,7 @@ def test_remount_changes_flags_and_keeps_the_daemon(line):
     assert {"ro", "noexec", "nosuid"} <= line.flags()
     assert sql(line.node, "a.db", "SELECT a FROM t") == "1"
     assert "Read-only" in run(["touch", line.node.path("b")]).err
-    assert "unmount it and mount it again" in line.mount("remount").err
+    assert "dqlitefs reload" in line.mount("remount").err
     assert not {"ro", "noexec"} & line.flags()
     sql(line.node, "a.db", "INSERT INTO t VALUES(2)")
     assert line.call("frobnicate,remount,noexec").code == 2 and "noexec" not in line.flags()
@@ -148,6 +148,20 @@ def test_killed_daemon_is_restarted_until_the_node_is_unmounted(line):
     assert result.code == 0, result
     line.wait_all_ended()
     assert not is_mounted(line.node.mnt)
+
+
+def test_restart_keeps_what_a_reload_has_changed(line):
+    (line.workspace.base / "options").write_text("commit-interval = 2\n")
+    line.mount("config=options", cwd=line.workspace.base)
+    pid, log = line.pid(), line.workspace.base / "typed.log"
+    (line.workspace.base / "options").write_text("commit-interval = 3\n")
+
+    result = run([PROGRAM, "reload", line.node.mnt, "--log", log.name], cwd=line.workspace.base)
+
+    assert result.code == 0 and line.pid() == pid and os.readlink(f"/proc/{pid}/cwd") == "/", result
+    line.crash()
+    assert log.read_text().count("commit_interval_ms=3000") == 2
+    assert line.node.status()["starts"][0]["by"] == "mount-type"
 
 
 def test_restart_starts_no_empty_node_and_ends_with_the_dead_mount(line):

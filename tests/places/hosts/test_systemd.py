@@ -245,6 +245,9 @@ def test_line_of_fstab_is_mounted_at_boot_outlives_a_crash_and_ends_in_order(sys
     wait("the line is mounted", lambda: show(systemd, "srv-boot.mount", "SubState") == "mounted")
     sql(systemd, "/srv/boot/a.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(a); INSERT INTO t VALUES(1)")
 
+    assert "/etc/fstab" in systemd.run("dqlitefs reload /srv/boot --zone typed").err
+    systemd.sh("sed -i s/_netdev/commit-interval=3,_netdev/ /etc/fstab; dqlitefs reload /srv/boot")
+
     systemd.sh("kill -9 $(cat /srv/boot.data/.dqlitefs/lock)")
     wait_logged(systemd, "the daemon has died; mounting again mountpoint=/srv/boot")
     wait("the mount is back", lambda: systemd.sh("dqlitefs status /srv/boot"))
@@ -256,6 +259,7 @@ def test_line_of_fstab_is_mounted_at_boot_outlives_a_crash_and_ends_in_order(sys
     systemd.power_off()
     log = (systemd.root / "srv/boot.data/.dqlitefs/log").read_text()
     assert log.count("ended exit=0") == 2, log
+    assert re.findall(r"commit_interval_ms=(\d+)", log)[:3] == ["500", "3000", "3000"]
 
 
 def test_removal_of_the_package_frees_the_mount_points_of_its_nodes_and_no_others(systemd):
