@@ -251,7 +251,8 @@ static int begin_wait(struct fsd_pend *pend)
 
 	if (call->op == SETLK && !call->sleeps)
 		return wrep_wait_fresh_to_lock(pend->fs->wrep, &pend->op);
-	if (call->op == LOOKUP && !call->is_retry)
+	/* A directory is never sent back: see is_confirmed(). */
+	if (call->op == LOOKUP && !call->is_retry && call->subject != ABOUT_DIRECTORY)
 		return wrep_wait_fresh_to_look_up(pend->fs->wrep, &pend->op);
 	return wrep_wait_fresh(pend->fs->wrep, &pend->op);
 }

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import time
 from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
@@ -119,7 +120,8 @@ def test_wait_for_the_new_name_of_an_open_file_locks_no_directory(cluster):
 
 
 def test_lookup_gives_way_to_the_expiry_of_a_removed_database(workspace):
-    """Both need the directory's lock. The lookup waits for a fresh node, and that needs the expiry."""
+    """Both need the directory's lock. The lookup waits for a fresh node, and that needs the expiry.
+    A directory's lookup must not fail, because the kernel would detach the mounts beneath it."""
     cluster = Cluster(workspace).start()
     cluster.wait_voters()
     other, _, node = cluster.nodes
@@ -127,14 +129,23 @@ def test_lookup_gives_way_to_the_expiry_of_a_removed_database(workspace):
     sql(other, "old.db", "PRAGMA journal_mode=WAL; CREATE TABLE t(x)")
     held = Connection(node, "old.db")
     assert held.value("SELECT count(*) FROM t") == 0
+    nested = node.path("dir/nested")
+    nested.mkdir(parents=True)
+    assert run(["mount", "-t", "tmpfs", "nested", nested]).code == 0
+    (nested / "inside").touch()
+    other.path("uncaches").touch()
     node.pause()
     try:
         other.path("old.db").unlink()
         sql(other, "new.db", "CREATE TABLE t(x)")
-        programs = [start(node, "stat", "-c", "%F", node.path("new.db")), start(node, "touch", node.path("new"))]
+        calls = ["ls", nested], ["stat", "-c", "%F", node.path("new.db")], ["touch", node.path("new")]
+        programs = [start(node, *words) for words in calls]
+        states = [Path(f"/proc/{program.pid}/stat") for program in programs]
+        until("they wait", lambda: all(state.read_text().split()[2] in "SD" for state in states))
     finally:
         node.resume()
-    assert [output(program) for program in programs] == ["regular file", ""]
+    assert [output(program) for program in programs] == ["inside", "regular file", ""]
+    assert run(["umount", nested]).code == 0
     held.close()
 
 
