@@ -296,6 +296,21 @@ enum fsd_intent fsd_process_intent(pid_t tid)
 	}
 }
 
+bool fsd_process_is_unlinking(pid_t tid)
+{
+	char text[CALL_SIZE];
+
+	switch (read_call(tid, 500, text)) {
+#ifdef SYS_open
+	case SYS_unlink:
+#endif
+	case SYS_unlinkat:
+		return true;
+	default:
+		return false;
+	}
+}
+
 bool fsd_process_only_reads(pid_t tid)
 {
 	char text[CALL_SIZE];

@@ -354,6 +354,17 @@ static void give_way(struct fsd_pend *pend)
 	repeat(pend, &call);
 }
 
+/* Is it the lookup of an unlink on a full disk? If all disks are full, only a removal lets the node become fresh. The Raft log
+ * refuses it if the file has lost that name. */
+static bool may_make_room(const struct fsd_pend *pend)
+{
+	struct wrep_reads_status reads;
+
+	wrep_reads_status(pend->fs->wrep, &reads);
+	return call_of(pend)->op == LOOKUP && reads.staleness == WREP_STALE_NO_SPACE &&
+	       fsd_process_is_unlinking(pend->tid);
+}
+
 /* Does a stale node answer the request with what it knows? When the lookup of a known name fails, the kernel also detaches all
  * mounts beneath it. */
 static bool is_confirmed(const struct fsd_pend *pend)
@@ -362,6 +373,8 @@ static bool is_confirmed(const struct fsd_pend *pend)
 
 	if ((call->op != LOOKUP && call->op != GETATTR) || call->subject == ABOUT_UNKNOWN_NAME)
 		return false;
+	if (may_make_room(pend))
+		return true;
 	if (call->subject == ABOUT_DATABASE || may_be_database(call))
 		return fsd_process_intent(pend->tid) != FSD_CHANGES_NAME;
 	return call->subject == ABOUT_DIRECTORY;

@@ -38,6 +38,8 @@ enum fsd_intent { FSD_READS_NAME, FSD_MAY_CREATE_NAME, FSD_CHANGES_NAME };
 enum fsd_intent fsd_process_intent(pid_t tid);
 /* Does the thread sleep in a stat, an fchdir or an open without O_CREAT? In doubt it does not. Waits as the last one. */
 bool fsd_process_only_reads(pid_t tid);
+/* The same for an unlink. */
+bool fsd_process_is_unlinking(pid_t tid);
 /* The thread waits for a file's attributes. False if it is certain to be in another call than fstat(2), or an equivalent with
  * AT_EMPTY_PATH. Waits as the last one. */
 bool fsd_process_may_be_in_fstat(pid_t tid);

@@ -141,3 +141,28 @@ def test_node_lists_no_directory_without_its_own_name_that_waits_for_space(works
         flag.unlink()
     until("it is fresh", lambda: full.status()["reads"]["fresh"])
     assert os.listdir(full.path("top")) == ["new"]
+
+
+def test_unlink_makes_room_on_a_stale_node_but_takes_no_renamed_file(workspace, tmp_path_factory):
+    """While a name waits for space on all nodes, each becomes stale at its first read."""
+    flag = workspace.base / "no_names"
+    prefix = ["env", f"LD_PRELOAD={preloaded(tmp_path_factory, 'full_for_names')}", f"FULL={flag}"]
+    cluster = Cluster(workspace, options=["--commit-timeout=2"], prefixes=[prefix] * 3)
+    leader, other, own = cluster.nodes
+    cluster.start().wait_voters()
+    cluster.have_lead(leader)
+    own.path("top").mkdir()
+    for name in "top/old", "own", "other":
+        own.path(name).write_text("content")
+    assert all(node.path("other").read_text() for node in cluster.nodes)
+    flag.touch()
+    try:
+        with pytest.raises(OSError, match="Input/output error"):
+            own.path("top/old").rename(own.path("top/new"))
+        for node, name in (other, "top/old"), (other, "other"), (own, "own"):
+            with pytest.raises(OSError):  # its answer waits behind the rename
+                node.path(name).unlink()
+        until("there is room", lambda: not any((n.data / f).exists() for n in cluster.nodes for f in ("own", "other")))
+    finally:
+        flag.unlink()
+    assert leader.path("top/new").read_text() == "content"
