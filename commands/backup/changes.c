@@ -243,8 +243,7 @@ static int list_line(struct walk *w, const struct fsd_lines *lines)
 	     a < all->files + all->file_count && !w->is_past && !w->failure; a++) {
 		if (!a->is_base || a->cluster != end.line || (w->done && a->first <= w->done))
 			continue;
-		if (w->done && a->last > w->done &&
-		    !is_before(&w->c->since, a->first, a->at_ms + SKEW_MS)) {
+		if (w->done && !is_before(&w->c->since, a->first, a->at_ms + SKEW_MS)) {
 			fsd_complain("the list lacks the entries %" PRIu64 " to %" PRIu64
 				     ": another server's archive may have them",
 				     w->done + 1, a->first);
