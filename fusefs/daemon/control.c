@@ -880,7 +880,7 @@ static json_t *answer_query(struct fsd *fs, const json_t *request, const struct 
 	if (!strcmp(command, "status"))
 		return fsd_status_answer(&fs->daemon->monitor, request);
 	if (!strcmp(command, "role"))
-		return fsd_runs_answer(fs, request, caller);
+		return fsd_runs_answer(fs, request, caller, fsd_leaving_order);
 	if (!strcmp(command, "facts") && !caller->user.uid)
 		return fsd_facts_answer(request);
 	if (!strcmp(command, "options") && !caller->user.uid)

@@ -9,7 +9,6 @@
 #include "base/stop.h"
 #include "base/values.h"
 #include "core/handle.h"
-#include "daemon/app/runs.h"
 #include "daemon/daemon.h"
 #include "monitor/balancers.h"
 #include "mount/place.h"
@@ -19,7 +18,7 @@
 #define LOOK_MS 50
 
 static _Atomic uint64_t aside_until_ms;
-static _Atomic enum fsd_leaving_order aside_order;
+static _Atomic enum fsd_stop_order aside_order;
 
 /* In the mode single, clients follow the leader, and a wait would only lengthen their outage. */
 static bool has_clients(const struct fsd *fs)
@@ -43,7 +42,7 @@ json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request)
 		fs->daemon->leaves_until_ms = rlog_clock_ms() + LEASE_MS;
 		rlog_stay_awake(wrep_log(fs->wrep), LEASE_MS);
 	}
-	/* In this order, no `run` starts unnoticed after an answer that shows neither clients nor a command. */
+	/* The order to stop holds once the clients have gone, so the state that follows misses no start. */
 	const bool clients = has_clients(fs);
 	const struct fsd_runs_state runs = fsd_runs_state();
 
@@ -75,7 +74,7 @@ const char *fsd_leaving_reason(const struct fsd *fs)
 		       : NULL;
 }
 
-enum fsd_leaving_order fsd_leaving_order(const struct fsd *fs)
+enum fsd_stop_order fsd_leaving_order(const struct fsd *fs)
 {
 	if (!fsd_leaving_reason(fs) || has_clients(fs))
 		return FSD_STOPS_NOTHING;

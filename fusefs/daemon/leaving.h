@@ -12,8 +12,7 @@
 #define FUSEFS_DAEMON_LEAVING_H
 
 #include <jansson.h>
-
-struct fsd;
+#include "daemon/app/runs.h"
 
 /* Answers the request or the call "leave". All of its keys are optional:
  *
@@ -38,7 +37,6 @@ void fsd_leaving_begin(struct fsd *fs);
 const char *fsd_leaving_reason(const struct fsd *fs);
 
 /* Which commands step 3 stops now. */
-enum fsd_leaving_order { FSD_STOPS_NOTHING, FSD_STOPS_INSTANCE, FSD_KILLS_INSTANCE, FSD_STOPS_ALL };
-enum fsd_leaving_order fsd_leaving_order(const struct fsd *fs);
+fsd_stop_order_fn fsd_leaving_order;
 
 #endif

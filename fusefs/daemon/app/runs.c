@@ -19,7 +19,6 @@
 #include "daemon/app/maintenance.h"
 #include "daemon/app/outdated.h"
 #include "daemon/daemon.h"
-#include "daemon/leaving.h"
 #include "guarded.h"
 #include "rest.h"
 #include "scope.h"
@@ -194,13 +193,13 @@ static void note(const json_t *request, const struct fsd_caller *caller, bool ma
 /* Returns the orders to stop for this `run`, and notes under the same lock whether its command may start. `is_in_place`: it
  * may, unless there is an order. Maintenance is no order here for the holder of the floating address. */
 static struct orders admit(struct fsd *fs, const json_t *request, const struct fsd_caller *caller,
-			   uint64_t led_term, bool is_in_place)
+			   fsd_stop_order_fn *stop_order, uint64_t led_term, bool is_in_place)
 {
 	const bool is_run = fsd_number_at(request, "run");
 	const bool may_delay = is_run && fsd_application_admits(fs, caller->user.uid);
 	const bool is_last = fsd_flag_at(request, "last");
 	LOCK_SCOPE(lock);
-	const enum fsd_leaving_order order = fsd_leaving_order(fs);
+	const enum fsd_stop_order order = stop_order(fs);
 	struct orders o = {.maintenance = is_last ? NULL : fsd_maintenance_reason(fs),
 			   .is_aside = order && order != FSD_STOPS_ALL && is_run &&
 				       !fsd_flag_at(request, "on_leader"),
@@ -233,7 +232,8 @@ static json_t *await_waking(struct fsd *fs, const struct fsd_caller *caller)
 	return json_object();
 }
 
-json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_caller *caller)
+json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_caller *caller,
+			fsd_stop_order_fn *stop_order)
 {
 	const char *holders_maintenance =
 		fsd_flag_at(request, "last") ? fsd_maintenance_reason(fs) : NULL;
@@ -256,7 +256,7 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	led_term = leads ? status.view.term : 0;
 	if (holders_maintenance)
 		leads = fsd_address_stays(fs, &status, leads, fsd_flag_at(request, "active"));
-	o = admit(fs, request, caller, led_term,
+	o = admit(fs, request, caller, stop_order, led_term,
 		  leads || (serves && !fsd_flag_at(request, "on_leader")));
 	if (holders_maintenance && !leads)
 		o.maintenance = holders_maintenance;

@@ -13,6 +13,10 @@
 #include "daemon/server.h"
 #include "mount/mount.h"
 
+/* Which commands a node stops because it goes out of service (leaving.h). The function must not wait. */
+enum fsd_stop_order { FSD_STOPS_NOTHING, FSD_STOPS_INSTANCE, FSD_KILLS_INSTANCE, FSD_STOPS_ALL };
+typedef enum fsd_stop_order fsd_stop_order_fn(const struct fsd *fs);
+
 /* Answers the request "role". Returns a new object, or NULL when out of memory. All keys of the request are optional:
  *
  *   "run"        the ID of that `run`
@@ -33,7 +37,8 @@
  * programs write to the mount. "led_term" ignores all orders: it is the term in which this node leads, or 0. "deposed": the node
  * waits until a command of an earlier term is killed (deposed.h). "rests": the node is idle; an order or a change of leader ends that.
  * "claim": a move waits for a call of the --claim command (clients.h). */
-json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_caller *caller);
+json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_caller *caller,
+			fsd_stop_order_fn *stop_order);
 
 /* Forgets the `run` of a connection to the status socket, which has ended. */
 void fsd_runs_hung_up(const struct fsd_caller *caller);
