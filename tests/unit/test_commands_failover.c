@@ -139,6 +139,8 @@ static void remedies_follow_fields_and_not_sentences(void **state)
 	assert_condition("{\"quorum\": {\"differences\": [\"a: b: c\"], "
 			 "\"mount_differences\": [{\"message\": \"a: b\", \"remedy\": \"c\"}]}}",
 			 "mounts-differ", "remedy", "c");
+	assert_condition("{\"follow_writer\": {\"drained\": true, \"waits_ms\": 20000}}",
+			 "writer-waits", "command", "dqlitefs drain /app --undo");
 }
 
 int main(void)

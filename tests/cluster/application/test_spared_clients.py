@@ -4,12 +4,16 @@ import json
 import subprocess
 import sys
 import time
+from contextlib import suppress
 
 import pytest
 
-from harness import PROGRAM, TOP, Cluster, Node, Workspace, free_port, run, sql, until
+import small_disks
+from harness import PROGRAM, TOP, Cluster, Node, SqlError, Workspace, free_port, run, sql, until
 from monitoring import get, readyz, with_http
 from supervised import states
+
+disks = small_disks.disks  # a fixture
 
 INTERVAL_S = 2  # of the test's balancer; the node waits for its next request more than twice as long
 AWAITS = "waiting for the load balancer"
@@ -126,6 +130,7 @@ def test_drill_fails_if_the_url_depends_on_the_machine_or_its_instance_stays_dow
     answer = drill(node, "--to", node.address, f"--url=http://127.0.0.1:{node.site_port}/")
     assert answer["result"] == "failed" and "gave no answer" in answer["reason"], answer
     site.settle()
+    assert drill(node, "--to", node.address, f"--url=http://127.0.0.1:{site.nodes[1].site_port}/")["result"] == "passed"
     (node.dir / "site.json").rename(node.dir / "lost.json")
     answer = drill(node, "--to", node.address)
     (node.dir / "lost.json").rename(node.dir / "site.json")
@@ -146,6 +151,21 @@ def test_node_that_only_reads_is_ready_only_for_that(node, options):
     reader = with_http(Node(node.workspace, "reader", options=options)).start(node.address)
     until("it reads", lambda: get(reader.http, "/readyz/reads")[0] == 200)
     assert get(reader.http, "/readyz") == (503, "read-only: programs cannot write on this node\n")
+
+
+def test_node_with_a_full_disk_is_not_ready(workspace, disks, db):
+    node = with_http(Node(workspace, "full", options=small_disks.OPTIONS))
+    disk = disks(node)
+    node.start()
+    sql(node, db, "CREATE TABLE t(x)")
+    disk.keep_full()
+
+    def is_refused():
+        with suppress(SqlError):
+            sql(node, db, "INSERT INTO t VALUES(randomblob(400000))")
+        return get(node.http, "/readyz") == (503, "read-only: the disk is full\n")
+
+    until("/readyz names the disk", is_refused)
 
 
 def test_umount_waits_for_no_single_request(node):

@@ -25,7 +25,12 @@ DIRECTORY = "/var/lib/app"
 RECIPE = re.search(r"```text\n(listen app\n.*?)```", (TOP / "docs/recipes/clients.md").read_text(), re.S)[1]
 CONFIGURATION = {"directory": DIRECTORY, "host": "0.0.0.0", "port": 8080, "is_shared": True, "busy_seconds": 20}
 # SIGTERM ends guestbook.py at once, also within a request.
-UNIT = "[Service]\nExecStart=/usr/bin/python3 /srv/guestbook.py /srv/app.json\n[Install]\nWantedBy=multi-user.target\n"
+UNIT = """[Service]
+ExecStart=/usr/bin/python3 /srv/guestbook.py /srv/app.json
+ExecStop=-/bin/sh -c 'curl -s http://{}:7080/readyz >/srv/readyz-at-stop'
+[Install]
+WantedBy=multi-user.target
+"""
 CLIENTS = 3
 
 
@@ -51,7 +56,7 @@ def set_up(machines):
     for machine in machines:
         machine.copy(TOP / "tests/cluster/workers/guestbook.py", "/srv")
         machine.write("/srv/app.json", json.dumps(CONFIGURATION))
-        machine.write("/etc/systemd/system/app.service", UNIT)
+        machine.write("/etc/systemd/system/app.service", UNIT.format(machine.address))
     first = machines[0]
     first.sh(f"mkdir {DIRECTORY}; systemctl enable --now app")
     health = "curl -fs http://127.0.0.1:8080/"
@@ -90,10 +95,12 @@ def test_drill_and_rolling_reboot_fail_no_request(directory):
             print(machines[0].sh(f"dqlitefs drill {DIRECTORY}"))
             print(machines[1].sh(f"dqlitefs drill {DIRECTORY} --all"))
             for machine in machines:
+                machine.sh("rm /srv/readyz-at-stop")
                 if machine is machines[-1]:  # the others shut down without a warning
                     machine.sh("dqlitefs drain")
                 machine.power_off()
                 machine.boot()
+                assert machine.sh("cat /srv/readyz-at-stop").startswith(("leaving", "drained"))
                 await_instances(machine)
             stop.set()
             outcomes = {name: outcome for post in posts for name, outcome in post.result().items()}
