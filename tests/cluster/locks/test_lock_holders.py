@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -64,26 +65,29 @@ def waited_seconds(node):
     return float(re.search(r"^dqlitefs_lock_wait_seconds_total (\S+)", get(node.http, "/metrics")[1], re.M)[1])
 
 
-@pytest.mark.parametrize(
-    "mode, begin, lock, refused, waiter_index",
-    [
-        ("WAL", "BEGIN IMMEDIATE", "write", INSERT, 0),
-        ("WAL", "BEGIN IMMEDIATE", "write", INSERT, 1),
-        ("DELETE", "BEGIN", "read", INSERT, 0),
-        ("DELETE", "BEGIN", "read", INSERT, 1),
-        ("DELETE", "BEGIN EXCLUSIVE", "write", "SELECT * FROM t", 1),
-    ],
-)
-def test_holder_blocks_once_it_has_refused_another(nodes, db, mode, begin, lock, refused, waiter_index):
-    create(nodes[0], db, mode)
-    with Connection(nodes[0], db, PATIENT) as holder, Connection(nodes[waiter_index], db) as waiter:
-        until("the waiter has read", lambda: waiter.execute("SELECT * FROM t"))
-        holder.execute(begin)
-        holder.execute("SELECT * FROM t")
-        wait_holders(nodes, db, (nodes[0].address, holder.process.pid, lock, False))
-        with pytest.raises(SqlError, match="locked"):
-            waiter.execute(refused)
-        wait_holders(nodes, db, (nodes[0].address, holder.process.pid, lock, True))
+def test_holder_blocks_once_it_has_refused_another(nodes):
+    def check(number, mode, begin, lock, refused, waiter_node):
+        db = f"refuses-{number}.db"
+        create(nodes[0], db, mode)
+        with Connection(nodes[0], db, PATIENT) as holder, Connection(waiter_node, db) as waiter:
+            until("the waiter has read", lambda: waiter.execute("SELECT * FROM t"))
+            holder.execute(begin)
+            holder.execute("SELECT * FROM t")
+            wait_holders(nodes, db, (nodes[0].address, holder.process.pid, lock, False))
+            with pytest.raises(SqlError, match="locked"):
+                waiter.execute(refused)
+            wait_holders(nodes, db, (nodes[0].address, holder.process.pid, lock, True))
+
+    cases = [
+        ("WAL", "BEGIN IMMEDIATE", "write", INSERT, nodes[0]),
+        ("WAL", "BEGIN IMMEDIATE", "write", INSERT, nodes[1]),
+        ("DELETE", "BEGIN", "read", INSERT, nodes[0]),
+        ("DELETE", "BEGIN", "read", INSERT, nodes[1]),
+        ("DELETE", "BEGIN EXCLUSIVE", "write", "SELECT * FROM t", nodes[1]),
+    ]
+    with ThreadPoolExecutor(len(cases)) as pool:
+        for future in [pool.submit(check, number, *case) for number, case in enumerate(cases)]:
+            future.result()
 
 
 def test_reader_is_the_cause_and_not_the_writer_that_waits_for_it(nodes, db):
@@ -124,6 +128,7 @@ def test_wal_reader_blocks_only_a_checkpoint_that_waits_for_it(nodes, db):
         wait_holders([node], db)
 
 
+@needs_browser
 @provokes("lock-blocks")
 def test_forgotten_transaction_is_named_in_all_views_unless_its_database_is_private(nodes, db):
     first, second, third = nodes
@@ -139,6 +144,9 @@ def test_forgotten_transaction_is_named_in_all_views_unless_its_database_is_priv
         assert "\nlock     " + named.replace("\x1b", "\\x1b") in third.text_status()
         until("the metric has the wait", lambda: waited_seconds(second) > before + 2)
         assert max(json.loads(get(second.http, "/history")[1])["lock_waits_ms"]) > 0
+        page = wait_page(second, "warn", f"Process {holder.pid} (<i>\\x1b[2J", "End its transaction")
+        assert f" by process {holder.pid} (<i>" in page and "</i>" not in page
+        assert re.search(r'<b id="waited">[\d.]+ ms', page)
 
         routes = ("/status", "/events")
         assert all(f"process {holder.pid} " in get(third.http, route)[1] for route in routes)
@@ -152,19 +160,6 @@ def test_forgotten_transaction_is_named_in_all_views_unless_its_database_is_priv
         waiter.receive()
         wait_holders(nodes, db)
         events.wait("lock-cleared", database=db)
-
-
-@needs_browser
-def test_page_shows_the_holder_as_text_and_plots_the_wait(nodes, db):
-    create(nodes[0], db, "WAL")
-    holder = hold(nodes[0], db)
-    with Connection(nodes[1], db, PATIENT) as waiter:
-        waiter.send(INSERT)
-        page = wait_page(nodes[1], "warn", f"Process {holder.pid} (<i>\\x1b[2J", "End its transaction")
-        assert f" by process {holder.pid} (<i>" in page and "</i>" not in page
-        assert re.search(r'<b id="waited">[\d.]+ ms', page)
-        holder.kill()
-        waiter.receive()
 
 
 def test_holder_in_a_container_has_the_process_id_of_the_host(nodes, db):
