@@ -2,7 +2,6 @@
 #include "daemon/holders.h"
 
 #include <errno.h>
-#include <string.h>
 #include "base/json.h"
 #include "base/process.h"
 #include "base/task.h"
@@ -16,8 +15,7 @@
 #define LOOK_MS 1000 /* also the age from which a lock is reported */
 #define VALID_MS 15000
 #define HOLDERS_MAX 20
-#define NAME_BYTES 500 /* of a longer name, only the end is reported, so that it fits into a fact */
-#define LEVEL 11       /* below this format level, a member may show all facts to every user */
+#define LEVEL 11 /* below this format level, a member may show all facts to every user */
 
 static struct fsd_task task;
 static json_t *troubles; /* private to fsd_lock_holders_review() */
@@ -25,7 +23,7 @@ static json_t *troubles; /* private to fsd_lock_holders_review() */
 /* Adds a holder to the fact, with those that block first. */
 static void add(void *list, const struct wrep_holder_status *h)
 {
-	const size_t count = json_array_size(list), length = strlen(h->database);
+	const size_t count = json_array_size(list);
 	char program[32] = "";
 
 	if (count >= HOLDERS_MAX && !h->blocks)
@@ -34,12 +32,9 @@ static void add(void *list, const struct wrep_holder_status *h)
 		fsd_process_name(h->process, program, sizeof(program));
 	json_array_insert_new(list, h->blocks ? 0 : count,
 			      json_pack("{s:o, s:i, s:o?, s:b, s:o, s:b}", "database",
-					fsd_bytes_json(h->database + (length > NAME_BYTES
-									      ? length - NAME_BYTES
-									      : 0)),
-					"pid", (int)h->process, "program",
-					h->process ? fsd_bytes_json(program) : NULL, "writes",
-					(int)h->writes, "held_seconds",
+					fsd_bytes_json(h->database), "pid", (int)h->process,
+					"program", h->process ? fsd_bytes_json(program) : NULL,
+					"writes", (int)h->writes, "held_seconds",
 					fsd_number_json(h->held_ms / 1000), "blocks",
 					(int)h->blocks));
 	json_array_remove(list, HOLDERS_MAX);
