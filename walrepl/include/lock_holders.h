@@ -16,7 +16,7 @@ struct wrep_holder_status {
 	pid_t process;	      /* 0: of another PID namespace */
 	uint64_t held_ms;
 	bool writes;
-	bool blocks; /* another process, on any node, has waited for this lock or was refused it */
+	bool blocks; /* another process, on any node, waits for this lock, or was refused it lately */
 };
 
 /* Calls `each` for one writer and one reader of each database, if they have had their locks for `least_ms`. Of several, it is

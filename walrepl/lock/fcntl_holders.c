@@ -10,7 +10,8 @@
 #include "scope.h"
 #include "sqlite/wal_index.h"
 
-#define RETRY_MS 500 /* SQLite's busy handler sleeps for at most 100 ms */
+#define RETRY_MS 500	/* SQLite's busy handler sleeps for at most 100 ms */
+#define BLOCKS_MS 30000 /* after a refusal; a connection may keep its lock for months */
 
 /* ---- holders ------------------------------------------------------------------------------------- */
 
@@ -18,10 +19,14 @@ static void mark(const struct wrep_locked_file *file, const struct wrep_lock_hol
 		 struct wrep_bytes bytes)
 {
 	WREP_EACH_HOLDER(h, file) {
-		const struct wrep_range *range = wrep_lock_table_meets(h, type, bytes);
+		const struct wrep_range *met = wrep_lock_table_meets(h, type, bytes);
 
-		if (range && h != own)
-			h->ranges[range - h->ranges].blocked_ms = wrep_now_ms();
+		if (!met || h == own)
+			continue;
+		/* Write locks count as one: EXCLUSIVE without RESERVED is two ranges. */
+		for (struct wrep_range *x = h->ranges; x < h->ranges + h->count; x++)
+			if (x == met || (x->type == F_WRLCK && met->type == F_WRLCK))
+				x->blocked_ms = wrep_now_ms();
 	}
 }
 
@@ -63,7 +68,8 @@ static void choose(struct wrep *w, uint64_t number, struct wrep_bytes bytes,
 		const uint64_t since_ms =
 			range->bytes.last == WREP_SHM_DEAD_MAN ? h->changed_ms : range->since_ms;
 		const uint64_t held_ms = now_ms - since_ms + 1;
-		const bool blocks = range->blocked_ms >= since_ms;
+		const bool blocks =
+			range->blocked_ms >= since_ms && now_ms < range->blocked_ms + BLOCKS_MS;
 
 		if (blocks != best->blocks ? blocks : held_ms > best->held_ms)
 			*best = (struct wrep_holder_status){best->database, h->process, held_ms,

@@ -70,7 +70,8 @@ def test_holder_blocks_once_it_has_refused_another(nodes):
         db = f"refuses-{number}.db"
         create(nodes[0], db, mode)
         with Connection(nodes[0], db, PATIENT) as holder, Connection(waiter_node, db) as waiter:
-            until("the waiter has read", lambda: waiter.execute("SELECT * FROM t"))
+            if "locking_mode" not in begin:  # which admits no other open connection
+                until("the waiter has read", lambda: waiter.execute("SELECT * FROM t"))
             holder.execute(begin)
             holder.execute("SELECT * FROM t")
             wait_holders(nodes, db, (nodes[0].address, holder.process.pid, lock, False))
@@ -81,6 +82,8 @@ def test_holder_blocks_once_it_has_refused_another(nodes):
     cases = [
         ("WAL", "BEGIN IMMEDIATE", "write", INSERT, nodes[0]),
         ("WAL", "BEGIN IMMEDIATE", "write", INSERT, nodes[1]),
+        ("WAL", "PRAGMA locking_mode=EXCLUSIVE", "write", INSERT, nodes[0]),
+        ("WAL", "PRAGMA locking_mode=EXCLUSIVE", "write", INSERT, nodes[1]),
         ("DELETE", "BEGIN", "read", INSERT, nodes[0]),
         ("DELETE", "BEGIN", "read", INSERT, nodes[1]),
         ("DELETE", "BEGIN EXCLUSIVE", "write", "SELECT * FROM t", nodes[1]),
@@ -138,7 +141,7 @@ def test_forgotten_transaction_is_named_in_all_views_unless_its_database_is_priv
     with Connection(second, db, PATIENT) as waiter:
         waiter.send(INSERT)
         named = f"process {holder.pid} (<i>\x1b[2J%s\\\\) on {first.address} has held the write lock of {db} for "
-        condition = seen_everywhere(nodes, "lock-blocks")
+        condition = seen_everywhere([third], "lock-blocks")
         assert condition["address"] == first.address and condition["message"].startswith(named)
         assert events.wait("lock-blocks", database=db, node=condition["node"])["text"].startswith(named)
         assert "\nlock     " + named.replace("\x1b", "\\x1b") in third.text_status()
@@ -160,6 +163,20 @@ def test_forgotten_transaction_is_named_in_all_views_unless_its_database_is_priv
         waiter.receive()
         wait_holders(nodes, db)
         events.wait("lock-cleared", database=db)
+
+
+@pytest.mark.soak
+def test_exclusive_connection_stops_blocking_once_nobody_else_wants_its_database(nodes, db):
+    create(nodes[0], db, "WAL")
+    with Connection(nodes[0], db, PATIENT) as holder:
+        holder.execute("PRAGMA locking_mode=EXCLUSIVE")
+        holder.execute(INSERT)
+        for node in nodes[:2]:
+            with Connection(node, db) as visitor, pytest.raises(SqlError, match="locked"):
+                visitor.execute(INSERT)
+        named = (nodes[0].address, holder.process.pid, "write")
+        wait_holders(nodes, db, (*named, True))
+        until("the refusals are forgotten", lambda: holders(nodes[0], db) == {(*named, False)})
 
 
 def test_holder_in_a_container_has_the_process_id_of_the_host(nodes, db):
