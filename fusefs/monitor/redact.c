@@ -1,8 +1,8 @@
 /* Removes from an answer whatever the permissions in the mount hide from an ordinary user.
  *
  * The user sees a database if the user can find it by listing directories, and can read it. The user sees a process if it
- * is the user's own, or holds a lock on such a database, which F_GETLK tells too. Root sees everything. The modes come from the
- * backing files at the time of the call.
+ * is the user's own, or holds a lock on such a database. Root sees everything. The modes come from the backing files at the
+ * time of the call.
  *
  * The status socket and HTTP both answer through this file. The metrics take their labels from a redacted status.
  */
