@@ -274,7 +274,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} runs an older version than the one that is installed"
-          description: Restart the nodes one at a time. Wait for 'dqlitefs status --check=cluster' to pass before each restart.
+          description: Reload or restart the nodes one at a time, as 'dqlitefs status' says. Before each, wait for 'dqlitefs status --check=cluster' to pass.
 
       - alert: DqlitefsCertificateExpires
         expr: dqlitefs:fault{condition="certificate-expires"}

@@ -28,7 +28,7 @@ uint64_t fsd_connection_held_since_ms(void)
 #include "base/carry.h"
 #include "base/process.h"
 #include "mount/kernel.h"
-#include "mount/status_socket.h"
+#include "mount/mountinfo.h"
 #include "scope.h"
 #include "whole.h"
 

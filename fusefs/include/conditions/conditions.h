@@ -66,7 +66,8 @@ struct fsd_condition {
 	const char *same_problem_as;  /* or NULL: a row that the notifiers treat as one with this */
 	const char *summary, *remedy; /* the remedy may have the placeholders of a command */
 	/* Or NULL. {dir} stands for FSD_DIRECTORY_WORD(), {mountpoint} for the mount point itself, @{instance} for the instance of
-	 * its units, and {node} for the member's ID. The whole command may be {start}, {restart}, {remount} or {log}: starts.h. */
+	 * its units, and {node} for the member's ID. The whole command may be {start}, {restart}, {reload}, {remount} or
+	 * {log}: starts.h. */
 	const char *command;
 };
 

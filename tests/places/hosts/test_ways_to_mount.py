@@ -96,8 +96,8 @@ def test_crashed_node_returns_by_itself_or_by_the_printed_command(machine):
         wait_whole(machine)
 
 
-def test_restart_command_fits_each_way(machine):
-    """A newer program's file is what makes a node ask for its restart."""
+def test_reload_and_restart_commands_fit_each_way(machine):
+    """A newer program's file is what makes a node ask for its reload."""
     machine.sh(r"cp /usr/sbin/dqlitefs /root/dqlitefs; printf '@(#)dqlitefs 99.0.0\0' >/root/newer")
     machine.sh("mount --bind /root/newer /usr/sbin/dqlitefs")
 
@@ -107,12 +107,16 @@ def test_restart_command_fits_each_way(machine):
         return len(commands) == len(WAYS) and commands
 
     try:
-        commands = wait("all ask for a restart", pending)
+        commands = wait("all ask for a reload", pending)
     finally:
         machine.unmount("/usr/sbin/dqlitefs")
     for way in WAYS:
         before = status(machine, way)
-        machine.sh(commands[before["address"]])
+        assert machine.sh(commands[before["address"]]).startswith("reloaded: ")
+        assert status(machine, way)["pid"] == before["pid"]
+        wait_whole(machine)
+        refusal = machine.run(f"dqlitefs reload {directory(way)} --check --passthrough=off")
+        machine.sh(re.search(r"on this machine: (.*)", refusal.err)[1])
         assert status(machine, way)["pid"] != before["pid"]
         wait_whole(machine)
 
