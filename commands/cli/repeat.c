@@ -169,12 +169,20 @@ static void warn_of_unit(const struct fsd_last_mount *last, const char *place)
 			"return to it, unmount, and start the unit with systemctl");
 }
 
+/* Changes to the directory of the last mount. One that is gone matters only to a relative path, whose error names it. For a
+ * successor, one in the mount is gone: nobody would answer its request. 0 or -errno. */
+static int change_directory(const struct fsd_last_mount *last, const char *place)
+{
+	const bool is_gone = fsd_is_successor() && fsd_path_within(last->directory, place);
+
+	return (is_gone || chdir(last->directory)) && chdir("/") ? -errno : 0;
+}
+
 static int restore_surroundings(const struct fsd_last_mount *last, const char *place)
 {
 	if (!getenv("NOTIFY_SOCKET"))
 		warn_of_unit(last, place);
-	/* A directory that is gone matters only to a relative path, whose error names it. */
-	if ((chdir(last->directory) && chdir("/")) ||
+	if (change_directory(last, place) ||
 	    (last->revoked[0] && setenv("DQLITEFS_REVOKED", last->revoked, 0))) {
 		fsd_complain("cannot repeat the last mount: %s", strerror(errno));
 		return -1;
@@ -325,7 +333,8 @@ static bool read_record(const struct fsd_options *options, char place[PATH_MAX],
 }
 
 /* Changes to the directory in which the recorded configuration file's relative paths start. The typed paths keep their meaning. */
-static int enter_directory(struct fsd_options *o, const struct fsd_last_mount *last)
+static int enter_directory(struct fsd_options *o, const struct fsd_last_mount *last,
+			   const char *place)
 {
 	const char **paths[] = {&o->mountpoint, &o->data, &o->log, &o->encryption.secret,
 				&o->encryption.tls};
@@ -340,7 +349,7 @@ static int enter_directory(struct fsd_options *o, const struct fsd_last_mount *l
 			return -errno;
 		*paths[i] = absolute;
 	}
-	return chdir(last->directory) && chdir("/") ? -errno : 0;
+	return change_directory(last, place);
 }
 
 int fsd_repeat_complete(struct fsd_options *options, char ***argv)
@@ -363,7 +372,8 @@ int fsd_repeat_complete(struct fsd_options *options, char ***argv)
 			"keeping these options of the last mount, unless --forget names them:%s",
 			shown);
 	for (int i = 1; i < count && !rv; i++)
-		rv = fsd_word_sets((*argv)[i], "config") ? enter_directory(options, &last) : 0;
+		rv = fsd_word_sets((*argv)[i], "config") ? enter_directory(options, &last, place)
+							 : 0;
 	if (rv)
 		fsd_complain("cannot repeat the last mount: %s", strerror(-rv));
 	fsd_last_mount_free(&last);

@@ -121,3 +121,14 @@ def test_rings_are_not_handed_over_from_a_cpuset(workspace, tmp_path_factory):
     result = run([PROGRAM, "reload", node.mnt])
     assert result.code == 3 and "cpuset" in result.err and "--fuse-uring=off" in result.err
     node.path("still-serves").touch()
+
+
+def test_a_successor_does_not_enter_its_mount(workspace):
+    """It repeats the options of a mount that began in the mount point."""
+    node = Node(workspace, "n1")
+    (config := node.dir / "config").write_text("zone = a\n")
+    node.options += ["--config", str(config)]
+    node.prefix = ["env", "-C", str(node.mnt)]
+    node.start().wait_settled()
+    for _ in range(2):
+        assert run([PROGRAM, "reload", node.mnt]).code == 0
