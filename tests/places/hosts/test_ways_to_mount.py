@@ -97,9 +97,9 @@ def test_crashed_node_returns_by_itself_or_by_the_printed_command(machine):
 
 
 def test_reload_and_restart_commands_fit_each_way(machine):
-    """A newer program's file is what makes a node ask for its reload."""
-    machine.sh(r"cp /usr/sbin/dqlitefs /root/dqlitefs; printf '@(#)dqlitefs 99.0.0\0' >/root/newer")
-    machine.sh("mount --bind /root/newer /usr/sbin/dqlitefs")
+    """A newer program's file is what makes a node ask for its reload. One that cannot reload leads to the restart."""
+    machine.sh(r"cp /usr/sbin/dqlitefs /root/dqlitefs; printf '#!/bin/sh\nexit\n@(#)dqlitefs 99.0.0\0' >/root/newer")
+    machine.sh("chmod +x /root/newer; mount --bind /root/newer /usr/sbin/dqlitefs")
 
     def pending():
         entries = json.loads(machine.sh("/root/dqlitefs status /srv/hand --json"))["conditions"]
@@ -108,6 +108,7 @@ def test_reload_and_restart_commands_fit_each_way(machine):
 
     try:
         commands = wait("all ask for a reload", pending)
+        refusals = {way: machine.run(f"/root/dqlitefs reload {directory(way)}").err for way in WAYS}
     finally:
         machine.unmount("/usr/sbin/dqlitefs")
     for way in WAYS:
@@ -115,8 +116,7 @@ def test_reload_and_restart_commands_fit_each_way(machine):
         assert machine.sh(commands[before["address"]]).startswith("reloaded: ")
         assert status(machine, way)["pid"] == before["pid"]
         wait_whole(machine)
-        refusal = machine.run(f"dqlitefs reload {directory(way)} --check --passthrough=off")
-        machine.sh(re.search(r"on this machine: (.*)", refusal.err)[1])
+        machine.sh(re.search(r"on this machine: (.*)", refusals[way])[1])
         assert status(machine, way)["pid"] != before["pid"]
         wait_whole(machine)
 
