@@ -15,6 +15,7 @@ x-node: &node
     - --join=node1:7000,node2:7000,node3:7000
     - --http=0.0.0.0:7080
     - --revoked=terminate
+    - --revoked-grace=10 # SIGTERM first, which needs a `restart` policy that also follows a clean end
   environment:
     DQLITEFS_OWNER: "1000:1000"
   secrets: [secret]
