@@ -11,6 +11,7 @@
 #include "base/escape.h"
 #include "base/instance.h"
 #include "base/json.h"
+#include "base/strv.h"
 #include "base/text.h"
 #include "base/values.h"
 #include "client/cli.h"
@@ -66,20 +67,37 @@ const char *fsd_sink_why_not(int result, bool is_database)
 	}
 }
 
+/* The addresses of the nodes that have not answered, as keys. They are not asked again, since each question would wait. */
+static json_t *given_up;
+
+static void give_up(const json_t *addresses)
+{
+	given_up = given_up ? given_up : json_object();
+	FSD_EACH_TEXT(address, addresses) {
+		fsd_complain(
+			"warning: %s does not tell which files are open there, because it is out "
+			"of reach or runs an older release: restart the programs that use its mount",
+			address);
+		json_object_set_new_nocheck(given_up, address, json_true());
+	}
+}
+
 json_t *fsd_sink_users_elsewhere(const char *data, const char *database)
 {
 	json_t *key = database ? fsd_hex_json(16, XXH3_64bits(database, strlen(database))) : NULL;
 	char own[FSD_SHOWN_SIZE];
 	json_auto_t *answer =
-		fsd_client_ask(data, json_pack("{s:s, s:{s:s, s:o*}, s:s, s:i}", "command", "call",
-					       "call", "name", "users", "database", key, "except",
-					       fsd_client_node(data, own), "wait_ms", USERS_MS));
+		fsd_client_ask(data, json_pack("{s:s, s:{s:s, s:o*}, s:s, s:O*, s:i}", "command",
+					       "call", "call", "name", "users", "database", key,
+					       "except", fsd_client_node(data, own), "skip",
+					       given_up, "wait_ms", USERS_MS));
 	json_t *nodes = json_array(), *reply;
 	const char *node;
 
 	json_object_foreach(json_object_get(answer, "replies"), node,
 			    reply) if (fsd_string_at(reply, "address"))
 		json_array_append(nodes, reply);
+	give_up(fsd_at(answer, "unanswered"));
 	return nodes;
 }
 

@@ -71,7 +71,7 @@ bool fsd_sink_check_database(const struct fsd_sink *to, const char *path, const 
 void fsd_mimic_query(int dir_fd, const char *path, int access);
 
 /* Has a program on any node the database `path` open? `data` is this node's data directory. True also if its daemon does not
- * answer. Another node that does not answer counts as unused: a restore must work while a machine is down. */
+ * answer. Another node that does not answer counts as unused, after a warning: a restore must work while a machine is down. */
 bool fsd_sink_may_be_open(const char *data, const char *path);
 
 /* A new array with the reply (daemon/app/file_users.h) of each other node that has `database` open, or with NULL any file. */

@@ -177,13 +177,30 @@ void fsd_peer_calls_stop(void)
 
 /* ---- calling ------------------------------------------------------------------------------------ */
 
-static bool is_called(const json_t *request, const struct rlog_member *m)
+static bool is_meant(const json_t *request, const struct rlog_member *m)
 {
 	json_auto_t *node = fsd_hex_json(8, m->id);
 	const json_t *only = fsd_at(request, "only");
 
-	return (m->is_self || m->connected) && (!only || json_equal(only, node)) &&
-	       !json_equal(fsd_at(request, "except"), node);
+	return (!only || json_equal(only, node)) && !json_equal(fsd_at(request, "except"), node) &&
+	       !json_object_get(fsd_at(request, "skip"), m->address);
+}
+
+static json_t *list_unanswered(const json_t *request, const struct rlog_status *status,
+			       const json_t *replies)
+{
+	json_t *addresses = json_array();
+
+	for (const struct rlog_member *m = status->members;
+	     m < status->members + status->member_count; m++) {
+		json_auto_t *node = fsd_hex_json(8, m->id);
+		const json_t *reply = json_object_get(replies, json_string_value(node));
+
+		if (is_meant(request, m) && !m->is_gone && !m->profile.is_tiebreaker &&
+		    (!json_is_object(reply) || fsd_at(reply, "error")))
+			json_array_append_new(addresses, fsd_bytes_json(m->address));
+	}
+	return addresses;
 }
 
 static void enlist(struct outgoing *o)
@@ -220,7 +237,7 @@ json_t *fsd_peer_calls_answer(struct fsd *fs, const json_t *request)
 	rlog_status(wrep_log(fs->wrep), &status);
 	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
 	     m++)
-		if (is_called(request, m))
+		if ((m->is_self || m->connected) && is_meant(request, m))
 			o.replies[o.count++].node = m->id;
 	enlist(&o);
 	for (unsigned i = 0; i < o.count; i++)
@@ -234,5 +251,6 @@ json_t *fsd_peer_calls_answer(struct fsd *fs, const json_t *request)
 		json_object_set_new(replies, json_string_value(node), reply ? reply : json_null());
 		free(r->text);
 	}
-	return json_pack("{s:o}", "replies", replies);
+	return json_pack("{s:o, s:o}", "replies", replies, "unanswered",
+			 list_unanswered(request, &status, replies));
 }

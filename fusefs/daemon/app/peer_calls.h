@@ -27,6 +27,8 @@ void fsd_peer_calls_stop(void);
 /* Answers root's request {"command": "call", "call": OBJECT, "only": NODE_ID, "except": NODE_ID, "wait_ms": N}. The call goes to
  * each connected member, including this node, as far as the optional "only" and "except" admit it. It must fit
  * into one note. Returns {"replies": {NODE_ID: OBJECT}}, with null for a member that has not replied within "wait_ms"; or an error.
+ * Beside "replies", "unanswered" has the addresses of the members that may serve a mount, but were out of reach, silent, or
+ * replied with an error. The request's optional "skip" is an object whose keys are addresses that get no call.
  * [any thread that may wait] */
 json_t *fsd_peer_calls_answer(struct fsd *fs, const json_t *request);
 

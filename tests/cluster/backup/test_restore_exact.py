@@ -13,6 +13,7 @@ from archives import archive_of
 from backups import ok, pack
 from copies import describe, dqlitefs, fails, grow, succeeds
 from harness import Cluster, Connection, Node, flip, sql, until
+from processes import paused
 
 
 def backup_of(workspace, node, *databases):
@@ -98,6 +99,17 @@ def test_programs_on_another_node_count_like_those_on_this_one(workspace):
         result = dqlitefs("restore", file, here.mnt, "--exact")
     assert result.code == 0 and f"(pid {os.getpid()}) on {there.address}, or what it writes" in result.err, result
     assert sql(there, "folder/a.db", "SELECT count(*) FROM t", busy_ms=20000) == "0"
+
+
+def test_node_that_does_not_tell_of_its_programs_is_named_once(workspace):
+    cluster = Cluster(workspace, options=["--follow-writer=off"]).start()
+    here, silent = cluster.wait_leader(), cluster.followers()[0]
+    for db in "a.db", "b.db":
+        sql(here, db, "CREATE TABLE t(x)", busy_ms=20000)
+    file = backup_of(workspace, here)
+    with paused(silent):
+        result = dqlitefs("restore", file, here.mnt, "--force")
+    assert result.code == 0 and result.err.count(f"warning: {silent.address} does not tell") == 1, result
 
 
 def test_exact_restore_removes_nothing_unless_it_can_finish(workspace, node):
