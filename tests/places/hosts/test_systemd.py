@@ -90,8 +90,9 @@ def test_application_by_the_recipe_writes_again_after_each_crash(systemd):
 
 
 def test_plain_units_write_again_after_a_crash(systemd):
-    """No unit names the node. `deaf` ignores errors, and exits with 0 at SIGTERM. `frail` exits at each error, and
-    uses up its start limit. `inside` keeps no file open, but its working directory. `broken` asks for no restart."""
+    """No unit depends on the node. `deaf` ignores errors, and exits with 0 at SIGTERM. `frail` exits at each error, and
+    uses up its start limit. `inside` keeps no file open, but its working directory. `broken` asks for no restart.
+    In the outage, `stranger` gives up without using the mount, and a stop by the operator leaves `halted` failed."""
     node, db = "dqlitefs@srv-lone.service", "/srv/lone/app.db"
     insert = "INSERT INTO t VALUES('$INVOCATION_ID');"
     scripts = {
@@ -99,9 +100,12 @@ def test_plain_units_write_again_after_a_crash(systemd):
         "frail": f'while sqlite3 -cmd ".timeout 60000" {db} "{insert}"; do sleep 0.2; done; exit 1',
         "inside": f'while :; do sqlite3 app.db "{insert}"; sleep 0.2; done',
         "broken": "exit 1",
+        "stranger": "while [ ! -e /srv/gate ]; do sleep 0.2; done; exit 1",
+        "halted": 'trap "exit 1" TERM; touch /srv/halted.up; while :; do sleep 0.2; done',
     }
     for name, script in scripts.items():
         lines = {"inside": "WorkingDirectory=/srv/lone", "broken": ""}.get(name, "Restart=on-failure")
+        lines += "\nEnvironment=DB=/srv/plain2/app.db" if name == "stranger" else f"\nEnvironment=DB={db}"
         systemd.write(f"/srv/{name}.sh", script)
         systemd.write(f"/etc/systemd/system/{name}.service", f"[Service]\nExecStart=/bin/sh /srv/{name}.sh\n{lines}\n")
     systemd.write("/etc/dqlitefs/srv-lone.conf", "listen = 127.0.0.1:7050\n")
@@ -112,6 +116,9 @@ def test_plain_units_write_again_after_a_crash(systemd):
     def wait_failed(name):
         wait(f"{name} has given up", lambda: show(systemd, name, "ActiveState") == "failed")
 
+    def wait_halted_runs():
+        wait("halted has set its trap", lambda: systemd.run("rm /srv/halted.up").code == 0)
+
     def wait_new_runs_write(former):
         def check():
             runs = {show(systemd, name, "InvocationID") for name in ("deaf", "frail", "inside")}
@@ -121,14 +128,19 @@ def test_plain_units_write_again_after_a_crash(systemd):
         return wait("a new run of each unit commits", check)
 
     wait_failed("broken")
-    broken, runs = show(systemd, "broken", "ExecMainStartTimestampMonotonic"), wait_new_runs_write(set())
+    wait_halted_runs()
+    runs = wait_new_runs_write(set())
     gate = "[Service]\nExecStartPre=/bin/sh -c 'while [ -e /srv/gate ]; do sleep 0.1; done'\n"
     systemd.sh(f"mkdir /run/systemd/system/{node}.d; cat >/run/systemd/system/{node}.d/gate.conf", gate)
     systemd.sh(f"systemctl daemon-reload; touch /srv/gate; kill -9 {show(systemd, node, 'MainPID')}")
     wait_failed("frail")
-    systemd.sh("rm /srv/gate")
+    wait_failed("stranger")
+    systemd.sh("systemctl kill -s KILL halted")
+    wait_halted_runs()
+    systemd.sh("systemctl stop halted; rm /srv/gate")
     wait_new_runs_write(runs)
-    assert show(systemd, "broken", "ExecMainStartTimestampMonotonic") == broken
+    systemd.sh(f"systemctl start {node}")  # waits for its ExecStartPost=
+    assert [show(systemd, name, "ActiveState") for name in ("broken", "stranger", "halted")] == ["failed"] * 3
     systemd.sh(f"systemctl stop {' '.join(scripts)}; systemctl disable --now {node}; systemctl reset-failed")
 
 
