@@ -6,7 +6,7 @@ import subprocess
 import former
 import pytest
 from children import finish, start
-from harness import PROGRAM, Cluster, Connection, Node, SqlError, Writer, free_port, run, sql, until
+from harness import PROGRAM, PYTHON, Cluster, Connection, Node, SqlError, Writer, free_port, run, sql, until
 from holders import Program
 from monitoring import get
 from supervised import states
@@ -53,6 +53,12 @@ def install(node, content):
     draft.write_bytes(content)
     draft.chmod(0o755)
     draft.rename(node.program)
+
+
+def kinds_of_descriptors(node):
+    """Those that a reload passes on, and could leak."""
+    links = run(["sh", "-c", f"readlink /proc/{node.process.pid}/fd/*"]).out.splitlines()
+    return sorted(link for link in links if link.startswith(("/memfd:", "/dev/fuse")) or link.endswith("/lock"))
 
 
 def own_build():
@@ -115,8 +121,11 @@ def test_a_later_build_and_another_option_take_effect(installed):
         install(installed, own_build().replace(version.encode(), later.encode()))
         assert f"version {later}" in reload(installed, "--check").out and not reloads(installed)
 
-        assert reload(installed, "--local", "*.log").out == f"reloaded: version {later} runs, from {installed.program}\n"
+        said = reload(installed, "--local", "*.log").out
+        assert said == f"reloaded: version {later} runs, from {installed.program}\n"
+        descriptors = kinds_of_descriptors(installed)
         reload(installed)  # keeps the option
+        assert kinds_of_descriptors(installed) == descriptors
 
         db.execute("INSERT INTO t VALUES(2)")
         assert db.value("SELECT sum(x) FROM t") == 3
@@ -146,7 +155,10 @@ def test_refusals_name_the_cause_and_change_nothing(installed):
             (["--listen", f"127.0.0.1:{free_port()}"], NEEDS_RESTART, "--listen"),
         ]:
             assert words in reload(installed, *options, code=code).err
-        for content, code, words in [(b"no program", 1, "could not start"), (b"#!/bin/sh\necho ok", 3, "without reloads")]:
+        for content, code, words in [
+            (b"no program", 1, "could not start"),
+            (b"#!/bin/sh\necho ok", NEEDS_RESTART, "without reloads"),
+        ]:
             install(installed, content)
             assert words in reload(installed, code=code).err
         db.execute("COMMIT")
@@ -201,6 +213,18 @@ def test_a_second_reload_is_refused_meanwhile(installed):
     assert first.wait(60) == 0
 
 
+def test_a_program_with_another_record_needs_a_restart(installed):
+    """The script raises the number in the predecessor's description."""
+    script = f"""#!{PYTHON}
+import json, os, sys
+carried = json.load(file := open(int(os.environ["DQLITEFS_RELOAD"]), "r+", closefd=False))
+carried["values"]["formats"]["record"] += 1
+file.seek(0), json.dump(carried, file), file.seek(0)
+os.execv({os.path.abspath(PROGRAM)!r}, sys.argv)"""
+    install(installed, script.encode())
+    assert "cannot read the record" in reload(installed, code=NEEDS_RESTART).err
+
+
 def test_the_mode_single_needs_a_restart(workspace):
     node = Node(workspace, "n1", options=["--mode=single"]).start()
     assert "mode 'single'" in reload(node, code=NEEDS_RESTART).err
@@ -221,8 +245,11 @@ def test_a_node_without_a_majority_is_refused(workspace):
 
 @pytest.mark.parametrize(
     "step, words",
-    [("kill -9 $$", "outcome of the reload is unknown"), ("rm -r {data}/.dqlitefs/raft", "the reload has failed")],
-    ids=["killed", "cannot-start"],
+    [
+        pytest.param("kill -9 $$", "is unknown", id="killed"),
+        pytest.param("rm -r {data}/.dqlitefs/raft", "the reload has failed", id="cannot-start"),
+        pytest.param("exec sleep 1000", "is unknown", id="hangs", marks=pytest.mark.soak),
+    ],
 )
 def test_programs_get_errors_when_the_successor_dies(installed, step, words):
     step = step.format(data=installed.data)
