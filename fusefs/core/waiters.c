@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 _Atomic unsigned fsd_waiters;
+_Atomic bool fsd_waiters_are_barred;
 
 struct waiter {
 	void *(*run)(void *arg);

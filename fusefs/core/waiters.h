@@ -6,6 +6,8 @@
 #include <pthread.h>
 
 extern _Atomic unsigned fsd_waiters;
+/* Set while a reload waits for them. Work that no request has caused counts itself first, and then does not begin if this is set. */
+extern _Atomic bool fsd_waiters_are_barred;
 
 /* As pthread_create(), and counts the thread until `run` returns. */
 int fsd_waiter_create(pthread_t *thread, void *(*run)(void *arg), void *arg);

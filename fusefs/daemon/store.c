@@ -17,6 +17,7 @@
 #include "base/values.h"
 #include "core/inode.h"
 #include "core/name_cache.h"
+#include "core/waiters.h"
 #include "mount/clone.h"
 #include "mount/place.h"
 #include "mount/session.h"
@@ -293,13 +294,14 @@ bool fsd_store_admits(struct fsd *fs, const json_t *request)
 	       users == fsd_store_user_namespace();
 }
 
-json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd)
+static json_t *store(struct fsd *fs, const json_t *request, int fd)
 {
 	const uint64_t size = fsd_number_at(request, "bytes");
 	json_t *stored = NULL;
 	struct batch *b;
 
-	if (!fsd_store_admits(fs, request) || sysconf(_SC_OPEN_MAX) < DESCRIPTORS_MIN)
+	if (!fsd_store_admits(fs, request) || sysconf(_SC_OPEN_MAX) < DESCRIPTORS_MIN ||
+	    fsd_waiters_are_barred)
 		return json_pack("{s:s}", "error", "write these files through the mount");
 	b = calloc(1, sizeof *b + size);
 	if (!b)
@@ -317,6 +319,16 @@ json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd)
 	return stored ? json_pack("{s:o}", "stored", stored)
 		      : json_pack("{s:s}", "error",
 				  "not a list of files, or the daemon is stopping");
+}
+
+json_t *fsd_store_answer(struct fsd *fs, const json_t *request, int fd)
+{
+	json_t *answer;
+
+	fsd_waiters++;
+	answer = store(fs, request, fd);
+	fsd_waiters--;
+	return answer;
 }
 
 json_t *fsd_store_answer_room(struct fsd *fs, const json_t *request)

@@ -2,7 +2,7 @@
  * until the daemon has nothing more to do.
  *
  * Whoever is waited for may need a held request: a program waits for another, or a thread of the daemon for a lock of the kernel's.
- * So a round has a limit, after which all held requests go on. The next round is longer.
+ * So a round has a limit, after which all requests go on for half as long. That outlasts SQLite's sleeps. The next round is longer.
  */
 #include "reload/gate.h"
 
@@ -26,7 +26,7 @@
 
 #define FIRST_ROUND_MS 100U
 #define LONGEST_ROUND_MS 800U
-#define BETWEEN_ROUNDS_US 20000
+#define FIRST_STEP_MS 10U
 #define LOOK_US 500
 #define SHM_DEAD_MAN_BYTE 128 /* every connection that uses a -shm shares it */
 #define PENDING_BYTE (WREP_WRITER_BYTE - 1)
@@ -99,18 +99,21 @@ bool fsd_gate_filter(void *arg, const struct fsd_arrival *r)
 		return locks || r->opcode == FUSE_GETLK;
 	if (r->opcode != FUSE_READ && r->opcode != FUSE_WRITE)
 		return holds == FSD_HOLDS_ALL || !releases;
-	const struct fuse_read_in *in = r->arg; /* a WRITE begins with its handle too */
+	const struct fuse_read_in *in =
+		r->arg; /* a WRITE has its handle and flags in the same places */
 
 	if (fsd_handle_at(fs, in->fh)->io == FSD_IO_CACHED_SHM)
 		return false;
-	return holds == FSD_HOLDS_ALL || r->opcode == FUSE_WRITE ||
-	       (in->read_flags & FUSE_READ_LOCKOWNER);
+	return holds == FSD_HOLDS_ALL ||
+	       (r->opcode == FUSE_READ ? in->read_flags & FUSE_READ_LOCKOWNER
+				       : !(in->read_flags & FUSE_WRITE_CACHE));
 }
 
 void fsd_gate_set(struct fsd *fs, enum fsd_gate holds)
 {
 	gate = holds;
-	fsd_signals_withdraw_locks(holds == FSD_HOLDS_ALL);
+	fsd_waiters_are_barred = holds != FSD_HOLDS_NOTHING;
+	fsd_signals_withdraw_locks(holds >= FSD_HOLDS_LOCKS);
 	fsd_connection_filter(fs, fsd_gate_filter, fs);
 }
 
@@ -201,29 +204,35 @@ static bool is_quiet(struct fsd *fs, struct obstacle *o)
 /* Holds everything, and waits until nothing moves. False: a transaction has slipped in, or the time is over. */
 static bool come_to_rest(struct fsd *fs, uint64_t until_ms, struct obstacle *o)
 {
-	fsd_gate_set(fs, FSD_HOLDS_ALL);
+	fsd_gate_set(fs, FSD_HOLDS_FOREGROUND); /* an unlock or a rename may wait for write-backs */
 	for (uint64_t now_ms; (now_ms = rlog_clock_ms()) < until_ms && !find_obstacle(fs, o);
 	     usleep(LOOK_US)) {
 		if (!is_quiet(fs, o) || !wrep_freeze(fs->wrep, (unsigned)(until_ms - now_ms)))
 			continue;
+		fsd_gate_set(fs, FSD_HOLDS_ALL);
 		if (is_quiet(fs, o) && !find_obstacle(fs, o))
 			return true;
 		wrep_thaw(fs->wrep);
+		fsd_gate_set(fs, FSD_HOLDS_FOREGROUND);
 	}
 	return false;
 }
 
+/* Between two steps the held requests go on, so that the kernel's locks pass to the daemon's threads. New transactions do not. */
 static bool try_round(struct fsd *fs, unsigned round_ms, struct obstacle *o)
 {
-	const uint64_t until_ms = rlog_clock_ms() + round_ms;
+	const uint64_t began_ms = rlog_clock_ms();
+	unsigned step_ms = FIRST_STEP_MS;
 
-	do {
+	for (uint64_t now_ms; (now_ms = rlog_clock_ms()) < began_ms + round_ms; usleep(LOOK_US)) {
+		wrep_carry_drain(fs->wrep, now_ms >= began_ms + FIRST_STEP_MS);
 		fsd_gate_set(fs, FSD_HOLDS_BEGINNINGS);
-		if (!find_obstacle(fs, o) && fsd_name_cache_is_empty() &&
-		    come_to_rest(fs, rlog_clock_ms() + round_ms, o))
+		if (find_obstacle(fs, o))
+			continue;
+		if (come_to_rest(fs, now_ms + step_ms, o))
 			return true;
-		usleep(LOOK_US);
-	} while (rlog_clock_ms() < until_ms);
+		step_ms = MAX(step_ms, 2 * (unsigned)(rlog_clock_ms() - now_ms));
+	}
 	return false;
 }
 
@@ -254,14 +263,17 @@ int fsd_gate_close(struct fsd *fs, unsigned timeout_ms, char errmsg[FSD_ERRMSG_S
 	wrep_carry_prepare(fs->wrep);
 	const uint64_t until_ms = rlog_clock_ms() + timeout_ms;
 
+	while (!fsd_name_cache_is_empty() && rlog_clock_ms() < until_ms)
+		usleep(LOOK_US);
 	for (unsigned round_ms = FIRST_ROUND_MS; !try_round(fs, round_ms, &o);
 	     round_ms = MIN(2 * round_ms, LONGEST_ROUND_MS)) {
 		if (rlog_clock_ms() >= until_ms) {
 			fsd_gate_open(fs);
 			return refuse(&o, errmsg);
 		}
+		wrep_carry_drain(fs->wrep, false);
 		fsd_gate_set(fs, FSD_HOLDS_NOTHING);
-		usleep(BETWEEN_ROUNDS_US);
+		usleep(round_ms * 1000 / 2);
 	}
 	return 0;
 }
@@ -269,6 +281,7 @@ int fsd_gate_close(struct fsd *fs, unsigned timeout_ms, char errmsg[FSD_ERRMSG_S
 void fsd_gate_open(struct fsd *fs)
 {
 	fsd_record_discard();
+	wrep_carry_drain(fs->wrep, false);
 	wrep_thaw(fs->wrep);
 	fsd_name_cache_set_emptying(false);
 	fsd_gate_set(fs, FSD_HOLDS_NOTHING);

@@ -8,8 +8,8 @@ enum fsd_gate {
 	FSD_HOLDS_NOTHING,
 	FSD_HOLDS_BEGINNINGS, /* the lock calls that would begin a transaction */
 	FSD_HOLDS_LOCKS,      /* all lock calls. The kernel keeps no lock of its own for those. */
-	FSD_HOLDS_FOREGROUND, /* all but what the kernel sends in the background, and limits in number */
-	FSD_HOLDS_ALL,	      /* but the reads and writes of a cached -shm, which need no walrepl */
+	FSD_HOLDS_FOREGROUND, /* all but reads into the cache, write-backs and RELEASE, which the kernel limits in number */
+	FSD_HOLDS_ALL, /* but the reads and writes of a cached -shm, which need no walrepl */
 };
 
 /* Changes the gate, and serves the held requests that pass now. [any thread that serves no request] */

@@ -61,6 +61,7 @@ struct wrep_fresh {
 	bool has_barred; /* the applier's: a database may be barred */
 	/* veil.c; only the applier changes them */
 	_Atomic bool is_unveiled; /* applications may begin to read without asking the daemon */
+	_Atomic bool drains;	  /* set by any thread: see wrep_carry_drain() */
 	bool has_veils;
 	uint64_t veils_due_ms;
 	_Atomic uint64_t veiled_gaps; /* `gaps` when the veils were last seen to without a lease */

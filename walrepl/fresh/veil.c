@@ -5,6 +5,7 @@
 #include "base/io.h"
 #include "base/phase.h"
 #include "base/work.h"
+#include "carried.h"
 #include "db/attach.h"
 #include "db/files.h"
 #include "db/users.h"
@@ -108,29 +109,29 @@ static bool settle_all(struct wrep *w, bool veils, bool *has_lifted)
 int wrep_veils_settle(struct wrep *w, bool *has_lifted)
 {
 	struct wrep_fresh *f = w->fresh;
-	const bool was_unveiled = f->is_unveiled;
+	const bool was_unveiled = f->is_unveiled, drains = f->drains;
 	unsigned left_ms;
 	uint64_t now_ms;
 
-	if (!w->config.strict_reads || wrep_stopping(w))
+	if (!(w->config.strict_reads || drains || f->has_veils) || wrep_stopping(w))
 		return -1;
 	if (!wrep_opened(w))
 		return LOOK_MS;
-	left_ms = wrep_readable_ms(w);
-	if (left_ms && !was_unveiled) {
+	left_ms = w->config.strict_reads ? wrep_readable_ms(w) : LOOK_MS;
+	if (left_ms && !was_unveiled && w->config.strict_reads) {
 		f->is_unveiled = true;
 		left_ms = wrep_readable_ms(w); /* the lease may have been given up just before */
 	}
-	if (left_ms && !f->has_veils)
+	if (left_ms && !f->has_veils && !drains)
 		return (int)left_ms;
 	now_ms = wrep_now_ms();
 	if (now_ms >= f->veils_due_ms || was_unveiled != (left_ms > 0)) {
-		const bool is_busy = settle_all(w, !left_ms, has_lifted);
+		const bool is_busy = settle_all(w, !left_ms || drains, has_lifted);
 
 		/* SQLite may have tried for longer than the pause, in which the node has to catch up. */
 		if (is_busy)
 			now_ms = wrep_now_ms();
-		f->veils_due_ms = now_ms + (is_busy ? RETRY_MS : LOOK_MS);
+		f->veils_due_ms = now_ms + (is_busy || drains ? RETRY_MS : LOOK_MS);
 	}
 	f->is_unveiled = left_ms > 0;
 	return (int)(f->veils_due_ms - now_ms);
@@ -141,15 +142,27 @@ static void run_nothing(struct wrep *, struct wrep_work *)
 {
 }
 
-void wrep_veils_tick(struct wrep *w)
+static void wake_applier(struct wrep *w)
 {
 	static const struct wrep_work_ops ops = {.name = "veils",
 						 .run = run_nothing,
 						 .is_no_progress = true};
 
-	if (w->config.cluster_locks && w->fresh->is_unveiled && wrep_stale_now(w) &&
-	    wrep_veils_are_owed(w) && !wrep_queue_holds(w->queue, ops.name))
+	if (!wrep_queue_holds(w->queue, ops.name))
 		wrep_queue_push(w->queue, wrep_work_make(sizeof(struct wrep_work), &ops));
+}
+
+void wrep_veils_tick(struct wrep *w)
+{
+	if (w->config.cluster_locks && w->fresh->is_unveiled && wrep_stale_now(w) &&
+	    wrep_veils_are_owed(w))
+		wake_applier(w);
+}
+
+void wrep_carry_drain(struct wrep *w, bool on)
+{
+	if (atomic_exchange(&w->fresh->drains, on) != on)
+		wake_applier(w);
 }
 
 void wrep_veil_to_shut(struct wrep_db *db)

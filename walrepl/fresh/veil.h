@@ -10,7 +10,7 @@
  * So the node owes veils only while an application reads. In WAL mode it veils the header of a wal-index in which an application
  * has a read mark. The other connections then ask for the locks of a recovery, which the daemon refuses, and SQLite tries again.
  *
- * The functions do nothing without strict reads.
+ * A reload drains pools in the same way (carried.h). Otherwise the functions do nothing without strict reads.
  */
 #ifndef WALREPL_FRESH_VEIL_H
 #define WALREPL_FRESH_VEIL_H

@@ -47,6 +47,9 @@ void wrep_thaw(struct wrep *w);
 
 /* Takes a snapshot, so that the successor has little to replay. */
 void wrep_carry_prepare(struct wrep *w);
+/* Sets whether WAL connections are kept from sharing a read mark that their process has already, which takes no lock call. SQLite
+ * repeats its attempt for ten seconds. */
+void wrep_carry_drain(struct wrep *w, bool on);
 /* Begins to commit the regular files. True: no file has a transaction, and no flock is changing. Otherwise `name` gets one
  * that has, and `*process` its writer or 0. */
 bool wrep_carry_settle(struct wrep *w, char name[WREP_PATH_MAX + 1], pid_t *process);
