@@ -638,11 +638,12 @@ static int find_cluster(struct fsd_start *st)
 	return rv ? rv : gather(st, &gathering);
 }
 
-int fsd_start_http(struct fsd *fs, const struct fsd_options *options, char errmsg[FSD_ERRMSG_SIZE])
+static int listen_for_http(struct fsd_start *st)
 {
-	struct fsd_daemon *d = fs->daemon;
+	struct fsd_daemon *d = st->fs->daemon;
+	const char *address = st->options->http;
 
-	return options->http ? fsd_http_start(&d->monitor, options->http, &d->http_fd, errmsg) : 0;
+	return address ? fsd_http_start(&d->monitor, address, &d->http_fd, st->errmsg) : 0;
 }
 
 static int check_network(struct fsd_start *st)
@@ -652,7 +653,7 @@ static int check_network(struct fsd_start *st)
 	if (!rv)
 		rv = fsd_encryption_open(st->fs, st->options, st->data, st->errmsg);
 	if (!rv)
-		rv = fsd_start_http(st->fs, st->options, st->errmsg);
+		rv = listen_for_http(st);
 	if (!rv)
 		rv = check_moved(st);
 	if (!rv)
@@ -780,7 +781,7 @@ int fsd_start_check_successor(struct fsd_start *st)
 		return rv;
 	if (fsd_connection_check(st->fs, fsd_carried_fd("connection"), st->errmsg))
 		return FSD_NEEDS_RESTART;
-	return keeps_http(st) ? 0 : fsd_start_http(st->fs, st->options, st->errmsg);
+	return keeps_http(st) ? 0 : listen_for_http(st);
 }
 
 int fsd_start_inherit(struct fsd_start *st)

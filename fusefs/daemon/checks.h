@@ -35,9 +35,6 @@ int fsd_start_check(struct fsd_start *st);
 int fsd_start_check_successor(struct fsd_start *st);
 int fsd_start_inherit(struct fsd_start *st);
 
-/* Serves --http, if that is given. 0, or -errno with one line. */
-int fsd_start_http(struct fsd *fs, const struct fsd_options *options, char errmsg[FSD_ERRMSG_SIZE]);
-
 /* After a start: warns if the node's address is a name that this machine resolves to its loopback interface. */
 void fsd_start_warn_of_loopback(const struct fsd_start *st);
 

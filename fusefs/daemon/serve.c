@@ -151,12 +151,13 @@ static void start_servers(struct fsd *fs, struct serving *s)
 static void resume_http(struct fsd *fs)
 {
 	const uint64_t until_ms = rlog_clock_ms() + READY_MS;
+	struct fsd_daemon *d = fs->daemon;
 	char errmsg[FSD_ERRMSG_SIZE];
 
-	while (!fsd_leaving_reason(fs) && !fsd_http_is_ready(&fs->daemon->monitor) &&
+	while (!fsd_leaving_reason(fs) && !fsd_http_is_ready(&d->monitor) &&
 	       rlog_clock_ms() < until_ms)
 		usleep(1000);
-	if (fsd_start_http(fs, fs->daemon->options, errmsg))
+	if (d->options->http && fsd_http_start(&d->monitor, d->options->http, &d->http_fd, errmsg))
 		fsd_log('E', "%s", errmsg);
 }
 
