@@ -200,6 +200,7 @@ commands_sources = files(
   'setup/survey/directory_users.c',
   'setup/survey/import_survey.c',
   'setup/survey/network.c',
+  'setup/survey/node_change.c',
   'setup/survey/other_clusters.c',
   'setup/survey/php_sessions.c',
   'setup/survey/related_units.c',

@@ -151,6 +151,14 @@ def joined(machine, member, options=""):
     return copy, result.out
 
 
+def hold_transaction(app):
+    """Starts the transient holder.service, and waits until it is in a transaction."""
+    lines = "echo .timeout 60000; echo 'BEGIN IMMEDIATE;'; echo .shell touch /run/held; sleep infinity"
+    script = f"({lines}) | sqlite3 -bail {app.quoted}/app.db"
+    app.machine.sh(f"systemd-run --collect --unit=holder sh -c {shlex.quote(script)}")
+    wait("the transaction is open", lambda: app.machine.run("rm /run/held").code == 0)
+
+
 def killed_at(call, number):
     """The words before a command that kill it at one of its own system calls."""
     return f"strace -o /dev/null -e trace={call} -e inject={call}:signal=KILL:when={number}"

@@ -67,6 +67,7 @@ struct fsd_job {
 	const char *step;		  /* the one that was announced last, or NULL */
 	const char *downtime;		  /* what this run interrupts, in words; or NULL */
 	bool has_changed;		  /* something was changed, or in a dry run would be */
+	bool reloads_node;		  /* instead of a restart: survey/node_change.h */
 	bool has_imported;		  /* this run has moved a directory into the cluster */
 	bool has_published;		  /* this run has made its options the current ones */
 	bool is_outdated;		  /* this run has ended with outdated options */

@@ -19,9 +19,9 @@
 
 static bool needs_reload;
 
-/* Runs a program, and sets `*output`, which has its errors too unless they are redirected. Returns whether it has exited with 0.
+/* Runs a program, and sets `*output`, which has its errors too unless they are redirected. Returns its exit code, or -1.
  * A program never gets our own stdout, because it would fail there after a lost connection. */
-static bool call(struct fsd_child request, const char **output)
+static int call(struct fsd_child request, const char **output)
 {
 	FSD_AUTO_CHILD struct fsd_child child = request;
 	int rv;
@@ -37,32 +37,38 @@ static bool call(struct fsd_child request, const char **output)
 	*output = fsd_setup_text("%s", child.output);
 	if (child.code < 0 && !fsd_interrupt_is_pending())
 		fsd_setup_fail("%s %s", child.argv[0], child.failure);
-	return !rv;
+	return !rv ? 0 : child.code > 0 ? child.code : -1;
+}
+
+int fsd_machine_exit_code(const char *const *words, const char **output)
+{
+	return call((struct fsd_child){.argv = words, .timeout_ms = FSD_STEP_QUICK_MS}, output);
 }
 
 bool fsd_machine_capture(const char *const *words, const char **output)
 {
-	return call((struct fsd_child){.argv = words, .timeout_ms = FSD_STEP_QUICK_MS}, output);
+	return !fsd_machine_exit_code(words, output);
 }
 
 bool fsd_machine_run_interruptibly(const char *const *words, const char **output)
 {
 	/* In its own session, or Ctrl-C would reach it twice: from the terminal, and from setup. */
-	return call((struct fsd_child){.argv = words,
-				       .errors_fd = STDERR_FILENO,
-				       .timeout_ms = CHANGE_TIMEOUT_MS,
-				       .has_own_session = true},
-		    output);
+	return !call((struct fsd_child){.argv = words,
+					.errors_fd = STDERR_FILENO,
+					.timeout_ms = CHANGE_TIMEOUT_MS,
+					.has_own_session = true},
+		     output);
 }
 
 bool fsd_machine_run(enum fsd_machine_output output, const char *const *words)
 {
 	const char *text;
 	const bool is_good =
-		call((struct fsd_child){.argv = words,
-					.errors_fd = output == FSD_OUTPUT_SHOWN ? STDERR_FILENO : 0,
-					.timeout_ms = CHANGE_TIMEOUT_MS},
-		     &text);
+		!call((struct fsd_child){.argv = words,
+					 .errors_fd =
+						 output == FSD_OUTPUT_SHOWN ? STDERR_FILENO : 0,
+					 .timeout_ms = CHANGE_TIMEOUT_MS},
+		      &text);
 
 	if (output == FSD_OUTPUT_SHOWN && text[0])
 		fsd_setup_detail("%.*s", (int)strlen(text) - (text[strlen(text) - 1] == '\n'),
@@ -175,8 +181,11 @@ void fsd_machine_show_journal(const char *unit)
 
 bool fsd_machine_unit_turn_on(const char *unit, bool restarts)
 {
-	if (!change_links("enable", unit))
-		return false;
+	return change_links("enable", unit) && fsd_machine_unit_start(unit, restarts);
+}
+
+bool fsd_machine_unit_start(const char *unit, bool restarts)
+{
 	if (systemctl(restarts ? "restart" : "start", unit))
 		return true;
 	fsd_machine_show_journal(unit);

@@ -18,6 +18,8 @@ bool fsd_machine_run(enum fsd_machine_output output, const char *const *words);
 
 /* As fsd_machine_run(), for a question, which may take 30 s. `*output` gets the program's output and errors, which last as long as the process. */
 bool fsd_machine_capture(const char *const *words, const char **output);
+/* The same, but returns the exit code, or -1 if there is none. */
+int fsd_machine_exit_code(const char *const *words, const char **output);
 
 /* As fsd_machine_run(), but `*output` gets its output, its errors go to stderr, and an interrupt (interrupt.h) sends it SIGTERM. */
 bool fsd_machine_run_interruptibly(const char *const *words, const char **output);
@@ -43,6 +45,8 @@ pid_t fsd_machine_unit_pid(const char *unit);
 
 /* Enables and starts the unit, or restarts it. Returns false after its last lines of the journal. */
 bool fsd_machine_unit_turn_on(const char *unit, bool restarts);
+/* The same without enabling it. */
+bool fsd_machine_unit_start(const char *unit, bool restarts);
 /* Disables and stops it. Returns false after an error message. */
 bool fsd_machine_unit_turn_off(const char *unit);
 

@@ -31,6 +31,7 @@
 #include "setup/survey/directory_users.h"
 #include "setup/survey/import_survey.h"
 #include "setup/survey/network.h"
+#include "setup/survey/node_change.h"
 #include "setup/survey/other_clusters.h"
 #include "setup/survey/php_sessions.h"
 #include "setup/survey/related_units.h"
@@ -392,6 +393,7 @@ bool fsd_checks_pass(struct fsd_job *job)
 		fsd_related_units_check,
 		fsd_directory_users_check,
 		fsd_setup_state_check_decided,
+		fsd_node_change_check,
 		NULL,
 	};
 

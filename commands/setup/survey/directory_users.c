@@ -24,7 +24,7 @@
 #define DEPENDENTS "RequiredBy,RequisiteOf,BoundBy,ConsistsOf,PropagatesStopTo"
 #define SIGNS_OF_WRAPPER "ExecStop,ExecStopPost,PAMName,PIDFile"
 
-enum occasion { BEFORE_STOP, AFTER_STOP, LEAVING, EXPORT };
+enum occasion { BEFORE_STOP, AFTER_STOP, LEAVING, EXPORT, BEFORE_RESTART, AT_RESTART };
 
 struct bystander {
 	struct bystander *next;
@@ -53,22 +53,25 @@ static const char *shown(const char *text)
 
 /* ---- what stops with the application ------------------------------------------------------------ */
 
-/* Appends the application's services to `units`, each followed by the units that systemd stops with it. */
-static void add_application(const char ***units, const struct fsd_job *job)
+/* Appends `name` to `units`, followed by the units that systemd stops with it. */
+static void add_with_dependents(const char ***units, const char *name)
 {
 	size_t next = fsd_strv_length(*units);
 
-	FSD_EACH_MEMBER(member, &job->application) {
-		if (member->kind == &fsd_kind_unit)
-			fsd_strv_add_once(units, member->service);
-		for (; next < fsd_strv_length(*units); next++) {
-			json_auto_t *unit =
-				fsd_machine_unit(fsd_strv_get(*units, next), DEPENDENTS);
+	for (fsd_strv_add_once(units, name); next < fsd_strv_length(*units); next++) {
+		json_auto_t *unit = fsd_machine_unit(fsd_strv_get(*units, next), DEPENDENTS);
 
-			FSD_EACH_OWNED(name, fsd_unit_related(unit, DEPENDENTS))
-				fsd_strv_add_once(units, name);
-		}
+		FSD_EACH_OWNED(dependent, fsd_unit_related(unit, DEPENDENTS))
+			fsd_strv_add_once(units, dependent);
 	}
+}
+
+/* Appends the application's services to `units`, each followed by the units that systemd stops with it. */
+static void add_application(const char ***units, const struct fsd_job *job)
+{
+	FSD_EACH_MEMBER(member, &job->application)
+		if (member->kind == &fsd_kind_unit)
+			add_with_dependents(units, member->service);
 }
 
 static const char *const *stopping_units(const struct fsd_job *job, enum occasion occasion)
@@ -222,8 +225,10 @@ static bool is_in_the_way(const struct survey *s, const struct bystander *b)
 
 	if (s->occasion == LEAVING)
 		return false;
-	if (s->occasion ==
-	    EXPORT) /* through any other use, a write fails once the mount has ended */
+	if (s->occasion >= BEFORE_RESTART && b->manager.container) /* its scheduler replaces it */
+		return false;
+	/* Through any other use, a write fails once the mount has ended. */
+	if (s->occasion >= EXPORT)
 		return kind == FSD_USE_WRITING || kind == FSD_USE_READING;
 	return kind >= FSD_USE_BIND ||
 	       (kind == FSD_USE_WORKING_DIRECTORY && (b->manager.unit || b->manager.container));
@@ -303,13 +308,41 @@ static const char *how_to_take_in(const struct survey *s, const struct bystander
 								  FSD_STRV(name)))));
 }
 
+/* Could the unit start again after a stop? A job in progress would begin anew, and a transient unit would be gone. */
+static bool can_restart(const char *name)
+{
+	json_auto_t *unit = name ? fsd_machine_unit(name, "ActiveState,Transient") : NULL;
+
+	return fsd_says_at(unit, "ActiveState", "active") && fsd_says_at(unit, "Transient", "no");
+}
+
+static void plan_restart(struct survey *s, const char *service)
+{
+	const char **units = NULL;
+
+	add_with_dependents(&units, service);
+	FSD_EACH_OWNED(unit, units) {
+		if (!can_restart(unit))
+			continue;
+		if (s->occasion == AT_RESTART)
+			fsd_plan_add(&s->job->plan, FSD_PLAN_STOPPED, FSD_STRV(unit));
+		else
+			fsd_job_warn(s->job, fsd_setup_text("%s restarts with the node.", unit));
+	}
+}
+
 /* Warns of a process that uses the directory, or returns false after an error message if it is in setup's way. */
 static bool judge(struct survey *s, const struct bystander *b)
 {
 	const bool refuses = is_in_the_way(s, b);
 	struct wording words;
 
-	if (refuses ? may_be_wrapped(s, &b->manager) : s->occasion == AFTER_STOP)
+	if (s->occasion >= BEFORE_RESTART && can_restart(b->manager.unit)) {
+		plan_restart(s, b->manager.unit);
+		return true;
+	}
+	if (s->occasion == AT_RESTART ||
+	    (refuses ? may_be_wrapped(s, &b->manager) : s->occasion == AFTER_STOP))
 		return true;
 	words = wording_of(s, b);
 	if (refuses)
@@ -353,8 +386,8 @@ static bool survey(struct fsd_job *job, enum occasion occasion, const char *dire
 				directory, fsd_setup_word(place)));
 	if (!is_free)
 		fsd_setup_fail(
-			"%s is about to be replaced, and what is named above would keep using the old files: stop that, repeat this command, and start it again afterwards",
-			place);
+			"%s is about to be %s, and what is named above would keep using the old files: stop that, repeat this command, and start it again afterwards",
+			place, occasion == BEFORE_RESTART ? "mounted again" : "replaced");
 	return is_complete && is_free;
 }
 
@@ -401,4 +434,40 @@ bool fsd_directory_users_check_leaving(struct fsd_job *job)
 bool fsd_directory_users_check_export(struct fsd_job *job)
 {
 	return survey(job, EXPORT, job->mountpoint, fsd_places_replicated(job)[0]);
+}
+
+bool fsd_directory_users_check_restart(struct fsd_job *job)
+{
+	return survey(job, BEFORE_RESTART, job->mountpoint, fsd_places_replicated(job)[0]);
+}
+
+bool fsd_directory_users_stop(struct fsd_job *job)
+{
+	if (job->reloads_node || fsd_job_is_tiebreaker(job) || !fsd_service_node_is_outdated(job))
+		return true;
+	if (!survey(job, AT_RESTART, job->mountpoint, fsd_places_replicated(job)[0]) ||
+	    !fsd_job_save(job))
+		return false;
+	FSD_EACH_STRING(unit, fsd_plan_list(&job->plan, FSD_PLAN_STOPPED))
+		if (fsd_job_announce(job, "stop %s", unit) && !fsd_machine_unit_stop(unit))
+			return false;
+	return true;
+}
+
+bool fsd_directory_users_start(struct fsd_job *job)
+{
+	const char *const *units = fsd_plan_list(&job->plan, FSD_PLAN_STOPPED);
+	bool are_started = true;
+
+	FSD_EACH_STRING(unit, units) {
+		/* A restart, because a socket or a timer may have started the unit without the mount. */
+		const bool is_started = !fsd_job_announce(job, "start %s", unit) ||
+					fsd_machine_unit_start(unit, true);
+
+		/* The rollback or the next run tries once more. */
+		if (is_started || fsd_plan_has(&job->record, FSD_PLAN_STOPPED, unit))
+			fsd_plan_remove(&job->plan, FSD_PLAN_STOPPED, unit);
+		are_started &= is_started;
+	}
+	return !*units || (fsd_job_save(job) && are_started);
 }

@@ -14,6 +14,11 @@ fsd_step_fn fsd_directory_users_check;
 /* Refuses after the application has stopped, and makes no such exception. */
 fsd_step_fn fsd_directory_users_check_again;
 
+/* A restart of the node ends the mount under its users. The first function names the services that setup restarts with it, warns
+ * of containers, and refuses while another program has a file open. The second stops those services if the node is about to
+ * restart, and the third starts them. The record has their names in between, so a repeated setup starts them too. */
+fsd_step_fn fsd_directory_users_check_restart, fsd_directory_users_stop, fsd_directory_users_start;
+
 /* Warns of those that would keep the ended mount after an undo. */
 fsd_step_fn fsd_directory_users_check_leaving;
 

@@ -255,10 +255,34 @@ bool fsd_service_configure(struct fsd_job *job, enum fsd_service_id id)
 	return true;
 }
 
+bool fsd_service_node_is_outdated(const struct fsd_job *job)
+{
+	return job->stage == FSD_STAGE_MOVED &&
+	       !fsd_plan_says(&job->plan, FSD_PLAN_NODE_SUM,
+			      fsd_setup_conf_checksum(node_lines(job))) &&
+	       fsd_machine_unit_pid(fsd_service_unit(job, FSD_UNIT_NODE));
+}
+
+/* Reloads the node without systemctl, which would leave the cause of a refusal in the journal. A daemon that has refused still
+ * has the options of the checksum `before`, so a rollback needs no reload, which could be refused again. */
+static bool reload_node(struct fsd_job *job, const char *before)
+{
+	const pid_t pid = fsd_client_pid(fsd_job_data(job));
+
+	if (fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("dqlitefs", "reload", job->mountpoint)))
+		return true;
+	if (pid > 0 && pid == fsd_client_pid(fsd_job_data(job)))
+		job->plan.of[FSD_PLAN_NODE_SUM] = before;
+	return false;
+}
+
 bool fsd_service_apply(struct fsd_job *job, enum fsd_service_id id)
 {
 	const char *unit = fsd_service_unit(job, id), *lines = fsd_service_lines(job, id), *sum;
 	const enum fsd_plan_key key = services[id].started_with;
+	const char *before = job->plan.of[key];
+	const bool reloads =
+		id == FSD_UNIT_NODE && job->reloads_node && fsd_service_node_is_outdated(job);
 	bool is_current;
 
 	if (!lines)
@@ -270,17 +294,19 @@ bool fsd_service_apply(struct fsd_job *job, enum fsd_service_id id)
 	is_current = fsd_plan_says(&job->plan, key, sum);
 	if ((is_current && fsd_machine_unit_is_on(unit)) ||
 	    !fsd_job_announce(job, "%s %s",
-			      is_current || fsd_machine_unit_is_off(unit) ? "enable and start"
-									  : "restart",
+			      reloads					    ? "reload"
+			      : is_current || fsd_machine_unit_is_off(unit) ? "enable and start"
+									    : "restart",
 			      unit))
 		return true;
 	/* After an interruption, the previous options need a restart too. */
-	if (!is_current && job->plan.of[key]) {
+	if (!is_current && before) {
 		job->plan.of[key] = "unknown";
 		if (!fsd_job_save(job))
 			return false;
 	}
-	if (!fsd_machine_unit_turn_on(unit, !is_current))
+	if ((reloads && !reload_node(job, before)) ||
+	    !fsd_machine_unit_turn_on(unit, !is_current && !reloads))
 		return false;
 	job->plan.of[key] = sum;
 	return fsd_job_save(job);

@@ -29,6 +29,9 @@ const char *fsd_service_text(const struct fsd_job *job, enum fsd_service_id id);
  * of a directory does not reach other machines there. */
 const char *fsd_service_archive_directory(const struct fsd_job *job);
 
+/* Does the node run, and with other options than the plan's? */
+bool fsd_service_node_is_outdated(const struct fsd_job *job);
+
 /* The following return false after an error message. */
 
 /* Is the unit installed, and may setup write its file? Changes nothing. */

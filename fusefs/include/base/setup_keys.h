@@ -122,6 +122,8 @@ enum fsd_key_trait {
 	ROW(IMPORTED, "imported", NULL, PROGRESS, LINES) \
 	/* Set while setup keeps the cluster in maintenance. */ \
 	ROW(PAUSED, "paused", NULL, PROGRESS) \
+	/* The units that setup has stopped for a restart of the node. */ \
+	ROW(STOPPED, "stopped-units", NULL, PROGRESS, LINES) \
 	/* When the timer got its schedule, and the longest time between two tours; in seconds. */ \
 	ROW(DRILL_SINCE, "drill-since", NULL, PROGRESS) \
 	ROW(DRILL_WITHIN, "drill-within", NULL, PROGRESS) \

@@ -5,7 +5,7 @@ import re
 
 import pytest
 from debian import TOP
-from small_app import DATA, SCRIPT, TOURED, UNTRIED, App, machines_for_setup, refused, stop_all, wait
+from small_app import DATA, SCRIPT, TOURED, UNTRIED, App, hold_transaction, machines_for_setup, refused, stop_all, wait
 from sshd import allow_ssh
 
 pytestmark = pytest.mark.soak
@@ -310,6 +310,19 @@ def test_application_that_fails_on_the_last_machine_is_taken_from_all(apps):
     assert all(app.pid() for app in apps)
     first.must("--undo --machine m2,m3")
     first.assert_serves(False)
+
+
+def test_reload_that_the_last_machine_refuses_is_taken_back_without_a_restart(apps):
+    first, _, third = apps
+    first.set_up("--mode=all --machine m2,m3")
+    before = [(app.pid(), app.file("{}.conf").read_text()) for app in apps]
+    hold_transaction(third)
+    refused(first.setup("--mount-option 'local=*.log'"), "is in a transaction")
+    assert [(app.pid(), app.file("{}.conf").read_text()) for app in apps] == before
+    third.machine.sh("systemctl stop holder")
+    first.must("--mount-option 'local=*.log'")
+    assert [app.pid() for app in apps] == [pid for pid, _ in before]
+    wait("all are well", lambda: first.machine.sh(f"dqlitefs status {first.quoted} --check=strict"))
 
 
 def test_readme_leads_from_three_machines_to_a_drill(machines):
