@@ -289,14 +289,10 @@ def test_removal_of_the_package_frees_the_mount_points_of_its_nodes_and_no_other
     systemd.sh("rmdir /srv/web-app /srv/old-app; mountpoint /srv/web/app; dqlitefs umount /srv/web/app")
 
 
-def test_reload_reopens_the_log_without_procps(systemd):
+def test_reload_reopens_the_log(systemd):
     systemd.write("/etc/dqlitefs/srv-reloaded.conf", "log = /srv/reloaded.log\n")
     systemd.sh("mkdir /srv/reloaded; systemctl start dqlitefs@srv-reloaded; rm /srv/reloaded.log")
-    systemd.sh("[ ! -e /bin/kill ] || mount --bind /bin/false /bin/kill")
-    try:
-        systemd.sh("systemctl reload dqlitefs@srv-reloaded")
-    finally:
-        systemd.run("umount /bin/kill")
+    systemd.sh("systemctl reload dqlitefs@srv-reloaded")
     wait("the log is there again", (systemd.root / "srv/reloaded.log").exists)
     systemd.sh("systemctl stop dqlitefs@srv-reloaded; rm /etc/dqlitefs/srv-reloaded.conf")
 

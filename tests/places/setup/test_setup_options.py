@@ -5,7 +5,8 @@ import json
 import former
 import pytest
 from conditions import provokes
-from small_app import SCRIPT, App, joined, machines_for_setup, refused, stop_all, wait
+from debian import TOP
+from small_app import SCRIPT, App, hold_transaction, joined, machines_for_setup, refused, stop_all, wait
 
 soak = pytest.mark.soak
 ROWS = ("options-differ", "tiebreaker-options-differ", "setup-unfinished")
@@ -171,7 +172,7 @@ def test_mode_all_alone_gives_only_the_mount(machines):
         app.assert_nothing_is_left()
 
 
-def test_application_is_added_to_a_mount_or_left_as_it_was(machines, app):
+def test_application_is_added_to_a_mount_and_outlives_new_options(machines, app):
     app.machine.sh(f"systemctl stop {app.name}")
     fails_when_held = f"if test -e /etc/systemd/system/{app.name}.service.d/zz-dqlitefs.conf; then exit 1; fi\n"
     app.machine.write(f"/srv/{app.name}.sh", fails_when_held + SCRIPT)
@@ -195,6 +196,50 @@ def test_application_is_added_to_a_mount_or_left_as_it_was(machines, app):
     assert [report["state"] for report in second.status()["application"]] == ["running"] * 2
     assert [each.status()["pid"] for each in both] == daemons
     refused(app.setup(f"--drop {app.name}"), "would leave no application", 2)
+
+    instances = [each.pid() for each in both]
+    conf = second.file("{}.conf")
+    conf.write_text(conf.read_text() + "zone = attic\n")
+    assert "restart" not in app.must("--mount-option 'local=*.log'")
+    assert second.join(app).code == 0
+    second.machine.sh(f"touch {app.quoted}/own.log {app.quoted}/shared")
+    assert app.machine.sh(f"ls {app.quoted}/*.log {app.quoted}/shared || true") == f"{app.directory}/shared"
+    assert conf.read_text().endswith("zone = attic\n")
+
+    app.must("--notify true")
+    app.machine.sh("cd /usr/sbin; cp dqlitefs new; mv new dqlitefs")
+    app.machine.sh(app.machine.sh("sh", (TOP / "packaging/debian/postinst").read_text()).splitlines()[-1])
+    for unit in app.unit(), app.unit("dqlitefs-notify"):
+        program = f"readlink /proc/$(systemctl show -P MainPID {unit})/exe"
+        wait("it runs the new program", lambda: app.machine.sh(program) == "/usr/sbin/dqlitefs")
+    assert [each.pid() for each in both] == instances
+    assert [each.status()["pid"] for each in both] == daemons
+
+
+def test_new_mount_option_leaves_no_unnamed_service_stopped(app):
+    m = app.machine
+    m.sh(f"systemctl stop {app.name}")
+    app.must("--mode=all")
+    proxy = f"[Unit]\nRequires={app.name}.service\n[Service]\nExecStart=sleep 1d\n"
+    m.write("/etc/systemd/system/proxy.service", proxy)
+    m.sh("systemctl start proxy")
+    wait("the application has opened its database", lambda: len(app.starts()) == 2)
+    before = app.pid(), app.file("{}.conf").read_text()
+
+    refused(app.setup("--mount-option log-size=1"), "is unchanged")
+    hold_transaction(app)
+    said = app.setup("--mount-option 'local=*.log'")
+    refused(said, "is in a transaction")
+    assert "previous options are in effect again" in said.out
+    refused(app.setup("--mount-option o=noexec"), "systemctl stop holder.service")
+    assert (app.pid(), app.file("{}.conf").read_text()) == before
+    m.sh("systemctl stop holder")
+
+    app.must("--mount-option 'local=*.log'")
+    assert app.pid() == before[0]
+    assert f"{app.name}.service restarts with the node" in app.must("--mount-option o=noexec")
+    wait("the application has written again", lambda: len(app.starts()) == 3)
+    m.sh(f"systemctl is-active proxy; findmnt -O noexec {app.quoted}")
 
 
 def test_mount_alone_maps_users_by_name(machines):
