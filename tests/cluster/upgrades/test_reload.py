@@ -26,7 +26,7 @@ import select, sqlite3, sys
 lasting = {name: sqlite3.connect(name, timeout=60) for name in sys.argv[1:]}
 seen = dict.fromkeys(lasting, 0)
 print("reads")
-while not select.select([sys.stdin], [], [], 0.02)[0]:
+while not select.select([sys.stdin], [], [], 0.15)[0]:
     for name in lasting:
         fresh = sqlite3.connect(name, timeout=60)
         for db in lasting[name], fresh:
