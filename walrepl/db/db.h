@@ -128,7 +128,9 @@ struct wrep_txn {
 /* Attributes that go with the content of an ordinary file: txn/plain.h. */
 struct wrep_kept_attr {
 	struct wrep_attr attr;
-	bool is_due; /* their entry has not been submitted yet */
+	bool is_due;	     /* their entry has not been submitted yet */
+	bool has_ended;	     /* a later change has an entry of its own */
+	unsigned unfinished; /* entries that have been submitted, but not carried out */
 };
 
 /* The failed commits of a regular file whose writes are kept: txn/retry.h. */

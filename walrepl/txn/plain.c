@@ -59,7 +59,7 @@ static void merge(struct wrep_attr *into, const struct wrep_attr *attr)
 bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t tid)
 {
 	if (db->txn.kind != WREP_TXN_PLAIN || db->pending || !db->overlay || db->txn.several ||
-	    !tid || db->txn.tid != tid || db->state.version)
+	    !tid || db->txn.tid != tid || db->state.version || db->writing->kept.has_ended)
 		return false;
 	merge(&db->writing->kept.attr, attr);
 	db->writing->kept.is_due = true;
@@ -83,6 +83,12 @@ void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st)
 		st->st_atim = attr->atime;
 }
 
+static void forget_if_done(struct wrep_kept_attr *kept)
+{
+	if (kept->has_ended && !kept->unfinished && !kept->is_due)
+		*kept = (struct wrep_kept_attr){0};
+}
+
 struct attr_op {
 	struct wrep_op op;  /* first */
 	struct wrep_db *db; /* a reference */
@@ -94,11 +100,13 @@ static void attr_done(struct wrep_op *op, int result)
 {
 	struct wrep_db *db = ((struct attr_op *)op)->db;
 
-	if (result) {
-		pthread_mutex_lock(&db->lock);
-		db->sender.unreported_loss = true;
-		pthread_mutex_unlock(&db->lock);
+	pthread_mutex_lock(&db->lock);
+	db->sender.unreported_loss |= result != 0;
+	if (db->writing && db->writing->kept.unfinished) {
+		db->writing->kept.unfinished--;
+		forget_if_done(&db->writing->kept);
 	}
+	pthread_mutex_unlock(&db->lock);
 	wrep_db_unref(db);
 	free(op);
 }
@@ -114,6 +122,7 @@ void wrep_kept_attr_submit(struct wrep_db *db)
 		a = calloc(1, sizeof *a);
 		db->sender.unreported_loss |= !a;
 		db->writing->kept.is_due = false;
+		db->writing->kept.unfinished += a != NULL;
 	}
 	pthread_mutex_unlock(&db->lock);
 	if (!a)
@@ -128,8 +137,10 @@ void wrep_kept_attr_end(struct wrep_db *db)
 {
 	wrep_kept_attr_submit(db);
 	pthread_mutex_lock(&db->lock);
-	if (db->writing && !db->writing->kept.is_due)
-		db->writing->kept.attr.valid = 0;
+	if (db->writing) {
+		db->writing->kept.has_ended = true;
+		forget_if_done(&db->writing->kept);
+	}
 	pthread_mutex_unlock(&db->lock);
 }
 

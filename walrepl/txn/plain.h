@@ -47,7 +47,8 @@ bool wrep_kept_attr_add(struct wrep_db *db, const struct wrep_attr *attr, pid_t 
 void wrep_kept_attr_show(const struct wrep_db *db, struct stat *st) REQUIRES(db->lock);
 /* Submits the deferred attributes, just before the content is committed. No lock held. */
 void wrep_kept_attr_submit(struct wrep_db *db);
-/* Submits and forgets the deferred attributes, so that they neither overtake nor hide a later change. No lock held. */
+/* Submits the deferred attributes, and shows them only until the file has them. So they neither overtake nor hide a later change.
+ * No lock held. */
 void wrep_kept_attr_end(struct wrep_db *db);
 
 /* ---- content ------------------------------------------------------------------------------------ */

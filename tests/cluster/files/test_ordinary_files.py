@@ -275,6 +275,26 @@ def test_new_file_keeps_what_was_set_before_it_is_closed(cluster):
     wait_same_files(cluster.nodes)
 
 
+def test_mode_of_a_new_file_stays_while_another_thread_changes_the_group(cluster):
+    python(
+        cluster.wait_follows(),
+        """
+        import os, threading
+        for number in range(30):
+            fd = os.open(f"private{number}", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644)
+            os.write(fd, b"secret")
+            os.fchmod(fd, 0o600)
+            other = threading.Thread(target=os.fchown, args=(fd, -1, 7))
+            other.start()
+            while other.is_alive():
+                assert os.fstat(fd).st_mode & 0o777 == 0o600
+            assert (os.fstat(fd).st_mode & 0o777, os.fstat(fd).st_gid) == (0o600, 7)
+            os.close(fd)
+            os.unlink(f"private{number}")
+        """,
+    )
+
+
 def test_threads_begin_a_file_together(cluster):
     """Whoever comes first decides what it is. What the others are about to do meanwhile is done to that, or not at all."""
     leader = cluster.wait_follows()
