@@ -37,6 +37,11 @@ struct run {
 	bool may_run, moves, is_last, is_on_leader;
 };
 
+struct place {
+	uint64_t led_term;
+	bool is_in_place; /* the command may start, unless there is an order */
+};
+
 struct orders {
 	const char *maintenance;
 	bool is_leaving, is_aside, is_moving, is_crash;
@@ -190,10 +195,10 @@ static void note(const json_t *request, const struct fsd_caller *caller, bool ma
 		slot->until_ms = 0;
 }
 
-/* Returns the orders to stop for this `run`, and notes under the same lock whether its command may start. `is_in_place`: it
- * may, unless there is an order. Maintenance is no order here for the holder of the floating address. */
+/* Returns the orders to stop for this `run`, and notes under the same lock whether its command may start.
+ * Maintenance is no order here for the holder of the floating address. */
 static struct orders admit(struct fsd *fs, const json_t *request, const struct fsd_caller *caller,
-			   fsd_stop_order_fn *stop_order, uint64_t led_term, bool is_in_place)
+			   fsd_stop_order_fn *stop_order, struct place place)
 {
 	const bool is_run = fsd_number_at(request, "run");
 	const bool may_delay = is_run && fsd_application_admits(fs, caller->user.uid);
@@ -203,7 +208,7 @@ static struct orders admit(struct fsd *fs, const json_t *request, const struct f
 	struct orders o = {.maintenance = is_last ? NULL : fsd_maintenance_reason(fs),
 			   .is_aside = order && order != FSD_STOPS_ALL && is_run &&
 				       !fsd_flag_at(request, "on_leader"),
-			   .is_moving = moves(request) && is_moving(led_term)};
+			   .is_moving = moves(request) && is_moving(place.led_term)};
 
 	o.is_leaving = o.is_aside || order == FSD_STOPS_ALL;
 	o.is_crash = o.is_aside ? order == FSD_KILLS_INSTANCE
@@ -212,7 +217,7 @@ static struct orders admit(struct fsd *fs, const json_t *request, const struct f
 		o = (struct orders){0};
 	if (may_delay)
 		note(request, caller,
-		     is_in_place && !o.maintenance && !o.is_leaving && !o.is_moving);
+		     place.is_in_place && !o.maintenance && !o.is_leaving && !o.is_moving);
 	else if (is_run && fsd_flag_at(request, "active"))
 		others_until_ms = rlog_clock_ms() + FSD_APP_VALID_MS;
 	return o;
@@ -256,8 +261,9 @@ json_t *fsd_runs_answer(struct fsd *fs, const json_t *request, const struct fsd_
 	led_term = leads ? status.view.term : 0;
 	if (holders_maintenance)
 		leads = fsd_address_stays(fs, &status, leads, fsd_flag_at(request, "active"));
-	o = admit(fs, request, caller, stop_order, led_term,
-		  leads || (serves && !fsd_flag_at(request, "on_leader")));
+	o = admit(fs, request, caller, stop_order,
+		  (struct place){led_term,
+				 leads || (serves && !fsd_flag_at(request, "on_leader"))});
 	if (holders_maintenance && !leads)
 		o.maintenance = holders_maintenance;
 	if (o.is_leaving || (o.maintenance && !fsd_flag_at(request, "of_node")))
