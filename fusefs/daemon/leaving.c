@@ -27,6 +27,22 @@ static bool has_clients(const struct fsd *fs)
 	       fsd_balancers_send_clients();
 }
 
+/* A drained server serves again while it leads beside tiebreakers alone, because nothing else could. */
+static bool is_drained(const struct fsd *fs)
+{
+	struct rlog_status status;
+
+	if (!fs->daemon->drained || fs->daemon->identity.is_tiebreaker)
+		return false;
+	rlog_status(wrep_log(fs->wrep), &status);
+	for (const struct rlog_member *m = status.members; m < status.members + status.member_count;
+	     m++)
+		if (!m->is_self && m->connected && m->role == RLOG_VOTER &&
+		    !m->profile.is_tiebreaker)
+			return true;
+	return status.view.role != RLOG_LEADER;
+}
+
 json_t *fsd_leaving_answer(struct fsd *fs, const json_t *request)
 {
 	if (fsd_at(request, "aside_ms")) {
@@ -66,7 +82,7 @@ void fsd_leaving_begin(struct fsd *fs)
 
 const char *fsd_leaving_reason(const struct fsd *fs)
 {
-	if (fs->daemon->drained && !fs->daemon->identity.is_tiebreaker)
+	if (is_drained(fs))
 		return "drained: 'dqlitefs drain --undo' ends that\n";
 	return fs->daemon->unmounted ||
 			       rlog_clock_ms() < MAX(fs->daemon->leaves_until_ms, aside_until_ms)
@@ -82,7 +98,7 @@ enum fsd_stop_order fsd_leaving_order(const struct fsd *fs)
 		return FSD_STOPS_ALL;
 	if (!fs->follow_writer)
 		return FSD_STOPS_NOTHING;
-	if (fs->daemon->drained)
+	if (is_drained(fs))
 		return FSD_STOPS_INSTANCE;
 	return rlog_clock_ms() < aside_until_ms ? aside_order : FSD_STOPS_NOTHING;
 }

@@ -12,6 +12,7 @@ import small_disks
 from harness import PROGRAM, TOP, Cluster, Node, SqlError, Workspace, free_port, run, sql, until
 from monitoring import get, readyz, with_http
 from supervised import states
+from tiebreakers import Trio
 
 disks = small_disks.disks  # a fixture
 
@@ -151,6 +152,16 @@ def test_node_that_only_reads_is_ready_only_for_that(node, options):
     reader = with_http(Node(node.workspace, "reader", options=options)).start(node.address)
     until("it reads", lambda: get(reader.http, "/readyz/reads")[0] == 200)
     assert get(reader.http, "/readyz") == (503, "read-only: programs cannot write on this node\n")
+
+
+def test_drained_server_is_ready_once_no_other_server_is_left(workspace):
+    trio = Trio(workspace)
+    for node in trio.servers:
+        with_http(node)
+    leader, other = trio.start().leader_and_other()
+    assert run([PROGRAM, "drain", other.mnt]).code == 0 and readyz(other) == 503
+    leader.stop()
+    until("it serves again", lambda: readyz(other) == 200)
 
 
 def test_node_with_a_full_disk_is_not_ready(workspace, disks, db):
