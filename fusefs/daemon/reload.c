@@ -224,9 +224,9 @@ static int close_gate(struct fsd *fs, unsigned timeout_ms, const struct stat *pr
 		      char errmsg[FSD_ERRMSG_SIZE])
 {
 	AUTO_CLOSE int fd = memfd_create("record", MFD_CLOEXEC);
-	const uint64_t began_ms = rlog_clock_ms();
+	uint64_t began_ms = 0;
 	int rv = fd < 0 ? fsd_fail(errmsg, -errno, "cannot make the record: %s", strerror(errno))
-			: fsd_gate_close(fs, timeout_ms, errmsg);
+			: fsd_gate_close(fs, timeout_ms, &began_ms, errmsg);
 
 	if (rv)
 		return rv;

@@ -255,7 +255,8 @@ static int refuse(const struct obstacle *o, char errmsg[FSD_ERRMSG_SIZE])
 			program, (int)process, o->what, o->name);
 }
 
-int fsd_gate_close(struct fsd *fs, unsigned timeout_ms, char errmsg[FSD_ERRMSG_SIZE])
+int fsd_gate_close(struct fsd *fs, unsigned timeout_ms, uint64_t *since_ms,
+		   char errmsg[FSD_ERRMSG_SIZE])
 {
 	struct obstacle o = {};
 
@@ -265,17 +266,18 @@ int fsd_gate_close(struct fsd *fs, unsigned timeout_ms, char errmsg[FSD_ERRMSG_S
 
 	while (!fsd_name_cache_is_empty() && rlog_clock_ms() < until_ms)
 		usleep(LOOK_US);
-	for (unsigned round_ms = FIRST_ROUND_MS; !try_round(fs, round_ms, &o);
-	     round_ms = MIN(2 * round_ms, LONGEST_ROUND_MS)) {
-		if (rlog_clock_ms() >= until_ms) {
-			fsd_gate_open(fs);
-			return refuse(&o, errmsg);
-		}
+	for (unsigned round_ms = FIRST_ROUND_MS;; round_ms = MIN(2 * round_ms, LONGEST_ROUND_MS)) {
+		*since_ms = rlog_clock_ms();
+		if (try_round(fs, round_ms, &o))
+			return 0;
+		if (rlog_clock_ms() >= until_ms)
+			break;
 		wrep_carry_drain(fs->wrep, false);
 		fsd_gate_set(fs, FSD_HOLDS_NOTHING);
 		usleep(round_ms * 1000 / 2);
 	}
-	return 0;
+	fsd_gate_open(fs);
+	return refuse(&o, errmsg);
 }
 
 void fsd_gate_open(struct fsd *fs)

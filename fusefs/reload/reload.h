@@ -19,8 +19,9 @@
 
 /* Lets the transactions end, commits the open regular files, and holds all requests of applications from then on. The
  * daemon's own requests go on, but its applier is frozen. 0; or -errno with a line that names program, process and file, and the gate is open again.
- * [any thread that may wait; one at a time] */
-int fsd_gate_close(struct fsd *fs, unsigned timeout_ms, char errmsg[FSD_ERRMSG_SIZE]);
+ * `*since_ms` gets the time from which programs wait. [any thread that may wait; one at a time] */
+int fsd_gate_close(struct fsd *fs, unsigned timeout_ms, uint64_t *since_ms,
+		   char errmsg[FSD_ERRMSG_SIZE]);
 /* Serves the held requests, and all later ones. [any thread that may wait] */
 void fsd_gate_open(struct fsd *fs);
 /* The gate as a filter of the connection, whose argument is `fs`. In a successor it holds everything at first. */
