@@ -8,6 +8,7 @@ import subprocess
 import pytest
 from children import finish, python, shell, start
 from harness import PROGRAM, PYTHON, Cluster, Connection, SqlError, run, sql, until
+from majority import NoMajority, wait_unwatched
 from reuse import Reused
 
 OPTIONS = {"default": [], "cached-shm": ["--passthrough=off", "--fuse-uring=off", "--reads=fresh"]}
@@ -205,6 +206,23 @@ def test_a_lock_that_another_node_has_taken_meanwhile_is_lost_loudly(nodes, agen
     with paused(here):
         assert rival("fd = os.open('lock', O_RDWR); flock(fd, EX)") is None
     assert holder("os.write(fd, b'late')") == "EIO"
+
+
+@pytest.mark.soak
+def test_a_handle_that_has_lost_writes_still_fails(workspace):
+    options = ["--revoked=report", "--commit-interval=60", "--commit-timeout=1", "--election-timeout=3000"]
+    cluster = Cluster(workspace, options=options).start()
+    node = cluster.wait_follows()
+    wait_unwatched(cluster)
+    writer, other = Agent(node, "."), Agent(node, ".")
+    writer("fd = os.open('log', O_WRONLY | O_APPEND | O_CREAT); os.write(fd, b'first'); os.fsync(fd)")
+    other("fd = os.open('log', O_RDONLY); 0")
+    assert writer("os.write(fd, b'lost')") == 4
+    with NoMajority(cluster):
+        assert other("os.truncate(f'/proc/self/fd/{fd}', 5)") == "EIO"  # which gives the writes up
+    cluster.wait_caught_up()
+    reload(node)
+    assert [writer(call) for call in ("os.write(fd, b'more')", "os.fsync(fd)")] == ["EIO"] * 2
 
 
 def test_connections_see_what_is_committed_meanwhile(nodes, folder):
