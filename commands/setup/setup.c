@@ -267,6 +267,10 @@ static int run(struct fsd_setup_request *request)
 					   : request->is_verbose && !job.is_rolled_back);
 	if (request->is_json)
 		fsd_report_state(&job);
+	FSD_EACH_STRING(unit, code ? fsd_plan_list(&job.plan, FSD_PLAN_STOPPED) : NULL)
+		fsd_setup_fail(
+			"%s may still be stopped: when the node runs, repeat this command, or run: systemctl start %s",
+			unit, fsd_setup_word(unit));
 	if (code && fsd_report_ways_out(&job))
 		fputs(fsd_report_ways_out(&job), stderr);
 	if (!code && request->is_dry_run)

@@ -42,12 +42,12 @@ static int call(struct fsd_child request, const char **output)
 
 int fsd_machine_exit_code(const char *const *words, const char **output)
 {
-	return call((struct fsd_child){.argv = words, .timeout_ms = FSD_STEP_QUICK_MS}, output);
+	return call((struct fsd_child){.argv = words, .timeout_ms = 5 * FSD_MINUTE_MS}, output);
 }
 
 bool fsd_machine_capture(const char *const *words, const char **output)
 {
-	return !fsd_machine_exit_code(words, output);
+	return !call((struct fsd_child){.argv = words, .timeout_ms = FSD_STEP_QUICK_MS}, output);
 }
 
 bool fsd_machine_run_interruptibly(const char *const *words, const char **output)

@@ -18,7 +18,7 @@ bool fsd_machine_run(enum fsd_machine_output output, const char *const *words);
 
 /* As fsd_machine_run(), for a question, which may take 30 s. `*output` gets the program's output and errors, which last as long as the process. */
 bool fsd_machine_capture(const char *const *words, const char **output);
-/* The same, but returns the exit code, or -1 if there is none. */
+/* The same for a command that may take five minutes. Returns its exit code, or -1 if it has not ended by itself. */
 int fsd_machine_exit_code(const char *const *words, const char **output);
 
 /* As fsd_machine_run(), but `*output` gets its output, its errors go to stderr, and an interrupt (interrupt.h) sends it SIGTERM. */

@@ -3,12 +3,11 @@
 
 #include <stdio.h>
 #include <unistd.h>
-#include "base/json.h"
 #include "client/cli.h"
 #include "setup/base/files.h"
 #include "setup/base/machine.h"
 #include "setup/survey/directory_users.h"
-#include "setup/units/application.h"
+#include "setup/survey/revision.h"
 #include "setup/units/services.h"
 
 /* Asks the daemon whether it could reload with the plan's options. False after an error message if it refuses them. */
@@ -32,23 +31,29 @@ static bool try_reload(struct fsd_job *job)
 			      fsd_service_conf(job, FSD_UNIT_NODE));
 }
 
+static void warn_of_restart(struct fsd_job *job, const char *cause)
+{
+	fsd_job_warn(
+		job,
+		fsd_setup_text(
+			"%s, so the node restarts, and with it the programs that use the mount.",
+			cause));
+}
+
 bool fsd_node_change_check(struct fsd_job *job)
 {
-	json_auto_t *status = NULL;
-
 	if (fsd_job_is_tiebreaker(job) || !fsd_service_node_is_outdated(job))
 		return true;
-	status = fsd_job_status(job);
-	if (json_is_object(fsd_at(status, "leader")) && !fsd_string_at(status, "why_no_leader") &&
-	    !try_reload(job))
+	if (fsd_job_is_single(job)) {
+		if (!job->downtime)
+			job->downtime =
+				"the node restarts, and the application moves or restarts with it";
+	} else if (fsd_revision_stays_without_leader(job)) {
+		warn_of_restart(job, "the cluster has no leader");
+	} else if (!try_reload(job)) {
 		return false;
-	if (job->reloads_node)
-		return true;
-	if (!fsd_job_is_single(job))
-		fsd_job_warn(
-			job,
-			"a reload cannot apply this change, so the node restarts, and with it the programs that use the mount.");
-	else if (!job->downtime)
-		job->downtime = "each node restarts in turn, and the application moves or restarts";
-	return fsd_directory_users_check_restart(job);
+	} else if (!job->reloads_node) {
+		warn_of_restart(job, "a reload cannot apply this change");
+	}
+	return job->reloads_node || fsd_directory_users_check_restart(job);
 }

@@ -1,5 +1,5 @@
 /* How a running node gets new options. A reload keeps its programs running. A restart ends their connections, and is the choice only
- * if the daemon says that no reload can do, or if it has no leader: the old options may be the cause of that.
+ * in the mode `single`, if the daemon says that no reload can do, or if it has no leader: the old options may be the cause of that.
  */
 #ifndef COMMANDS_SETUP_SURVEY_NODE_CHANGE_H
 #define COMMANDS_SETUP_SURVEY_NODE_CHANGE_H

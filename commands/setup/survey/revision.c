@@ -49,9 +49,7 @@ static bool is_recorded(const json_t *known, const struct fsd_plan *plan)
 	return is_current(known, plan) && fsd_flag_at(known, "current.recorded");
 }
 
-/* Waits up to LEADER_MS until the node has all that the cluster has committed. True if it still has not. False also for a
- * node that is stopped. */
-static bool stays_without_leader(const struct fsd_job *job)
+bool fsd_revision_stays_without_leader(const struct fsd_job *job)
 {
 	for (const uint64_t until_ms = rlog_clock_ms() + LEADER_MS; rlog_clock_ms() < until_ms;
 	     usleep(LOOK_US)) {
@@ -109,7 +107,8 @@ static bool begin_typed(struct fsd_job *job)
 {
 	json_auto_t *known = NULL;
 
-	if (job->stage == FSD_STAGE_MOVED && !changes_node(job) && stays_without_leader(job))
+	if (job->stage == FSD_STAGE_MOVED && !changes_node(job) &&
+	    fsd_revision_stays_without_leader(job))
 		return fsd_setup_fail(
 			"this node reaches no leader, so the cluster cannot record new options, and nothing was changed: start the other machines, or see '%s'",
 			fsd_job_command(job, "status"));
@@ -168,7 +167,7 @@ static bool publish_typed(struct fsd_job *job)
 
 	if (!fsd_job_announce(job, "make these options the cluster's current ones"))
 		return true;
-	if (stays_without_leader(job))
+	if (fsd_revision_stays_without_leader(job))
 		return fail_to_record(job, "this node reaches no leader");
 	known = ask(job, "options");
 	revision = MAX(revision_of(&job->plan), fsd_number_at(known, "highest_revision")) + 1;
@@ -183,7 +182,7 @@ static bool publish_typed(struct fsd_job *job)
 /* Records the invitation's options in the cluster, unless they are there or outdated. */
 static bool publish_invited(const struct fsd_job *job)
 {
-	json_auto_t *known = stays_without_leader(job) ? NULL : ask(job, "options");
+	json_auto_t *known = fsd_revision_stays_without_leader(job) ? NULL : ask(job, "options");
 	const uint64_t current = fsd_number_at(known, "current.revision");
 
 	if (!fsd_flag_at(known, "has_setting") || is_recorded(known, &job->plan) ||

@@ -8,6 +8,10 @@
 
 #include "setup/base/job.h"
 
+/* Waits up to 15 s until the node has all that the cluster has committed. True if it still has not. False also for a node that is
+ * stopped. */
+bool fsd_revision_stays_without_leader(const struct fsd_job *job);
+
 /* Would the invitation's options replace newer ones on this machine? */
 bool fsd_revision_outranks_invitation(const struct fsd_job *job);
 

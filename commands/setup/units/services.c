@@ -2,6 +2,7 @@
 #include "setup/units/services.h"
 
 #include <libgen.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 #include "base/escape.h"
@@ -268,10 +269,15 @@ bool fsd_service_node_is_outdated(const struct fsd_job *job)
 static bool reload_node(struct fsd_job *job, const char *before)
 {
 	const pid_t pid = fsd_client_pid(fsd_job_data(job));
+	const char *output;
+	const int code =
+		fsd_machine_exit_code(FSD_STRV("dqlitefs", "reload", job->mountpoint), &output);
 
-	if (fsd_machine_run(FSD_OUTPUT_ON_FAILURE, FSD_STRV("dqlitefs", "reload", job->mountpoint)))
+	if (!code)
 		return true;
-	if (pid > 0 && pid == fsd_client_pid(fsd_job_data(job)))
+	fputs(output, stderr);
+	/* The daemon completes the reload of a killed command, and does not outlive one that fails. */
+	if (code > 0 && pid > 0 && pid == fsd_client_pid(fsd_job_data(job)))
 		job->plan.of[FSD_PLAN_NODE_SUM] = before;
 	return false;
 }

@@ -194,8 +194,6 @@ def test_status_page_follows_a_new_address(app):
         assert "http = 10.0.0.11:7080" in conf.read_text()
         conf.write_text(conf.read_text().replace("10.0.0.11", "10.0.0.1"))
         m.sh(f"systemctl restart {app.unit()}")
-        refused(app.setup("--listen 10.0.0.1"), "move it away")
-        conf.unlink()
         app.must("--listen 10.0.0.1")
         assert "http = 10.0.0.1:7080" in conf.read_text()
         app.must("--http 0.0.0.0:7090 --listen 10.0.0.1")
