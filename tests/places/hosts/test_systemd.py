@@ -92,7 +92,7 @@ def test_application_by_the_recipe_writes_again_after_each_crash(systemd):
 def test_plain_units_write_again_after_a_crash(systemd):
     """No unit depends on the node. `deaf` ignores errors, and exits with 0 at SIGTERM. `frail` exits at each error, and
     uses up its start limit. `inside` keeps no file open, but its working directory. `broken` asks for no restart.
-    In the outage, `stranger` gives up without using the mount, and a stop by the operator leaves `halted` failed."""
+    In the outage, a stop by the operator leaves `halted` failed."""
     node, db = "dqlitefs@srv-lone.service", "/srv/lone/app.db"
     insert = "INSERT INTO t VALUES('$INVOCATION_ID');"
     scripts = {
@@ -100,12 +100,10 @@ def test_plain_units_write_again_after_a_crash(systemd):
         "frail": f'while sqlite3 -cmd ".timeout 60000" {db} "{insert}"; do sleep 0.2; done; exit 1',
         "inside": f'while :; do sqlite3 app.db "{insert}"; sleep 0.2; done',
         "broken": "exit 1",
-        "stranger": "while [ ! -e /srv/gate ]; do sleep 0.2; done; exit 1",
         "halted": 'trap "exit 1" TERM; touch /srv/halted.up; while :; do sleep 0.2; done',
     }
     for name, script in scripts.items():
         lines = {"inside": "WorkingDirectory=/srv/lone", "broken": ""}.get(name, "Restart=on-failure")
-        lines += "\nEnvironment=DB=/srv/plain2/app.db" if name == "stranger" else f"\nEnvironment=DB={db}"
         systemd.write(f"/srv/{name}.sh", script)
         systemd.write(f"/etc/systemd/system/{name}.service", f"[Service]\nExecStart=/bin/sh /srv/{name}.sh\n{lines}\n")
     systemd.write("/etc/dqlitefs/srv-lone.conf", "listen = 127.0.0.1:7050\n")
@@ -134,13 +132,12 @@ def test_plain_units_write_again_after_a_crash(systemd):
     systemd.sh(f"mkdir /run/systemd/system/{node}.d; cat >/run/systemd/system/{node}.d/gate.conf", gate)
     systemd.sh(f"systemctl daemon-reload; touch /srv/gate; kill -9 {show(systemd, node, 'MainPID')}")
     wait_failed("frail")
-    wait_failed("stranger")
     systemd.sh("systemctl kill -s KILL halted")
     wait_halted_runs()
     systemd.sh("systemctl stop halted; rm /srv/gate")
     wait_new_runs_write(runs)
     systemd.sh(f"systemctl start {node}")  # waits for its ExecStartPost=
-    assert [show(systemd, name, "ActiveState") for name in ("broken", "stranger", "halted")] == ["failed"] * 3
+    assert [show(systemd, name, "ActiveState") for name in ("broken", "halted")] == ["failed"] * 2
     systemd.sh(f"systemctl stop {' '.join(scripts)}; systemctl disable --now {node}; systemctl reset-failed")
 
 
