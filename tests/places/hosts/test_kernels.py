@@ -137,6 +137,31 @@ def test_cluster_tests_pass_under_the_newest_kernel(directory, tmp_path_factory)
         assert not machine.pytest(*(TOP / "tests/cluster" / test for test in ON_THE_NEWEST_KERNEL))
 
 
+class MachineWithOfflineProcessors(Machine):
+    """Their rings get no requests, so a reload does not hand them over."""
+
+    qemu_words = ["-smp", "2,maxcpus=4"]
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("which, transport", [("oldest", "/dev/fuse"), ("newest", "io_uring")])
+def test_a_connection_outlives_reloads_under_debians_kernel(directory, which, transport):
+    kernel = kernels.newest() if which == "newest" else kernels.DEBIAN_11
+    with MachineWithOfflineProcessors(directory, kernel, PROGRAM) as machine:
+        place, mount = scenario.Scenario(machine), scenario.mountpoint(1)
+        scenario.succeeded(machine.sh(f"dqlitefs mount {mount} --data {scenario.data(1)} --listen 127.0.0.1:7001"))
+        place.sql(1, "wal", "PRAGMA journal_mode=WAL", "CREATE TABLE rows(id INTEGER PRIMARY KEY)")
+        place.open_reader(1)
+        place.app(1, f"while stat {mount}/wal.db >/dev/null; do :; done 2>errors &")
+        for row in range(1, 4):
+            scenario.succeeded(machine.sh(f"dqlitefs reload {mount} --timeout 60"))
+            place.sql(1, "wal", f"INSERT INTO rows VALUES({row})")
+            place.wait_reader_sees(1, row)
+        assert place.app(1, "cat errors answers | sort -u").split() == ["1", "2", "3"]
+        assert place.status(1)["paths"]["fuse"] == transport
+        check_untainted(machine)
+
+
 @pytest.mark.soak
 def test_mounts_under_the_newest_kernel_survive_its_request_timeouts(directory):
     """The kernel checks every 15 seconds. A mount keeps the timeout of its start, so both kinds run side by side."""
