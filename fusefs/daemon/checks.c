@@ -9,12 +9,14 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 #include "base/addr.h"
 #include "base/carry.h"
 #include "base/json.h"
 #include "base/log.h"
 #include "base/paths.h"
+#include "base/space.h"
 #include "base/split.h"
 #include "base/systemd.h"
 #include "base/text.h"
@@ -773,11 +775,69 @@ static bool keeps_http(const struct fsd_start *st)
 	return st->options->http && fsd_says_at(fsd_carried("node"), "http", st->options->http);
 }
 
+/* A successor opens these files before it serves the mount, so it would wait for itself. Even "MOUNTPOINT/.." is a request. */
+static int check_outside_mount(struct fsd_start *st)
+{
+	const struct fsd_options *o = st->options;
+	const char *const paths[] = {o->config, o->log, o->encryption.secret, o->encryption.tls};
+	struct stat mount, step;
+
+	if (stat(st->mountpoint, &mount))
+		return refuse_mountpoint(st, -errno);
+	for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {
+		for (const char *end = paths[i]; end && *end;) {
+			end = strchrnul(end + 1, '/');
+			AUTO_FREE char *part = strndup(paths[i], (size_t)(end - paths[i]));
+
+			if (part && !stat(part, &step) && step.st_dev == mount.st_dev)
+				return fsd_fail(st->errmsg, -EDEADLK,
+						"%s leads through the mount, which the daemon cannot "
+						"use while it reloads: give a path outside %s",
+						paths[i], st->mountpoint);
+		}
+	}
+	return 0;
+}
+
+/* Fails if a member refuses the new secret or certificate, or plain TCP, and none accepts it: the successor could not catch up. */
+static int check_members_admit(struct fsd_start *st)
+{
+	struct rlog_tls *tls = st->fs->daemon->tls;
+	bool is_refused = false;
+
+	FSD_EACH(peer, fsd_carried("peers")) {
+		const int rv =
+			rlog_tls_try(tls, json_string_value(peer), PROBE_TIMEOUT_MS, st->errmsg);
+
+		if (!rv)
+			return 0;
+		is_refused |= rv == -EACCES;
+	}
+	return is_refused && !(tls && rlog_tls_admits_plain(tls)) ? -EACCES : 0;
+}
+
+/* A successor serves nothing before it has applied its log, which may take room. */
+static int check_room(struct fsd_start *st)
+{
+	AUTO_CLOSE const int fd = fsd_path_open(st->data, O_RDONLY | O_DIRECTORY);
+	struct statvfs disk;
+
+	if (fd < 0 || fstatvfs(fd, &disk))
+		return fsd_fail(st->errmsg, -errno, "cannot read %s: %s", st->data, strerror(errno));
+	if (fsd_space_is_low(rlog_free_bytes(fd), (uint64_t)disk.f_blocks * disk.f_frsize))
+		return fsd_fail(st->errmsg, -ENOSPC,
+				"the disk of %s is nearly full, so the new daemon might not catch "
+				"up: free some space",
+				st->data);
+	return 0;
+}
+
 int fsd_start_check_successor(struct fsd_start *st)
 {
-	const int rv = inherit_session(st);
+	int rv;
 
-	if (rv)
+	if ((rv = check_outside_mount(st)) || (rv = check_room(st)) ||
+	    (rv = check_members_admit(st)) || (rv = inherit_session(st)))
 		return rv;
 	if (fsd_connection_check(st->fs, fsd_carried_fd("connection"), st->errmsg))
 		return FSD_NEEDS_RESTART;

@@ -134,9 +134,14 @@ static const char **command_line(const struct fsd *fs, const json_t *request)
 static void describe(const struct fsd *fs)
 {
 	const struct fsd_daemon *d = fs->daemon;
+	json_t *peers = json_array();
 	struct rlog_status status;
 
 	rlog_status(wrep_log(fs->wrep), &status);
+	for (unsigned i = 0; i < status.member_count; i++)
+		if (status.members[i].id != d->identity.node && status.members[i].connected)
+			json_array_append_new(peers, json_string(status.members[i].address));
+	fsd_carry("peers", peers);
 	fsd_carry("formats", json_pack("{s:i, s:i, s:i}", "carry", FSD_CARRY_VERSION, "record",
 				       FSD_RECORD_VERSION, "level", (int)status.format_needed));
 	fsd_carry("fixed", fixed_options(fs, d->options));
@@ -210,6 +215,18 @@ static int give_lead_up(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 	return 0;
 }
 
+/* Root runs the file. Once it is gone from a directory such as /tmp, anybody can put another in its place. */
+static int check_owner(const struct stat *program, char errmsg[FSD_ERRMSG_SIZE])
+{
+	struct stat own;
+
+	if (!program->st_uid || (!stat("/proc/self/exe", &own) && own.st_uid == program->st_uid))
+		return 0;
+	return fsd_fail(errmsg, -EPERM,
+			"%s belongs to another user than the running program: install it as root",
+			fsd_installed_path());
+}
+
 static bool is_unchanged(const struct stat *before)
 {
 	struct stat now;
@@ -260,9 +277,9 @@ static int attempt(struct fsd *fs, const json_t *request, int client_fd, json_t 
 	if (rv)
 		return rv;
 	stat(fsd_installed_path(), &program); /* the check reports a missing one */
-	rv = check_successor(fs, argv, answer, errmsg);
-	if (rv || fsd_flag_at(request, "check") || (rv = check_node(fs, errmsg)) ||
-	    (rv = give_lead_up(fs, errmsg)) ||
+	if ((rv = check_owner(&program, errmsg)) ||
+	    (rv = check_successor(fs, argv, answer, errmsg)) || fsd_flag_at(request, "check") ||
+	    (rv = check_node(fs, errmsg)) || (rv = give_lead_up(fs, errmsg)) ||
 	    (rv = close_gate(fs, (unsigned)fsd_number_at(request, "timeout_ms"), &program,
 			     errmsg))) {
 		fsd_connection_filter(fs, NULL, NULL);
@@ -363,13 +380,12 @@ int fsd_reload_check(struct fsd_start *st)
 		return fsd_fail(st->errmsg, -EPROTO,
 				"version " FSD_VERSION
 				" cannot read this cluster's format level: install a later one");
-	json_object_foreach(fixed, name, value) if (
-		!json_equal(
-			value,
-			json_object_get(fsd_carried("fixed"),
-					name))) return fsd_fail(st->errmsg, FSD_NEEDS_RESTART,
-								"a change of %s needs a new mount",
-								name);
+	json_object_foreach(fixed, name, value)
+	{
+		if (!json_equal(value, json_object_get(fsd_carried("fixed"), name)))
+			return fsd_fail(st->errmsg, FSD_NEEDS_RESTART,
+					"a change of %s needs a new mount", name);
+	}
 	if (!keeps_address(&st->options->member, &st->fs->daemon->identity))
 		return fsd_fail(st->errmsg, FSD_NEEDS_RESTART,
 				"a change of --listen or --advertise needs a new mount");
