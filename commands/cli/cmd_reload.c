@@ -2,6 +2,7 @@
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include "base/paths.h"
 #include "cli/command.h"
 #include "cli/mount_helper.h"
 #include "cli/repeat.h"
@@ -29,6 +30,12 @@ static bool take_mount_option(struct request *r, int option, const char *value)
 	struct fsd_options recorded = {.lasting = r->words};
 	char prefix[32];
 
+	if ((option == FSD_OPT_CONFIG || option == FSD_OPT_SECRET) &&
+	    fsd_path_names_descriptor(value)) {
+		fsd_complain("--%s: the daemon cannot read this command's input: name a file",
+			     name);
+		return false;
+	}
 	if (option == FSD_OPT_CONFIG) {
 		fsd_repeat_record_config(&recorded, value);
 	} else if (option == FSD_OPT_FORGET || option == FSD_OPT_LISTEN ||

@@ -5,12 +5,16 @@ import subprocess
 
 import former
 import pytest
+import small_disks
 from children import finish, start
 from harness import PROGRAM, PYTHON, Cluster, Connection, Node, SqlError, Writer, free_port, run, sql, until
 from holders import Program
 from monitoring import get
 from supervised import states
 from users import ALICE, ask, command, open_up, user
+
+disks = small_disks.disks  # a fixture
+small = small_disks.small  # a fixture
 
 NEEDS_RESTART = 3
 MODES = ["wal", "delete", "truncate", "persist", "memory", "off"]
@@ -145,8 +149,11 @@ def test_refusals_name_the_cause_and_change_nothing(installed):
         for options, code, words in [
             (["--log-size=1"], 1, "--log-size"),
             (["--log", installed.dir / "missing" / "log"], 1, "cannot open the log"),
+            (["--log", installed.path("log")], 1, "leads through the mount"),
+            (["--log", installed.path("../log")], 1, "leads through the mount"),
             (["--http", installed.address], 1, "in use"),
             (["--join", "127.0.0.1:1"], 2, "does not apply"),
+            (["--config", "/dev/stdin"], 2, "name a file"),
             (["--lokal", "x"], 2, "'--local'"),
             (["-o", "noexec"], NEEDS_RESTART, "a change of -o"),
             (["--xattrs"], NEEDS_RESTART, "a change of --xattrs"),
@@ -162,6 +169,9 @@ def test_refusals_name_the_cause_and_change_nothing(installed):
             install(installed, content)
             assert words in reload(installed, code=code).err
         db.execute("COMMIT")
+        install(installed, own_build())
+        os.chown(installed.program, ALICE, -1)
+        assert "belongs to another user" in reload(installed, "--check", code=1).err
         assert not reloads(installed)
 
         install(installed, own_build())
@@ -234,6 +244,21 @@ def test_the_previous_release_needs_a_restart(workspace):
     node = Node(workspace, "n1")
     node.program = former.program()
     assert "without reloads" in reload(node.start(), code=NEEDS_RESTART).err
+
+
+def test_a_node_on_a_full_disk_is_refused(small):
+    node, disk = small
+    with Connection(node, "app.db") as db:
+        db.execute("PRAGMA journal_mode=WAL")
+        db.execute("CREATE TABLE t AS SELECT 1 AS x")
+        disk.keep_full()
+        assert "free some space" in reload(node, code=1).err
+        assert db.value("SELECT x FROM t") == 1
+
+
+def test_a_node_that_the_others_would_not_admit_is_refused(workspace):
+    node = Cluster(workspace, 2).start().wait_follows()
+    assert "hangs up" in reload(node, "--insecure", code=1).err
 
 
 def test_a_node_without_a_majority_is_refused(workspace):
