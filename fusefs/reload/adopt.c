@@ -219,6 +219,9 @@ static int adopt_items(struct fsd *fs)
 		} else if (item->type == FSD_ITEM_LOCK) {
 			item->lock.handle = &h->wrep;
 			rv = wrep_carried_lock(fs->wrep, &item->lock, h->inode->file, h->inode->id);
+		} else if (item->type == FSD_ITEM_COPIER) {
+			rv = wrep_carried_copier(fs->wrep, item->number, item->copier.process,
+						 item->copier.version);
 		}
 	}
 	return rv;

@@ -135,6 +135,12 @@ static void put_lock(void *w, const struct wrep_carried_lock *lock)
 	    NULL);
 }
 
+static void put_copier(void *w, uint64_t id, pid_t process, uint64_t version)
+{
+	put(w, (struct fsd_item){FSD_ITEM_COPIER, .number = id, .copier = {version, process}},
+	    NULL);
+}
+
 int fsd_record_write(struct fsd *fs, int fd, char errmsg[FSD_ERRMSG_SIZE])
 {
 	const struct fsd_handle *handle;
@@ -151,6 +157,7 @@ int fsd_record_write(struct fsd *fs, int fd, char errmsg[FSD_ERRMSG_SIZE])
 		put_handle(&w, handle);
 	wrep_carry_ranges(fs->wrep, put_lock, &w);
 	wrep_carry_flocks(fs->wrep, put_lock, &w);
+	wrep_carry_copiers(fs->wrep, put_copier, &w);
 	if (!w.error)
 		w.error = rlog_write_all(fd, w.bytes, w.used, 0);
 	free(w.bytes);

@@ -1,6 +1,6 @@
 /* The record of a reload: items of one size, each followed by `text_bytes` of text with its NUL, padded to the items' alignment.
  *
- *	VERSION   INODE ...   HANDLE [NAME ...] ...   LOCK ...
+ *	VERSION   INODE ...   HANDLE [NAME ...] ...   LOCK ...   COPIER ...
  *
  * It is in the machine's byte order, and never leaves the process. Handles come in the order of their numbers. Any change, also of
  * walrepl's structs or of a stored enum, needs a new FSD_RECORD_VERSION.
@@ -35,15 +35,21 @@ struct fsd_item {
 		FSD_ITEM_INODE,
 		FSD_ITEM_HANDLE,
 		FSD_ITEM_NAME,
-		FSD_ITEM_LOCK
+		FSD_ITEM_LOCK,
+		FSD_ITEM_COPIER
 	} type;
 	uint32_t text_bytes; /* the path of an inode, or a name of a directory's listing */
-	uint64_t number;     /* the version, or that of the inode or handle */
+	uint64_t
+		number; /* the version; that of the inode or handle; or the ID of a copier's file */
 	union {
 		struct fsd_recorded_inode inode;
 		struct fsd_recorded_handle handle;
 		uint32_t name_type;
 		struct wrep_carried_lock lock;
+		struct {
+			uint64_t version;
+			int32_t process;
+		} copier;
 	};
 };
 

@@ -274,23 +274,36 @@ static void forget(struct wrep_db *db, pid_t process)
 	}
 }
 
+int wrep_copiers_note(struct wrep_db *db, pid_t process, uint64_t version)
+{
+	struct wrep_copier *c = malloc(sizeof *c);
+
+	forget(db, process);
+	if (!c)
+		return -ENOMEM;
+	*c = (struct wrep_copier){db->users.copiers, process, version};
+	db->users.copiers = c;
+	return 0;
+}
+
 int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag)
 {
 	bool copies = (flags & O_ACCMODE) == O_RDONLY && may_lag;
 	pid_t process = copies || db->users.copiers ? wrep_users_process_of(db, tid) : 0;
-	struct wrep_copier *c;
 
-	if (!process)
-		return 0;
-	forget(db, process);
-	if (!copies)
-		return 0;
-	c = malloc(sizeof *c);
-	if (!c)
-		return -ENOMEM;
-	*c = (struct wrep_copier){db->users.copiers, process, db->local.version};
-	db->users.copiers = c;
-	return 0;
+	if (process && !copies)
+		forget(db, process);
+	return process && copies ? wrep_copiers_note(db, process, db->local.version) : 0;
+}
+
+void wrep_copiers_each(struct wrep_db *db,
+		       void (*each)(void *arg, uint64_t id, pid_t process, uint64_t version),
+		       void *arg)
+{
+	forget(db, 0);
+	for (const struct wrep_copier *c = db->users.copiers; c; c = c->next)
+		each(arg, db->id, c->process,
+		     c->version < db->local.foreign_version ? c->version : db->state.version);
 }
 
 void wrep_copiers_outdate(struct wrep_db *db)

@@ -78,6 +78,12 @@ void wrep_users_log_stranger(struct wrep_db *db, pid_t tid, const char *what) RE
 /* Notes the version that thread `tid` finds, if it opens the file read-only and the files may lack
  * a commit (`may_lag`). Any open ends its process's earlier note. 0 or -ENOMEM. */
 int wrep_copiers_open(struct wrep_db *db, pid_t tid, int flags, bool may_lag) REQUIRES(db->lock);
+/* Notes that `process` has found `version`. 0 or -ENOMEM. */
+int wrep_copiers_note(struct wrep_db *db, pid_t process, uint64_t version) REQUIRES(db->lock);
+/* Calls `each` for the living copiers. One that lacks no commit of another node gets the present version. */
+void wrep_copiers_each(struct wrep_db *db,
+		       void (*each)(void *arg, uint64_t id, pid_t process, uint64_t version),
+		       void *arg) REQUIRES(db->lock);
 /* Notes that the present version is another node's commit, which makes copies of earlier versions incomplete. */
 void wrep_copiers_outdate(struct wrep_db *db) REQUIRES(db->lock);
 /* May thread `tid` remove the file? 0; -EBUSY, with a log line: its copy is incomplete. If its process may

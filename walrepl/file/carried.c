@@ -124,6 +124,16 @@ void wrep_carry_dir(struct wrep_dir *d, struct wrep_carried_file *out, char path
 	strcpy(path, d->path);
 }
 
+void wrep_carry_copiers(struct wrep *w, wrep_carry_copier_fn *each, void *arg)
+{
+	struct wrep_db *db;
+
+	WREP_EACH_DB(db, w) {
+		LOCK_SCOPE(db->lock);
+		wrep_copiers_each(db, each, arg);
+	}
+}
+
 /* ---- the successor: finding --------------------------------------------------------------------- */
 
 /* A start removes nothing in that directory. */
@@ -296,6 +306,20 @@ int wrep_carried_open(struct wrep_file *f, const struct wrep_carried_file *c,
 	wrep_side_opened(f, handle->flags);
 	f->side_opens += f->side_opens < UINT8_MAX;
 	return 0;
+}
+
+int wrep_carried_copier(struct wrep *w, uint64_t id, pid_t process, uint64_t version)
+{
+	struct wrep_db *db = wrep_db_by_id(w, id);
+	int rc = 0;
+
+	if (db) {
+		LOCK_SCOPE(db->lock);
+		wrep_copiers_outdate(db);
+		rc = wrep_copiers_note(db, process, version);
+	}
+	wrep_db_unref(db);
+	return rc;
 }
 
 void wrep_carried_invalidate(struct wrep *w, struct wrep_file *f, const struct wrep_carried_file *c)

@@ -67,6 +67,9 @@ void wrep_carry_dir(struct wrep_dir *d, struct wrep_carried_file *out,
 typedef void wrep_carry_lock_fn(void *arg, const struct wrep_carried_lock *lock);
 void wrep_carry_ranges(struct wrep *w, wrep_carry_lock_fn *each, void *arg);
 void wrep_carry_flocks(struct wrep *w, wrep_carry_lock_fn *each, void *arg);
+/* Calls `each` for the processes that may be moving the file `id` out of the mount (db/users.h). It runs under that file's lock. */
+typedef void wrep_carry_copier_fn(void *arg, uint64_t id, pid_t process, uint64_t version);
+void wrep_carry_copiers(struct wrep *w, wrep_carry_copier_fn *each, void *arg);
 
 /* ---- the successor ------------------------------------------------------------------------------ */
 
@@ -87,6 +90,8 @@ int wrep_carried_open(struct wrep_file *f, const struct wrep_carried_file *c,
 /* Gives the lock back to c->handle, which has `f` open. 0 or -errno. */
 int wrep_carried_lock(struct wrep *w, struct wrep_carried_lock *c, struct wrep_file *f,
 		      uint64_t number);
+/* Notes a copier again, after the opens. 0 or -ENOMEM. */
+int wrep_carried_copier(struct wrep *w, uint64_t id, pid_t process, uint64_t version);
 /* Makes the host drop what the kernel has cached of `f`. */
 void wrep_carried_invalidate(struct wrep *w, struct wrep_file *f,
 			     const struct wrep_carried_file *c);

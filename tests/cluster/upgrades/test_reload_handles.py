@@ -278,6 +278,20 @@ def test_names_and_files_follow_the_changes_of_other_nodes(nodes, folder, agent)
 
 
 @pytest.mark.soak(unless=["default"])
+def test_a_move_out_of_the_mount_removes_no_commit_that_its_copy_lacks(nodes, folder, agent):
+    here, there = nodes
+    names = "before", "closed", "open", "same"
+    shell(there, f"cd {folder}; printf 1 | tee {' '.join(names)}")
+    mover = agent(here)
+    mover(f"files = {{name: open(name) for name in {names}}}; [file.read() for file in files.values()]")
+    mover("files['closed'].close()")
+    shell(there, f"printf 2 >>{folder}/before")
+    with paused(here):
+        shell(there, f"cd {folder}; printf 2 | tee -a closed open")
+    assert [mover(f"os.unlink({name!r})") for name in names] == ["EBUSY", "EBUSY", "EBUSY", None]
+
+
+@pytest.mark.soak(unless=["default"])
 def test_a_database_that_is_replaced_meanwhile_is_revoked(nodes, folder):
     here, there = nodes
     changes = ["cp {0}.2 {0}", "mv {0}.2 {0}", "rm {0}"]
