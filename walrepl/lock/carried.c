@@ -9,6 +9,7 @@
 #include <string.h>
 #include "db/files.h"
 #include "db/table.h"
+#include "local/undecided.h"
 #include "lock/fcntl_state.h"
 #include "lock/flock.h"
 #include "sqlite/wal_index.h"
@@ -27,8 +28,10 @@ bool wrep_lock_is_of_transaction(struct wrep_file *f, const struct wrep_lock *lo
 		return bytes.first != WREP_SHM_DEAD_MAN || lock->type != F_RDLCK;
 	if (bytes.first < WREP_PENDING_BYTE || bytes.last > shared.last || wrep_file_is_regular(f))
 		return false;
-	if (f->kind != WREP_DB || bytes.first != shared.first || lock->type != F_RDLCK)
+	if (bytes.first != shared.first || lock->type != F_RDLCK)
 		return true;
+	if (f->kind != WREP_DB) /* a reload changes nothing in a local database */
+		return wrep_local_is_undecided(f);
 	LOCK_SCOPE(f->db->lock);
 	return !f->db->local.wal_mode;
 }

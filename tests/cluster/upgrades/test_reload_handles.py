@@ -291,6 +291,23 @@ def test_a_move_out_of_the_mount_removes_no_commit_that_its_copy_lacks(nodes, fo
     assert [mover(f"os.unlink({name!r})") for name in names] == ["EBUSY", "EBUSY", "EBUSY", None]
 
 
+def test_a_local_database_in_wal_mode_continues_even_in_a_transaction(nodes, folder):
+    here, db = nodes[0], f"{folder}/db.local"
+    with Connection(here, db) as writer, Connection(here, db) as reader:
+        for step in "PRAGMA journal_mode=WAL", "PRAGMA cache_size=5", "CREATE TABLE t(x)", "INSERT INTO t VALUES(1)":
+            writer.execute(step)
+        writer.execute("BEGIN")
+        writer.execute("INSERT INTO t VALUES(zeroblob(300000))")
+        assert reader.value("SELECT count(*) FROM t") == 1
+        reload(here)
+        with pytest.raises(SqlError, match="locked"):
+            reader.execute("PRAGMA busy_timeout=0")
+            reader.execute("BEGIN IMMEDIATE")
+        writer.execute("COMMIT")
+        assert reader.value("SELECT count(*) FROM t") == 2
+        assert sql(here, db, "SELECT count(*) FROM t; PRAGMA integrity_check;").split() == ["2", "ok"]
+
+
 @pytest.mark.soak(unless=["default"])
 def test_a_database_that_is_replaced_meanwhile_is_revoked(nodes, folder):
     here, there = nodes
