@@ -91,7 +91,8 @@ static void describe_replicated(struct wrep_file *f, struct wrep_carried_file *o
 	out->version = db->local.version;
 	out->checksum = wrep_db_is_current(db) ? db->state.sum.sum : 0;
 	out->page_size = db->state.sum.page_size;
-	out->copy_mark = db->state.copy_mark;
+	/* Entries are still delivered behind the gate. No copy has the mark 0, so the successor revokes the handles. */
+	out->copy_mark = may_lack_copy(db) ? 0 : db->state.copy_mark;
 	out->is_database = wrep_db_holds_database(db);
 	out->is_regular =
 		f->kind == WREP_DB &&
@@ -252,8 +253,9 @@ struct wrep_file *wrep_carried_file(struct wrep *w, const struct wrep_carried_fi
 	if (!goes_on && !c->is_revoked && c->kind != WREP_WAL && c->kind != WREP_SHM)
 		wrep_logf(
 			w, 'W',
-			"a file was removed, renamed or replaced during a reload, so its file handles "
-			"are revoked: programs get I/O errors, and must reopen it name=%s",
+			"a file was removed, renamed, replaced or taken out of WAL mode during a reload, "
+			"so its file handles are revoked: programs get I/O errors, and must reopen it "
+			"name=%s",
 			name);
 	return wrep_local_nameless(w, name, c->fd, !goes_on);
 }
