@@ -115,7 +115,10 @@ static bool may_visit(struct fsd_drill *d, const json_t *node)
 		if (!defect && successor_of(d, node)) {
 			json_auto_t *reply = step_aside(d, node, NULL);
 
-			return reply && clients_are_served(d);
+			if (has_application(d) || !fsd_flag_at(reply, "runs_instance"))
+				return reply && clients_are_served(d);
+			defect =
+				"runs a command that the drill cannot check, as its 'dqlitefs run' lacks --health or --failover-after";
 		}
 		if (rlog_clock_ms() < until_ms)
 			continue;

@@ -138,6 +138,17 @@ def test_drill_fails_if_the_url_depends_on_the_machine_or_its_instance_stays_dow
     assert answer["result"] == "failed" and "exited with code 1" in answer["reason"], answer
 
 
+def test_drill_refuses_a_command_whose_return_it_could_not_check(workspace):
+    node, starts = Cluster(workspace).start().nodes[0], workspace.base / "starts"
+    starts.touch()
+    command = ["sh", "-c", 'echo >>"$0"; exec sleep 1000', starts]
+    workspace.children.append(subprocess.Popen([PROGRAM, "run", node.mnt, "--settle=0", "--", *command]))
+    until("it has started", starts.read_text)
+    answer = drill(node, "--to", node.address)
+    assert answer["result"] == "refused" and "lacks --health" in answer["reason"], answer
+    assert starts.read_text() == "\n"
+
+
 def test_clients_only_fails_readyz_and_leaves_the_instance(site):
     node, before = site.nodes[0], site.pids()
     assert run([PROGRAM, "drain", node.mnt, "--clients-only"], 60).code == 0
