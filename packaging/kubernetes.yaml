@@ -94,9 +94,10 @@ spec:
               cpu: 100m
               memory: 192Mi
           # The application starts when this probe has succeeded. A new node may copy data for a day.
+          # It passes on a full disk, so that the application can make room.
           startupProbe:
             httpGet:
-              path: /readyz
+              path: /readyz/reads
               port: 7080
             periodSeconds: 2
             failureThreshold: 43200

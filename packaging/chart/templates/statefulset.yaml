@@ -104,8 +104,9 @@ spec:
           resources:
             {{- toYaml .Values.dqlitefs.resources | nindent 12 }}
           # The application starts when this probe has succeeded. A new node may copy data for a day.
+          # It passes on a full disk, so that the application can make room.
           startupProbe:
-            httpGet: {path: /readyz, port: 7080}
+            httpGet: {path: /readyz/reads, port: 7080}
             periodSeconds: 2
             failureThreshold: 43200
           # A rolling update waits until the node has caught up.

@@ -1,6 +1,7 @@
 """In the mode all, a node that goes out of service fails /readyz, and stops its instance once the balancer knows."""
 
 import json
+import re
 import subprocess
 import sys
 import time
@@ -188,6 +189,9 @@ def test_node_with_a_full_disk_is_not_ready(workspace, disks, db):
         return get(node.http, "/readyz") == (503, "read-only: the disk is full\n")
 
     until("/readyz names the disk", is_refused)
+    for manifest in "kubernetes.yaml", "chart/templates/statefulset.yaml":
+        path = re.search(r"startupProbe:.*?path: ([/a-z]+)", (TOP / "packaging" / manifest).read_text(), re.S)[1]
+        until("a pod's application could start, to make room", lambda path=path: get(node.http, path)[0] == 200)
 
 
 def test_umount_waits_for_no_single_request(node):
