@@ -206,10 +206,10 @@ static void run_all(const struct fsd *fs, struct held_list *passed)
 			h->thread = 0;
 			run(h);
 		}
-	while ((h = TAILQ_FIRST(passed))) {
+	for (struct held *next = TAILQ_FIRST(passed); (h = next);) {
+		next = TAILQ_NEXT(h, link);
 		if (h->thread)
 			pthread_join(h->thread, NULL);
-		TAILQ_REMOVE(passed, h, link);
 		free(h);
 	}
 }
@@ -465,16 +465,17 @@ static int read_held(int fd) REQUIRES(lock)
 static int inherit(struct fsd *fs, int fd) REQUIRES(lock)
 {
 	int rv = read_held(fd);
-	AUTO_FREE struct fuse_raw **raws = calloc(held_count + 1, sizeof(*raws));
+	struct fuse_raw **raws = rv ? NULL : calloc(held_count + 1, sizeof(*raws));
 	struct held *h, *next;
 	size_t count = 0;
 
-	if (rv || !raws)
+	if (!raws)
 		return rv ? rv : -ENOMEM;
 	TAILQ_FOREACH(h, &list, link)
 		raws[count++] = &h->raw;
 	rv = fuse_session_resume(fsd_session_fuse(fs->session), fsd_carried_fd("fuse_device"), raws,
 				 count);
+	free(raws);
 	for (h = TAILQ_FIRST(&list); h && !rv; h = next) {
 		next = TAILQ_NEXT(h, link);
 		if (h->in.opcode == FUSE_NOTIFY_REPLY)
