@@ -13,7 +13,7 @@
 
 static struct fsd_task task;
 
-static bool leads_others(struct fsd *fs)
+bool fsd_leads_others(struct fsd *fs)
 {
 	struct rlog_status status;
 	unsigned voters = 0;
@@ -64,7 +64,7 @@ void fsd_hand_over(struct fsd *fs, const char *why)
 {
 	wrep_commit_idle_writers(fs->wrep);
 	/* The last node of a cluster that is shut down has no successor to wait for. */
-	int rv = leads_others(fs) && reaches_a_voter(fs) ? transfer(fs, why) : 0;
+	int rv = fsd_leads_others(fs) && reaches_a_voter(fs) ? transfer(fs, why) : 0;
 
 	if (rv)
 		fsd_log('W', "leadership was not handed over error=%s: the others elect a leader",
@@ -77,7 +77,7 @@ static int hand_over_unmounted(void *arg)
 	const uint64_t now_ms = rlog_clock_ms();
 	int rv;
 
-	if (!leads_others(arg))
+	if (!fsd_leads_others(arg))
 		return FSD_TASK_IDLE;
 	if (now_ms < not_before_ms)
 		return (int)(not_before_ms - now_ms);

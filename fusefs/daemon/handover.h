@@ -11,6 +11,9 @@
 
 struct fsd;
 
+/* Does this node lead, beside other voters? [any thread] */
+bool fsd_leads_others(struct fsd *fs);
+
 /* Hand it over, if this node leads others. Waits. `why` as in fsd_monitor_gives(). */
 void fsd_hand_over(struct fsd *fs, const char *why);
 

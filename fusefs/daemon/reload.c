@@ -194,6 +194,20 @@ static int check_successor(struct fsd *fs, const char **argv, json_t *answer,
 	return json_object_set(answer, "version", fsd_at(said, "version"));
 }
 
+/* Leadership moves before the gate closes, so a leader first tries whether it would close. A refusal then has moved nothing. */
+static int try_gate(struct fsd *fs, unsigned timeout_ms, char errmsg[FSD_ERRMSG_SIZE])
+{
+	int rv;
+
+	if (!fsd_leads_others(fs))
+		return 0;
+	rv = fsd_gate_close(fs, timeout_ms, &(uint64_t){0}, errmsg);
+	if (rv)
+		return rv;
+	fsd_gate_open(fs);
+	return fsd_connection_prepare(fs, errmsg);
+}
+
 /* A command that runs on the leader only stops first, as for `transfer`. */
 static int give_lead_up(struct fsd *fs, char errmsg[FSD_ERRMSG_SIZE])
 {
@@ -266,6 +280,7 @@ static int attempt(struct fsd *fs, const json_t *request, int client_fd, json_t 
 {
 	AUTO_STRV const char **argv = command_line(fs, request);
 	AUTO_CLOSE int copy = fcntl(client_fd, F_DUPFD_CLOEXEC, 0);
+	const unsigned timeout_ms = (unsigned)fsd_number_at(request, "timeout_ms");
 	struct stat program = {0};
 	int rv = check_node(fs, errmsg);
 
@@ -279,9 +294,9 @@ static int attempt(struct fsd *fs, const json_t *request, int client_fd, json_t 
 	stat(fsd_installed_path(), &program); /* the check reports a missing one */
 	if ((rv = check_owner(&program, errmsg)) ||
 	    (rv = check_successor(fs, argv, answer, errmsg)) || fsd_flag_at(request, "check") ||
-	    (rv = check_node(fs, errmsg)) || (rv = give_lead_up(fs, errmsg)) ||
-	    (rv = close_gate(fs, (unsigned)fsd_number_at(request, "timeout_ms"), &program,
-			     errmsg))) {
+	    (rv = check_node(fs, errmsg)) || (rv = try_gate(fs, timeout_ms, errmsg)) ||
+	    (rv = give_lead_up(fs, errmsg)) ||
+	    (rv = close_gate(fs, timeout_ms, &program, errmsg))) {
 		fsd_connection_filter(fs, NULL, NULL);
 		return rv;
 	}

@@ -206,6 +206,11 @@ def test_a_command_on_the_leader_stops_before_it_starts_elsewhere(cluster):
     runs = {node: Program(cluster.workspace, PROGRAM, "run", node.mnt, *words) for node in cluster.nodes}
     runs[leader].wait_holds()
     until("all stand by", lambda: list(states(leader).values()).count("standby") == 2)
+    sql(leader, "app.db", "CREATE TABLE t(x)")
+    with Connection(leader, "app.db") as db:
+        db.execute("BEGIN IMMEDIATE")
+        reload(leader, code=1, timeout="0.2")
+        assert cluster.wait_follows() is leader and journal.read_text() == "starts\n"
 
     reload(leader)
 
