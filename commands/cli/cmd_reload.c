@@ -130,7 +130,8 @@ static int report(const json_t *answer, const char *path, enum fsd_starter start
 				: "the reload has failed, so programs get errors until the node "
 				  "is mounted again: %s",
 			error);
-		return FSD_EXIT_FAILED;
+		return fsd_says_at(answer, "outcome", "refused") ? FSD_EXIT_FAILED
+								 : FSD_EXIT_NOT_REFUSED;
 	}
 	printf(fsd_says_at(answer, "outcome", "done")
 		       ? "reloaded: version %s runs, from %s\n"
@@ -157,7 +158,7 @@ static int ask(const struct request *r, const struct fsd_mountinfo *node, enum f
 		     "status %s' and the daemon log",
 		     is_late ? "not answered yet" : "hung up without an answer",
 		     FSD_SHELL_WORD(node->mountpoint));
-	return FSD_EXIT_FAILED;
+	return FSD_EXIT_NOT_REFUSED;
 }
 
 int fsd_cmd_reload(int argc, char **argv)

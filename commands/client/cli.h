@@ -12,6 +12,7 @@
 #define FSD_EXIT_FAILED 1
 #define FSD_EXIT_USAGE 2
 #define FSD_EXIT_NEEDS_RESTART 3 /* of `reload` */
+#define FSD_EXIT_NOT_REFUSED 4	 /* of `reload`: it has begun, and no success is known */
 
 /* One line on stderr: "dqlitefs: ...". It is escaped as a whole: names are put into it as they are. */
 void fsd_complain(const char *format, ...) __attribute__((format(printf, 1, 2)));

@@ -8,6 +8,7 @@
 #include "base/escape.h"
 #include "base/identity.h"
 #include "base/paths.h"
+#include "client/cli.h"
 #include "client/client.h"
 #include "setup/base/files.h"
 #include "setup/base/machine.h"
@@ -276,8 +277,9 @@ static bool reload_node(struct fsd_job *job, const char *before)
 	if (!code)
 		return true;
 	fputs(output, stderr);
-	/* The daemon completes the reload of a killed command, and does not outlive one that fails. */
-	if (code > 0 && pid > 0 && pid == fsd_client_pid(fsd_job_data(job)))
+	/* The daemon completes the reload of a killed command. One that has restarted has the new options too. */
+	if (code > 0 && code != FSD_EXIT_NOT_REFUSED && pid > 0 &&
+	    pid == fsd_client_pid(fsd_job_data(job)))
 		job->plan.of[FSD_PLAN_NODE_SUM] = before;
 	return false;
 }

@@ -288,7 +288,7 @@ def test_programs_get_errors_when_the_successor_dies(installed, step, words):
         db.execute("INSERT INTO t VALUES(1)")
         install(installed, script.encode())
 
-        assert words in reload(installed, code=1).err
+        assert words in reload(installed, code=4).err
 
         assert installed.wait_ended() != 0
         with pytest.raises(SqlError):
