@@ -500,7 +500,7 @@ static void print_tour(json_t *tour, const char *mountpoint)
 		printf("tour     %s %s ago", fsd_flag_at(tour, "last.passed") ? "passed" : "failed",
 		       fsd_age_text(fsd_number_at(tour, "last.at"), text));
 	else
-		printf("tour     none yet ('dqlitefs drill %s --all' tries every standby)",
+		printf("tour     none yet ('dqlitefs drill %s --all' tries every server)",
 		       fsd_shown(FSD_DIRECTORY_WORD(mountpoint), text));
 	if (!fsd_flag_at(tour, "under_way") && fsd_says_at(tour, "last.name", "stays"))
 		printf(", but the URL's name did NOT follow the application");

@@ -6,6 +6,7 @@
 #include <unistd.h>
 #include "base/application.h"
 #include "cli/drill/drill.h"
+#include "client/tours.h"
 
 #define ASIDE_MS 12000 /* longer than one look takes */
 #define STAY_MS \
@@ -219,6 +220,18 @@ static bool choose(struct fsd_drill *d, json_t *members)
 	return json_array_size(members);
 }
 
+/* Records the rounds of --all as a tour. Only the last visit can have failed. */
+static void record(struct fsd_drill *d, const json_t *visits)
+{
+	const json_t *last = json_array_get(visits, json_array_size(visits) - 1);
+	const struct fsd_tour_result all = {.is_tour = true,
+					    .failure = fsd_string_at(last, "reason")};
+	char error[FSD_SHOWN_SIZE];
+
+	if (!fsd_tours_record(&d->query, &all, error))
+		fsd_complain("warning: the cluster does not remember this tour: %s", error);
+}
+
 int fsd_drill_rounds(struct fsd_drill *d)
 {
 	json_auto_t *members = json_array(), *visits = json_array();
@@ -239,6 +252,8 @@ int fsd_drill_rounds(struct fsd_drill *d)
 			result = FSD_DRILL_FAILED;
 		json_array_append_new(visits, fsd_drill_end_round(d, result));
 	}
+	if (d->is_tour && json_array_size(visits))
+		record(d, visits);
 	fsd_drill_end_lease(d);
 	fsd_drill_print_rounds(d, result, visits);
 	return result == FSD_DRILL_PASSED || result == FSD_DRILL_SKIPPED ? 0 : FSD_EXIT_FAILED;

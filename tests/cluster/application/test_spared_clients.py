@@ -124,6 +124,7 @@ def test_drill_of_all_kills_each_instance(site):
     before = site.pids()
     answer = drill(site.nodes[0], "--all", "--crash")
     assert [visit["result"] for visit in answer["visits"]] == ["passed"] * 3 and not set(before) & set(site.pids())
+    until("it is on record", lambda: "\ntour     passed" in site.nodes[0].text_status())
 
 
 @pytest.mark.soak
