@@ -64,7 +64,7 @@ static const char *reason_of(const struct wrep_delegation_status *d)
 	if (d->is_held)
 		return "this node is handing the delegation over";
 	if (d->holder && d->is_holder_silent)
-		return "the holder has not answered the recall";
+		return "the holder has a transaction open, or is not responding";
 	return d->holder ? "the holder is writing, or has a transaction open"
 			 : "the leader has not answered";
 }
