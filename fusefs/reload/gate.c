@@ -15,6 +15,7 @@
 #include "array.h"
 #include "base/process.h"
 #include "carried.h"
+#include "copies.h"
 #include "core/handle.h"
 #include "core/inode.h"
 #include "core/name_cache.h"
@@ -148,9 +149,13 @@ static void list_range(void *arg, const struct wrep_carried_lock *c)
 
 static bool blame(struct obstacle *o, const char *what, pid_t process, struct wrep_file *file)
 {
+	size_t length;
+
 	o->what = what;
 	o->process = process;
 	snprintf(o->name, sizeof(o->name), "%s", wrep_file_name(file));
+	if (wrep_is_side_file(o->name, &length))
+		o->name[length] = '\0';
 	return true;
 }
 

@@ -366,7 +366,8 @@ def test_a_lock_that_guards_a_private_cache_is_refused(shared_node, db, steps):
         for step in steps:
             c.execute(step)
         result = run(command(shared_node, timeout=0.1))
-        assert result.code == 1 and f"(process {c.process.pid}) is in a transaction" in result.err and db in result.err
+        assert result.code == 1 and f"(process {c.process.pid}) is in a transaction" in result.err
+        assert f": {db}; reload again" in result.err
         c.execute("INSERT INTO t VALUES(1)")
 
 
