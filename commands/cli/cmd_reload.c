@@ -135,7 +135,8 @@ static int report(const json_t *answer, const char *path, enum fsd_starter start
 	}
 	printf(fsd_says_at(answer, "outcome", "done")
 		       ? "reloaded: version %s runs, from %s\n"
-		       : "ok: a reload would run version %s, from %s\n",
+		       : "ok: a reload would run version %s, from %s\n"
+			 "not checked: open transactions, which can still make it refuse\n",
 	       fsd_client_text(answer, "version", version),
 	       fsd_client_text(answer, "program", program));
 	return fflush(stdout) ? FSD_EXIT_FAILED : 0;

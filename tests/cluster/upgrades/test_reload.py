@@ -123,7 +123,8 @@ def test_a_later_build_and_another_option_take_effect(installed):
     with Connection(installed, "app.db") as db:
         db.execute("INSERT INTO t VALUES(1)")
         install(installed, own_build().replace(version.encode(), later.encode()))
-        assert f"version {later}" in reload(installed, "--check").out and not reloads(installed)
+        said = reload(installed, "--check").out
+        assert f"version {later}" in said and "not checked: open transactions" in said and not reloads(installed)
 
         said = reload(installed, "--local", "*.log").out
         assert said == f"reloaded: version {later} runs, from {installed.program}\n"
