@@ -563,7 +563,9 @@ static void invite(struct fsd_job *job, struct other *o)
 	const bool is_dry_run = job->request->is_dry_run; /* the check was one */
 	bool has_changed;
 
-	job->step = fsd_setup_text("pass the invitation to %s", o->name);
+	job->step =
+		fsd_setup_text(o->is_new ? "pass the invitation to %s" : "update the setup on %s",
+			       o->name);
 	fsd_setup_detail("- %s", job->step);
 	o->is_invited = !is_dry_run;
 	o->state =

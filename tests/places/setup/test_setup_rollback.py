@@ -446,7 +446,7 @@ def test_option_that_fails_on_the_last_machine_is_taken_back_everywhere(apps):
     first.set_up("--machine m2,m3")
     break_unit(third, "dqlitefs-notify")
     result = first.setup("--notify true --failover-after 7")
-    refused(result, "has failed at the step: pass the invitation to m3")
+    refused(result, "has failed at the step: update the setup on m3")
     assert "previous options are in effect" in result.out
     for app in apps:
         assert not app.file("notify/{}.conf").exists() and "failover-after = 3" in app.file("run/{}.conf").read_text()

@@ -317,7 +317,8 @@ def test_reload_that_the_last_machine_refuses_is_taken_back_without_a_restart(ap
     first.set_up("--mode=all --machine m2,m3")
     before = [(app.pid(), app.file("{}.conf").read_text()) for app in apps]
     hold_transaction(third)
-    refused(first.setup("--mount-option 'local=*.log'"), "is in a transaction")
+    refused(result := first.setup("--mount-option 'local=*.log'"), "is in a transaction")
+    assert "at the step: update the setup on m3" in result.err
     assert [(app.pid(), app.file("{}.conf").read_text()) for app in apps] == before
     third.machine.sh("systemctl stop holder")
     first.must("--mount-option 'local=*.log'")
