@@ -269,13 +269,14 @@ static int list_lines(struct fsd_changes *c, struct fsd_source *source,
 		      const struct fsd_lines *lines)
 {
 	const struct fsd_moment *named = &c->request.moment;
-	AUTO_FREE struct fsd_line *sorted = calloc(lines->count + 1, sizeof(*sorted));
+	AUTO_FREE struct fsd_line *sorted = NULL;
 	int rv = 0;
 
-	if (!sorted)
-		abort();
 	if (!lines->count || (named->has_line && !fsd_lines_get(lines, named->line)))
 		return check_end(source, lines, named); /* for its refusal */
+	sorted = calloc(lines->count, sizeof(*sorted));
+	if (!sorted)
+		abort();
 	qsort(memcpy(sorted, lines->all, lines->count * sizeof(*sorted)), lines->count,
 	      sizeof(*sorted), by_first_time);
 	for (const struct fsd_line *line = sorted; line < sorted + lines->count; line++) {

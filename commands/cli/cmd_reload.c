@@ -175,8 +175,9 @@ int fsd_cmd_reload(int argc, char **argv)
 
 	if (!mountpoint)
 		return FSD_EXIT_USAGE;
-	if (fsd_client_find_node(mountpoint, path, &node) ||
-	    !(alive = fsd_client_call(node.source, json_pack("{s:s}", "command", "pid"))))
+	if (!fsd_client_find_node(mountpoint, path, &node))
+		alive = fsd_client_call(node.source, json_pack("{s:s}", "command", "pid"));
+	if (!alive)
 		return FSD_EXIT_FAILED;
 	if (!fsd_last_mount_read(node.source, &last))
 		return advise_restart("the data directory has no record of the node's options",

@@ -39,8 +39,10 @@ static int flag_all(const json_t *object, int flags)
 	json_t *fd;
 
 	json_object_foreach(fsd_at(object, "fds"), name, fd)
+	{
 		if (fcntl((int)json_integer_value(fd), F_SETFD, flags))
 			return -errno;
+	}
 	return 0;
 }
 

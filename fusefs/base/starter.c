@@ -52,15 +52,15 @@ char *fsd_starter_fstab_options(const char *mountpoint)
 
 enum fsd_starter fsd_starter_of_helper(const char *mountpoint)
 {
-	AUTO_FREE char *options = fsd_starter_fstab_options(mountpoint);
+	char *options = fsd_starter_fstab_options(mountpoint);
+	const enum fsd_starter otherwise = options ? FSD_BY_FSTAB : FSD_BY_MOUNT_TYPE;
 	char unit[FSD_UNITS_INSTANCE_SIZE + 32];
 
+	free(options);
 	/* systemd prefers such a file to a line of fstab. */
 	snprintf(unit, sizeof(unit), "/etc/systemd/system/%s.mount",
 		 FSD_UNITS_INSTANCE(mountpoint));
-	if (!access(unit, F_OK))
-		return FSD_BY_MOUNT_UNIT;
-	return options ? FSD_BY_FSTAB : FSD_BY_MOUNT_TYPE;
+	return access(unit, F_OK) ? otherwise : FSD_BY_MOUNT_UNIT;
 }
 
 char *fsd_starter_command(enum fsd_starter starter, const char *mountpoint, bool is_restart)

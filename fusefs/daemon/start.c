@@ -728,8 +728,11 @@ int fsd_start_preview(const struct fsd_options *options, struct rlog_tls_state *
 {
 	static struct fsd *fs; /* it lives as long as the process */
 	struct fsd_start st = {.fs = fs = fsd_new(), .options = options, .errmsg = line};
-	int rv = fs ? check_log_backend(&st) : fsd_fail(line, -ENOMEM, "out of memory");
+	int rv;
 
+	if (!fs)
+		return fsd_fail(line, -ENOMEM, "out of memory");
+	rv = check_log_backend(&st);
 	if (!rv)
 		rv = fsd_start_check_beside(&st);
 	if (!rv)

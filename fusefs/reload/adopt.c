@@ -192,8 +192,9 @@ static int adopt_handle(struct fsd *fs, struct fsd_handle *h, const struct fsd_r
 	if (h->opener == FSD_BY_APPLIER)
 		return 0;
 	h->inode = r->inode ? fsd_inode_find(fs, r->inode) : NULL;
-	return h->opener == FSD_BY_READER ? fsd_listing_inherit(h, r->is_listing_cached)
-					  : adopt_file_handle(fs, h, r);
+	if (h->opener == FSD_BY_READER)
+		return fsd_listing_inherit(h, r->is_listing_cached);
+	return h->inode ? adopt_file_handle(fs, h, r) : -EBADMSG;
 }
 
 static int adopt_items(struct fsd *fs)
@@ -215,7 +216,8 @@ static int adopt_items(struct fsd *fs)
 		if (item->type == FSD_ITEM_HANDLE) {
 			rv = adopt_handle(fs, h, &item->handle);
 		} else if (item->type == FSD_ITEM_NAME) {
-			rv = fsd_listing_add(h->listing, text_of(item), item->name_type);
+			rv = h ? fsd_listing_add(h->listing, text_of(item), item->name_type)
+			       : -EBADMSG;
 		} else if (item->type == FSD_ITEM_LOCK) {
 			item->lock.handle = &h->wrep;
 			rv = wrep_carried_lock(fs->wrep, &item->lock, h->inode->file, h->inode->id);
