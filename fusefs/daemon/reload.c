@@ -23,6 +23,7 @@
 #include "daemon/handover.h"
 #include "daemon/last_mount.h"
 #include "format.h"
+#include "guarded.h"
 #include "mount/connection.h"
 #include "mount/guard.h"
 #include "mount/numbers.h"
@@ -332,7 +333,7 @@ bool fsd_reload_is_due(void)
 	return is_due;
 }
 
-bool fsd_reload_settle(struct fsd *fs)
+bool fsd_reload_settle(struct fsd *fs) UNCHECKED /* it keeps the turn for good */
 {
 	pthread_mutex_lock(&turn);
 	if (!is_due)
