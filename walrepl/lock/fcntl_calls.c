@@ -37,6 +37,7 @@
 #include "sqlite/wal_index.h"
 #include "strict_reads.h"
 #include "txn/sender.h"
+#include "txn/upload.h"
 #include "txn/waits.h"
 
 #define ASK_MS 5	/* between the attempts of a call that waits for the daemon */
@@ -590,8 +591,8 @@ static int confirm_strict_read(const struct attempt *a)
 	return -EAGAIN;
 }
 
-/* Would the call begin a transaction on a database that is shut (fresh/reader.h)? A writer that starts the -wal over takes a
- * new read mark, but it is in its transaction, which has to end. */
+/* Would the call begin a transaction on a database that is shut (fresh/reader.h), or on an uncommitted copy? A writer that starts
+ * the -wal over takes a new read mark, but it is in its transaction, which has to end. */
 static bool finds_shut(const struct attempt *a)
 {
 	const struct wrep_bytes marks = {WREP_SHM_READERS, SHM_LAST_READER};
@@ -605,6 +606,7 @@ static bool finds_shut(const struct attempt *a)
 		return false;
 	pthread_mutex_lock(&a->db->lock);
 	is_shut = wrep_reader_is_shut(a->db) && (a->is_shm || !a->db->local.wal_mode);
+	is_shut |= !a->is_shm && wrep_upload_keeps_out(a->db, r->owner.handle);
 	pthread_mutex_unlock(&a->db->lock);
 	if (!is_shut || !a->is_shm)
 		return is_shut;

@@ -93,6 +93,12 @@ static bool is_under_way(struct wrep_db *db) REQUIRES(db->lock)
 	       !wrep_opens_as(writer->flags, WREP_SQLITE);
 }
 
+bool wrep_upload_keeps_out(struct wrep_db *db, const struct wrep_handle *reader)
+{
+	return (db->txn.kind == WREP_TXN_COPY || is_under_way(db)) && reader &&
+	       reader != wrep_txn_owner(db) && wrep_opens_as(reader->flags, WREP_SQLITE);
+}
+
 int wrep_upload_admit_open(struct wrep_db *db, int flags, struct wrep_op *op)
 {
 	const bool only_reads = (flags & O_ACCMODE) == O_RDONLY;

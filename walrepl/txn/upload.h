@@ -30,5 +30,7 @@ void wrep_upload_from_copy(struct wrep_db *db, const struct wrep_write *w) REQUI
 /* Makes an open with SQLite's flags wait while another program has written only the uncommitted beginning of a database,
  * which SQLite would report as damaged. 0, WREP_AGAIN, or -EBUSY if that takes too long. */
 int wrep_upload_admit_open(struct wrep_db *db, int flags, struct wrep_op *op) REQUIRES(db->lock);
+/* Would a connection that has opened the empty file read an uncommitted copy into it? That may still fail. */
+bool wrep_upload_keeps_out(struct wrep_db *db, const struct wrep_handle *reader) REQUIRES(db->lock);
 
 #endif

@@ -652,6 +652,21 @@ def test_copy_waits_until_an_unfinished_transaction_is_rolled_back(node, workspa
     assert count(node, db) == "3000|1\nok"
 
 
+def test_connection_reads_no_uncommitted_copy_into_its_empty_file(workspace, db):
+    """The copy could still fail, and its rows would vanish."""
+    node = Cluster(workspace, 1, options=["--commit-interval=3600"]).start().nodes[0]
+    image = make(workspace.base / "source.db", 200).read_bytes()
+    node.path(db).touch()
+    c = Connection(node, db, busy_ms=0)
+    assert c.value("SELECT 1") == 1  # it has opened the file, and read nothing
+    with open(node.path(db), "r+b", 0) as copier:
+        copier.write(image)
+        with pytest.raises(SqlError, match="locked"):
+            c.value("SELECT count(*) FROM t")
+    assert c.value("SELECT count(*) FROM t") == 200
+    c.close()
+
+
 REDIRECTED = {
     "dd": ["dd", "if=SOURCE", "of=TARGET", "bs=4k", "status=none"],
     "dd in place": ["dd", "if=SOURCE", "of=TARGET", "bs=4k", "conv=notrunc", "status=none"],
