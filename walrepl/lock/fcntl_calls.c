@@ -509,10 +509,14 @@ static enum outcome try_table(const struct attempt *a, enum intent intent, bool 
 	struct wrep_locks *all = a->w->locks;
 	struct wrep_lock_request *r = a->r;
 	const bool may_meet_bar = a->db && !a->is_shm;
-	const uint64_t shown = may_meet_bar ? shown_version(a->db) : 0;
+	uint64_t shown = may_meet_bar ? shown_version(a->db) : 0;
 	struct wrep_lock_holder *holder;
 
 	LOCK_SCOPE(all->lock);
+	/* A commit over several databases may wait for the caller's process, so that a bar's version never comes. For strict reads,
+	 * see may_deadlock_at_bar(). */
+	if (r->wait.bar && !a->w->config.strict_reads && blocks_applier_anywhere(a))
+		shown = UINT64_MAX;
 	is_barred |= may_meet_bar && wrep_bar_keeps_out(a->db, r, shown);
 	holder = obstacle(all, r);
 	if (holder && r->owner.is_daemon)

@@ -351,6 +351,42 @@ def test_a_program_with_a_transaction_may_lock_another_database(nodes, folder, a
     assert a("len({db.execute('SELECT count(*) FROM t').fetchone() for db in (one, two)})") == 1
 
 
+# Commits to two databases until it gets a line. Its first commit takes no locks, so it passes other nodes' readers.
+WRITES_BOTH = """
+import select, sqlite3, sys
+def connect(vfs):
+    db = sqlite3.connect(f"file:a.db?vfs={vfs}", timeout=60, isolation_level=None, uri=True)
+    db.execute(f"ATTACH 'file:b.db?vfs={vfs}' AS b")
+    return db
+def commit(db):
+    db.executescript("BEGIN IMMEDIATE; UPDATE main.t SET x = x + 1; UPDATE b.t SET x = x + 1; COMMIT")
+    print("committed")
+db, lockless = connect("unix"), connect("unix-none")
+db.executescript("BEGIN IMMEDIATE; ROLLBACK")  # fetches the delegations
+commit(lockless)
+while not select.select([sys.stdin], [], [], 0)[0]:
+    commit(db)
+"""
+
+
+def test_a_fresh_reader_that_a_commit_has_passed_gets_its_second_database_beside_a_busy_writer(workspace):
+    """A commit can pass a reader just after a reload. A writer without locks does so at a known moment."""
+    here, there = Cluster(workspace, 2, ["--reads=fresh"]).start().nodes
+    for name in "ab":
+        sql(there, f"{name}.db", "CREATE TABLE t(x); INSERT INTO t VALUES(0);", busy_ms=30000)
+    with Connection(here, "a.db", busy_ms=30000) as reader:
+        reader.execute(f"ATTACH '{here.path('b.db')}' AS b")
+        reader.execute("BEGIN")
+        assert reader.value("SELECT x FROM main.t") == 0
+        writer = start(there, WRITES_BOTH)
+        assert [writer.stdout.readline() for _ in range(2)] == ["committed\n"] * 2
+        assert reader.value("SELECT x FROM b.t") == 0
+        reader.execute("COMMIT")
+        finish(writer)
+        total = int(sql(there, "a.db", "SELECT x FROM t;", busy_ms=30000))
+        until("it shows all commits", lambda: reader.execute("SELECT * FROM main.t, b.t") == [(total, total)])
+
+
 @pytest.mark.parametrize(
     "steps",
     [
