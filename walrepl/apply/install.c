@@ -23,6 +23,7 @@
 #include "db/table.h"
 #include "fresh/gate.h"
 #include "fresh/reader.h"
+#include "fresh/veil.h"
 #include "pages/capture.h"
 #include "pages/overlay.h"
 #include "record/entry.h"
@@ -223,11 +224,16 @@ static void pause_after_slice(uint64_t began_ns)
 static void run_install(struct wrep *w, struct wrep_work *work)
 {
 	struct install_work *i = (struct install_work *)work;
-	const bool revokes =
-		i->commit->mode == WREP_COMMIT_REPLACE && overwrites_reader(i->commit->db);
+	const bool is_copy = i->commit->mode == WREP_COMMIT_REPLACE;
+	const bool revokes = is_copy && overwrites_reader(i->commit->db);
+	const bool was_veiled = wrep_conn_is_veiled(i->commit->db->conn);
 	const uint64_t began_ns = rlog_clock_ns();
-	enum installed installed = install_commit(w, i->commit->db, i->commit, i->spool);
-	bool there = installed != RETIRED;
+
+	/* A copy leaves the wal-index as it is, so the daemon's SQLite would keep its cached header. It goes while opens still wait. */
+	if (is_copy)
+		wrep_db_detach(i->commit->db);
+	const enum installed installed = install_commit(w, i->commit->db, i->commit, i->spool);
+	const bool there = installed != RETIRED;
 
 	if (installed == UNFINISHED) {
 		pause_after_slice(began_ns);
@@ -241,13 +247,14 @@ static void run_install(struct wrep *w, struct wrep_work *work)
 	}
 	/* The kernel knows what was copied, but not what lay beside it. It learns of truncate(2) only from the answer, which
 	 * may wait for other nodes while programs open the database. */
-	if (there && (i->commit->copy.is_played ||
-		      (i->commit->mode == WREP_COMMIT_REPLACE && !i->commit->page_count)))
+	if (there && (i->commit->copy.is_played || (is_copy && !i->commit->page_count)))
 		wrep_db_invalidate(i->commit->db, WREP_DB, 0, 0);
 	if (there && i->commit->mode == WREP_COMMIT_PLAIN && i->commit->page_count)
 		remove_side_files(i->commit->db);
 	if (there && revokes)
 		wrep_db_revoke(i->commit->db);
+	if (there && is_copy && was_veiled)
+		wrep_veil_if_due(i->commit->db);
 
 	/* It is committed, whatever became of this copy. But after a success SQLite would publish a torn frame. */
 	if (installed == TORN)

@@ -3,7 +3,8 @@
 import errno
 import os
 import time
-from contextlib import ExitStack, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 
@@ -227,3 +228,31 @@ def test_reader_gets_nothing_old_while_a_lost_writer_is_revoked(workspace):
     fresh_nodes(cluster)
     with Connection(there, "a.db", busy_ms=20000) as reader:
         assert reader.value(VALUE) == COMMITS
+
+
+def test_database_that_shrinks_by_a_copy_behind_a_veil_is_not_taken_for_damaged(cluster):
+    here, *others = cluster.nodes
+    for db in "small.db", "shrinks.db":
+        create(here, db, "WAL")
+    sql(here, "shrinks.db", "CREATE TABLE padding AS SELECT zeroblob(50000)", busy_ms=20000)
+    content, wal = here.path("small.db").read_bytes(), here.data / "shrinks.db-wal"
+    with ThreadPoolExecutor() as pool:
+        copy = open(here.path("shrinks.db"), "wb", buffering=0)
+        copy.write(content)
+        for node in others:
+            node.pause()
+        try:
+            commit = pool.submit(copy.close)
+            until("the daemon's SQLite reads the previous header", lambda: copy.closed and wal.exists())
+            cluster.network.cut(0)
+        finally:
+            for node in others:
+                node.resume()
+        with cut_off(cluster, here) as writer:
+            count_up(writer, "shrinks.db")
+        with suppress(OSError):  # the election may have come before the copy's entry
+            commit.result()
+    fresh_nodes(cluster)
+    with Connection(here, "shrinks.db", busy_ms=20000) as reader:
+        assert reader.value(VALUE) == COMMITS
+    assert "damaged" not in here.log_text()
