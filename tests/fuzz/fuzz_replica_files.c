@@ -72,6 +72,13 @@ static bool load_stray(const uint8_t *content, size_t len)
 	return is_loaded || exists(state_fd, "overwritten-1");
 }
 
+static int take_back(void *, const struct wrep_rename_note *note)
+{
+	const int rc = wrep_rename_take_back(dir_fd, state_fd, note);
+
+	return rc == -ENOENT ? 0 : rc;
+}
+
 bool fuzz_one(const uint8_t *input, size_t len)
 {
 	const enum kind kind = len ? input[0] % KINDS : KINDS;
@@ -84,7 +91,7 @@ bool fuzz_one(const uint8_t *input, size_t len)
 	if (kind == STRAY)
 		return load_stray(input + 1, len - 1);
 	if (kind == RENAMED)
-		rc = wrep_rename_notes_undo(dir_fd, state_fd, NAMES_INDEX);
+		rc = wrep_rename_notes_undo(state_fd, NAMES_INDEX, take_back, NULL);
 	else if (kind == RETIRED)
 		rc = wrep_retired_tidy(w);
 	else if ((rc = wrep_dir_move_resume(w, NAMES_INDEX)) == 0)

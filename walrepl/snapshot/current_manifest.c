@@ -126,16 +126,16 @@ int wrep_rename_take_back(int data_fd, int state_fd, const struct wrep_rename_no
 	if (errno != ENOENT)
 		return -errno;
 	if (fstatat(data_fd, note->name, &st, AT_SYMLINK_NOFOLLOW) < 0)
-		return errno == ENOENT || errno == ENOTDIR ? 0 : -errno;
+		return errno == ENOTDIR ? -ENOENT : -errno;
 	if (!S_ISREG(st.st_mode)) /* it was removed, and a directory has the name now */
-		return 0;
+		return -ENOENT;
 	if (renameat(data_fd, note->name, state_fd, moved) < 0 || fsync(state_fd) < 0)
 		return -errno;
 	return rlog_sync_parent(data_fd, note->name);
 }
 
-static int undo_all(int data_fd, int state_fd, const uint8_t *bytes, size_t len,
-		    uint64_t names_index)
+static int undo_all(const uint8_t *bytes, size_t len, uint64_t names_index,
+		    wrep_take_back_fn *take_back, void *ctx)
 {
 	struct wrep_rename_note *all = NULL, note;
 	size_t count = 0, room = 0, one;
@@ -147,12 +147,13 @@ static int undo_all(int data_fd, int state_fd, const uint8_t *bytes, size_t len,
 			all[count++] = note;
 	}
 	while (!rc && count)
-		rc = wrep_rename_take_back(data_fd, state_fd, &all[--count]);
+		rc = take_back(ctx, &all[--count]);
 	free(all);
 	return rc;
 }
 
-int wrep_rename_notes_undo(int data_fd, int state_fd, uint64_t names_index)
+int wrep_rename_notes_undo(int state_fd, uint64_t names_index, wrep_take_back_fn *take_back,
+			   void *ctx)
 {
 	const int fd = openat(state_fd, NOTES, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	uint8_t *bytes = NULL;
@@ -168,7 +169,7 @@ int wrep_rename_notes_undo(int data_fd, int state_fd, uint64_t names_index)
 	}
 	close(fd);
 	if (!rc)
-		rc = undo_all(data_fd, state_fd, bytes, (size_t)st.st_size, names_index);
+		rc = undo_all(bytes, (size_t)st.st_size, names_index, take_back, ctx);
 	free(bytes);
 	/* What an interrupted attempt has moved must last before the notes go. */
 	if (!rc && fsync(state_fd) < 0)

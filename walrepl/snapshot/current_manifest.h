@@ -40,11 +40,13 @@ struct wrep_rename_note {
 int wrep_rename_notes_add(struct wrep_rename_notes *notes, int state_fd,
 			  const struct wrep_rename_note *note);
 
-/* Durably makes the regular file at the note's name moved-ID, unless that exists or no such file does. 0 or -errno. */
+/* Durably makes the regular file at the note's name moved-ID, unless that exists. 0; -ENOENT: neither exists; -errno. */
 int wrep_rename_take_back(int data_fd, int state_fd, const struct wrep_rename_note *note);
-/* After a restart: durably makes each file that was renamed behind `names_index` moved-ID, and discards the notes. It may be
- * interrupted and repeated. 0 or -errno. */
-int wrep_rename_notes_undo(int data_fd, int state_fd, uint64_t names_index);
+/* After a restart: calls `take_back` for each note behind `names_index`, newest first, and discards the notes. It may be
+ * interrupted and repeated. Both return 0 or -errno. */
+typedef int wrep_take_back_fn(void *ctx, const struct wrep_rename_note *note);
+int wrep_rename_notes_undo(int state_fd, uint64_t names_index, wrep_take_back_fn *take_back,
+			   void *ctx);
 /* Removes the notes of renames durably, before a manifest of another node replaces this node's. 0 or -errno. */
 int wrep_rename_notes_discard(int state_fd);
 

@@ -127,9 +127,10 @@ static int take_back(const struct search *s, const char *path)
 
 	if (!name || !name->arrival || name->arrivals > 1 || has_origin(s, name->arrival))
 		return 0;
-	return wrep_rename_take_back(s->w->config.data_fd, s->w->config.state_fd,
-				     &(struct wrep_rename_note){.id = name->arrival->id,
-								.name = path});
+	const struct wrep_rename_note note = {.id = name->arrival->id, .name = path};
+	const int rc = wrep_rename_take_back(s->w->config.data_fd, s->w->config.state_fd, &note);
+
+	return rc == -ENOENT ? 0 : rc;
 }
 
 /* Is a file at this name certain to come again? The log does not bring back the content of a file of the manifest, so each that is

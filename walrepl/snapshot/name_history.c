@@ -66,6 +66,13 @@ static struct wrep_past_owner *find_owner(const struct wrep_name_history *h, uin
 	return owner;
 }
 
+bool wrep_name_history_keeps(const struct wrep_name_history *h, uint64_t id)
+{
+	const struct wrep_past_owner *file = find_owner(h, id);
+
+	return file && file->origin && file->name->owner == file;
+}
+
 /* Adds an owner that has `path`. NULL: out of memory. */
 static struct wrep_past_owner *add_owner(struct wrep_name_history *h, uint64_t id, const char *path,
 					 bool is_dir)

@@ -47,6 +47,8 @@ int wrep_name_history_add(struct wrep_name_history *h, const char *path);
 /* The record of the first `len` bytes of `path`, or NULL. Each directory above a recorded path has one too. */
 struct wrep_past_name *wrep_name_history_find(const struct wrep_name_history *h, const char *path,
 					      size_t len);
+/* Is `id` a file of the manifest that no entry removes or replaces? */
+bool wrep_name_history_keeps(const struct wrep_name_history *h, uint64_t id);
 void wrep_name_history_clear(struct wrep_name_history *h);
 
 #endif

@@ -247,6 +247,56 @@ int wrep_restore_spare_foreign(struct wrep *w, const struct wrep_manifest *m,
 	return rc;
 }
 
+/* ---- renamed files that are lost ---------------------------------------------------------------- */
+
+/* The notes of a directory's rename come first. If a crash has prevented that rename, the new directory is missing. */
+static bool may_be_unmoved(const struct wrep *w, const struct wrep_rename_note *note)
+{
+	const char *slash = strrchr(note->name, '/');
+	char dir[WREP_PATH_MAX + 1];
+
+	if (!slash || note->index > w->restart.moved_until)
+		return false;
+	snprintf(dir, sizeof dir, "%.*s/", (int)(slash - note->name), note->name);
+	return faccessat(w->config.data_fd, dir, F_OK, 0) < 0;
+}
+
+struct undoing {
+	struct account account; /* without a history until the first file is missing */
+	const struct wrep_manifest *manifest;
+};
+
+/* Undoes a rename. A lost file is marked as damaged, because a newer file may lie under its former name. The replay could make
+ * the bytes of that right, but not its mode and owner. */
+static int take_back(void *undoing, const struct wrep_rename_note *note)
+{
+	struct undoing *u = undoing;
+	struct account *a = &u->account;
+	int rc = wrep_rename_take_back(a->w->config.data_fd, a->w->config.state_fd, note);
+
+	if (rc != -ENOENT)
+		return rc;
+	if (may_be_unmoved(a->w, note))
+		return 0;
+	rc = 0;
+	if (!a->history.names && !(rc = wrep_name_history_begin(&a->history, u->manifest)))
+		rc = complete_account(a);
+	if (rc || !wrep_name_history_keeps(&a->history, note->id))
+		return rc;
+	wrep_logf(a->w, 'E', "a renamed file is gone from the data directory; repairing it name=%s",
+		  note->name);
+	return wrep_damage_mark_set(a->w, note->id) == -EIO ? -EIO : 0; /* a full disk must start */
+}
+
+static int undo_renames(struct wrep *w, const struct wrep_manifest *m)
+{
+	struct undoing u = {{.w = w, .names_index = m->names_index}, m};
+	const int rc = wrep_rename_notes_undo(w->config.state_fd, m->names_index, take_back, &u);
+
+	wrep_name_history_clear(&u.account.history);
+	return rc;
+}
+
 /* ---- directories that the previous process may have made ---------------------------------------- */
 
 struct wrep_made_dir {
@@ -726,7 +776,7 @@ int wrep_restore(struct wrep *w, const struct wrep_manifest *m, uint64_t last_in
 	if (!rc)
 		rc = wrep_dir_move_resume(w, m->names_index);
 	if (!rc)
-		rc = wrep_rename_notes_undo(w->config.data_fd, w->config.state_fd, m->names_index);
+		rc = undo_renames(w, m);
 	if (!rc && !wrep_fetching(w)) /* a snapshot transfer has done that first */
 		rc = wrep_restore_spare_foreign(w, m, NULL);
 	if (!rc)

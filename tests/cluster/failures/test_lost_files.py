@@ -651,6 +651,24 @@ def test_crash_while_an_open_file_is_written_again_keeps_its_mode_and_owner(trio
     assert attributes(node.path(FILES[0])) == (0o750, 12, 34)
 
 
+def test_lost_file_does_not_get_the_mode_of_a_newer_file_with_its_former_name(trio):
+    leader, node = trio.leader(), trio.followers()[0]
+    leader.path(FILES[0]).write_bytes(CONTENT[::-1])  # the replay brings every page
+    leader.path(FILES[0]).rename(leader.path("former"))
+    leader.path(FILES[0]).write_bytes(CONTENT)
+    leader.path(FILES[2]).rename(leader.path("removed"))
+    leader.path("removed").unlink()
+    wait_content(node, FILES[0])
+    trio.wait_equal()
+    node.kill9()
+    (node.data / "former").unlink()
+    node.start()
+    wait_content(node, "former", CONTENT[::-1])
+    assert attributes(node.path("former")) == (0o750, 12, 34)
+    wait_content(node, FILES[0])
+    assert node.log_text().count("a renamed file is gone") == 1
+
+
 def test_removal_of_a_lost_file_removes_its_substitute(workspace):
     node, _ = start_without_database(workspace, "log")
     assert substitutes(node)
