@@ -1,8 +1,9 @@
 /* The gate closes in rounds. A round holds the beginnings of transactions until none is left. Then it holds everything, and waits
  * until the daemon has nothing more to do.
  *
- * Whoever is waited for may need a held request: a program waits for another, or a thread of the daemon for a lock of the kernel's.
- * So a round has a limit, after which all requests go on for half as long. That outlasts SQLite's sleeps. The next round is longer.
+ * A held request can keep a round from ending. A transaction may wait for a held program, or a thread of the daemon for a kernel lock
+ * that the request has. So each round has a time limit. All requests then pass for half that time, which outlasts SQLite's sleeps.
+ * The next round is longer.
  */
 #include "reload/gate.h"
 

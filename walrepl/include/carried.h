@@ -14,7 +14,7 @@
 struct wrep_carried_file {
 	uint64_t
 		id; /* of the replicated file or directory; of a local file, that of its directory */
-	/* Of the replicated file, or of a side file's database: */
+	/* The next fields describe the replicated file. For a side file, they describe its database. */
 	uint64_t version, checksum;
 	uint32_t page_size, counter;
 	uint16_t copy_mark;

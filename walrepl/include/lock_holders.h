@@ -19,8 +19,8 @@ struct wrep_holder_status {
 	bool blocks; /* another process, on any node, waits for this lock, or was refused it lately */
 };
 
-/* Calls `each` for one writer and one reader of each database, if they have had their locks for `least_ms`. Of several, it is
- * the oldest that blocks, or else the oldest. No lock is held during the call. */
+/* Calls `each` for at most one writer and one reader per database that have held their locks for `least_ms`. It prefers a holder
+ * that blocks others, and then the oldest. No lock is held during the call. */
 void wrep_holders_each(struct wrep *w, uint64_t least_ms,
 		       void (*each)(void *arg, const struct wrep_holder_status *holder), void *arg);
 

@@ -308,7 +308,7 @@ static const char *how_to_take_in(const struct survey *s, const struct bystander
 								  FSD_STRV(name)))));
 }
 
-/* Could the unit start again after a stop? A job in progress would begin anew, and a transient unit would be gone. */
+/* Is it safe to stop the unit and start it again? A job in progress would begin anew, and a transient unit would be gone. */
 static bool can_restart(const char *name)
 {
 	json_auto_t *unit = name ? fsd_machine_unit(name, "ActiveState,Transient") : NULL;
